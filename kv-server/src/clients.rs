@@ -4,12 +4,13 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
 };
 
 use service::clock::unix_secs;
+use types::Lock as _;
 
 use crate::command;
 
@@ -43,7 +44,7 @@ const NO_COMMAND: u32 = u32::MAX;
 
 impl Client {
     pub(crate) fn info(&self) -> MutexGuard<'_, ClientInfo> {
-        self.info.lock().unwrap_or_else(PoisonError::into_inner)
+        self.info.locked()
     }
 
     pub(crate) fn reset(&self) {
@@ -115,23 +116,19 @@ impl Clients {
             resp3: AtomicBool::new(false),
             info: Mutex::new(ClientInfo::default()),
         });
-        self.lock().insert(id, client.clone());
+        self.connected.locked().insert(id, client.clone());
         client
     }
 
     pub(crate) fn disconnect(&self, client: &Client) {
-        self.lock().remove(&client.id);
+        self.connected.locked().remove(&client.id);
     }
 
     pub fn count(&self) -> usize {
-        self.lock().len()
+        self.connected.locked().len()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
-        self.lock().values().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Client>>> {
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connected.locked().values().cloned().collect()
     }
 }

@@ -2,12 +2,13 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream::BoxStream};
+use types::Lock as _;
 
 /// Maximum number of bytes to buffer so that an upload can be resent after a redirect.
 ///
@@ -49,7 +50,7 @@ impl Source {
         match self {
             Self::Message(message) => Some(Messages::Single(Some(message.clone()))),
             Self::Upload(shared) => {
-                let mut upload = lock(shared);
+                let mut upload = shared.locked();
                 upload.replay.as_ref()?;
                 upload.attempt += 1;
                 Some(Messages::Upload { upload: Arc::clone(shared), attempt: upload.attempt, position: 0 })
@@ -81,7 +82,7 @@ impl Stream for Messages {
         match self.get_mut() {
             Self::Single(message) => Poll::Ready(message.take()),
             Self::Upload { upload, attempt, position } => {
-                let mut upload = lock(upload);
+                let mut upload = upload.locked();
                 if upload.attempt != *attempt {
                     return Poll::Ready(None);
                 }
@@ -91,10 +92,6 @@ impl Stream for Messages {
             }
         }
     }
-}
-
-fn lock(upload: &Mutex<Upload>) -> MutexGuard<'_, Upload> {
-    upload.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

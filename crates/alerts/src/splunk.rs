@@ -5,7 +5,7 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use reqwest::{
 };
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use types::Backoff;
+use types::{Backoff, Lock as _};
 
 use crate::{
     ledger::Reply,
@@ -51,7 +51,7 @@ impl Collector {
         body: Vec<u8>,
         give_up: impl Future<Output = ()>,
     ) -> Result<Attempt, RequestError> {
-        let channel = self.idle_channels().pop().unwrap_or_else(new_channel);
+        let channel = self.idle_channels.locked().pop().unwrap_or_else(new_channel);
         headers.insert(CHANNEL_HEADER, channel.clone());
         let response = Response::fetch(client, client.post().headers(headers.clone()).body(body)).await?;
         let attempt = interpret(&response);
@@ -62,7 +62,7 @@ impl Collector {
             let message = format!("Splunk did not confirm indexing; {reason}");
             return Ok(Attempt { reply: Reply::Unavailable, message, ..attempt });
         }
-        self.idle_channels().push(channel);
+        self.idle_channels.locked().push(channel);
         Ok(attempt)
     }
 
@@ -122,10 +122,6 @@ impl Collector {
                 Err(error) => Some(describe(error.to_string())),
             };
         }
-    }
-
-    fn idle_channels(&self) -> MutexGuard<'_, Vec<HeaderValue>> {
-        self.idle_channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

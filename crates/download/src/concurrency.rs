@@ -4,12 +4,10 @@
 //! by 1, and each round trip raises it by 2. As in DCTCP, the decrease is proportional to the share of throttled
 //! requests, so an occasional 503 costs little throughput.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use tokio::{sync::Semaphore, time::Instant};
+use types::Lock as _;
 
 const INITIAL_LIMIT: u32 = 64;
 /// Maximum limit per core. At 30 ms per request, it delivers about twice as many small files as a core can process.
@@ -54,7 +52,7 @@ impl Concurrency {
     }
 
     pub(crate) fn on_success(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if self.permits.available_permits() > 0 {
             return; // the limit was not reached, so the request says nothing about it
         }
@@ -67,7 +65,7 @@ impl Concurrency {
     }
 
     pub(crate) fn on_throttled(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.limit = (state.limit - 1.0).max(1.0);
         state.throttled_at = Some(Instant::now());
         if f64::from(state.issued) > state.limit && self.permits.forget_permits(1) == 1 {
@@ -77,11 +75,7 @@ impl Concurrency {
 
     /// Returns whether the bucket has recently throttled a request.
     pub(crate) fn is_throttled(&self) -> bool {
-        self.lock().is_throttled()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked().is_throttled()
     }
 }
 
@@ -93,7 +87,7 @@ impl State {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.locked();
         if f64::from(state.issued) > state.limit {
             state.issued -= 1;
         } else {
@@ -137,7 +131,7 @@ mod tests {
         let (limit, throttled) = run(&concurrency, 100, 10_000);
         assert!((90..120).contains(&limit) && throttled < 300, "{limit} at once, {throttled} throttled");
         assert_eq!(run(&concurrency, 0, 1_000).0, 1, "one request is always allowed");
-        concurrency.lock().throttled_at = None;
+        concurrency.state.locked().throttled_at = None;
         assert_eq!(run(&concurrency, usize::MAX, 2_000), (max, 0));
     }
 }

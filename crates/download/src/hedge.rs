@@ -2,13 +2,10 @@
 //!
 //! Scanners do not wait for any particular object, but a job ends only with its last one.
 
-use std::{
-    pin::pin,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{pin::pin, sync::Mutex, time::Duration};
 
 use tokio::time::{Instant, timeout};
+use types::Lock as _;
 
 use crate::RANGE_BYTES;
 
@@ -49,7 +46,7 @@ impl Hedger {
         request: impl Fn() -> F,
     ) -> Result<(), E> {
         let round_trips = u32::try_from(1 + bytes / BYTES_PER_ROUND_TRIP).unwrap_or(u32::MAX);
-        let expected = self.lock().round_trip.unwrap_or(Duration::from_secs(1)).saturating_mul(round_trips);
+        let expected = self.0.locked().round_trip.unwrap_or(Duration::from_secs(1)).saturating_mul(round_trips);
         let (started, mut first) = (Instant::now(), pin!(request()));
         match timeout(expected.saturating_mul(SLOW_FACTOR).max(MIN_DELAY), &mut first).await {
             Ok(result) => result?,
@@ -64,14 +61,14 @@ impl Hedger {
     }
 
     fn spend(&self, bytes: u64) -> bool {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let byte_cost = bytes.saturating_mul(REQUESTS_PER_HEDGE.into());
         let left = state.credit.checked_sub(REQUESTS_PER_HEDGE).zip(state.byte_credit.checked_sub(byte_cost));
         left.map(|left| (state.credit, state.byte_credit) = left).is_some()
     }
 
     fn record(&self, bytes: u64, sample: Duration) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let average = state.round_trip.unwrap_or(sample);
         // One stalled request must not hide the next.
         let sample = sample.min(MIN_DELAY.max(average * SLOW_FACTOR));
@@ -79,10 +76,6 @@ impl Hedger {
         state.credit = (state.credit + 1).min(MAX_BURST * REQUESTS_PER_HEDGE);
         let max_bytes = RANGE_BYTES * u64::from(MAX_BURST * REQUESTS_PER_HEDGE);
         state.byte_credit = state.byte_credit.saturating_add(bytes).min(max_bytes);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

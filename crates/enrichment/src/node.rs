@@ -3,7 +3,7 @@
 use std::{
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -17,6 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tracing::{info, warn};
+use types::Lock as _;
 
 use crate::{
     Breaker, Permit, Reason, Version,
@@ -139,7 +140,7 @@ impl Node {
 
     /// Marks the server as no longer in use. Requests in flight still complete.
     pub(crate) fn retire(&self) {
-        let _breaker = self.lock_breaker();
+        let _breaker = self.breaker.locked();
         self.retired.store(true, Ordering::Relaxed);
         self.settings.metrics.remove_server(&self.settings.name, &self.server);
     }
@@ -254,7 +255,7 @@ impl Node {
     ///
     /// The responses to the first `setup_commands` commands are discarded.
     async fn call(&self, commands: &Pipeline, setup_commands: usize) -> Result<Vec<Value>, Reason> {
-        let permit = self.lock_breaker().try_acquire(self.created_at.elapsed());
+        let permit = self.breaker.locked().try_acquire(self.created_at.elapsed());
         let Some(permit) = permit else { return Err(Reason::CircuitOpen { server: Arc::clone(&self.server) }) };
         let mut guard = PermitGuard { node: self, permit: Some(permit) };
         let (slot, connection_number) = (self.pool.least_busy(), AtomicU64::new(0));
@@ -354,10 +355,6 @@ impl Node {
         driver.spawn(connection_task);
         Ok((redis, Some(Arc::new(driver))))
     }
-
-    fn lock_breaker(&self) -> MutexGuard<'_, Breaker> {
-        self.breaker.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// A guard that returns a circuit breaker permit even if the call is cancelled.
@@ -370,7 +367,7 @@ impl PermitGuard<'_> {
     fn finish(&mut self, failure: Option<&Reason>) {
         let Some(permit) = self.permit.take() else { return };
         let Node { settings, server, breaker, created_at, retired, .. } = self.node;
-        let mut breaker = breaker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut breaker = breaker.locked();
         let dataset = &settings.name;
         if retired.load(Ordering::Relaxed) {
             return; // a metric set now would never be removed
@@ -394,7 +391,7 @@ impl PermitGuard<'_> {
 impl Drop for PermitGuard<'_> {
     fn drop(&mut self) {
         if let Some(permit) = self.permit.take() {
-            self.node.lock_breaker().cancel(permit);
+            self.node.breaker.locked().cancel(permit);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Limits the number of open connections by evicting the one that has been idle longest.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use types::Lock as _;
 
 /// A handle to an admitted connection. Dropping the last clone frees its slot.
 #[derive(Clone, Debug)]
@@ -35,7 +36,7 @@ impl ConnectionPermit {
 
     /// Marks the connection as busy until the returned guard is dropped.
     pub fn start_request(&self) -> RequestGuard {
-        self.0.state().requests += 1;
+        self.0.state.locked().requests += 1;
         RequestGuard(self.clone())
     }
 
@@ -46,20 +47,16 @@ impl ConnectionPermit {
 }
 
 impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the time at which the connection became idle, or `None` if a request is in progress.
     fn idle_since(&self) -> Option<Instant> {
-        let state = self.state();
+        let state = self.state.locked();
         (state.requests == 0).then_some(state.idle_since)
     }
 }
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        let mut state = self.0.0.state();
+        let mut state = self.0.0.state.locked();
         state.requests -= 1;
         state.idle_since = Instant::now();
     }

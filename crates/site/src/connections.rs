@@ -13,9 +13,9 @@ use protocol::{
     dialer::Dialer,
 };
 use tonic::Status;
-use types::Name;
+use types::{Lock as _, Name};
 
-use crate::{Cell, Cells, grpc_cell::GrpcCell, lock, watched_file::WatchedFile};
+use crate::{Cell, Cells, grpc_cell::GrpcCell, watched_file::WatchedFile};
 
 /// Limits on finding a cell's leader. A call fails quickly if the cell is down, but waits long enough for an election.
 const SEARCH_LIMITS: SearchLimits =
@@ -45,7 +45,7 @@ impl Connections {
         let file = self.file.get();
         let config =
             file.cells.get(cell).ok_or_else(|| Status::unavailable(format!("the site file has no cell {cell}")))?;
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.locked();
         if let Some(client) = clients.get(cell)
             && client.leader.addresses() == config.addresses
             && (client.has_certificate || self.identity(cell).is_none())

@@ -44,8 +44,3 @@ pub use placement::{CellKind, ClosedMove, JoinedCell, Limits, Move, Outcome, Pla
 pub use progress::Stage;
 pub use site::{OpenError, Site};
 pub use storage::SiteStore;
-
-/// Locks a mutex, ignoring poisoning. Use this only for data that stays valid after a panic.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

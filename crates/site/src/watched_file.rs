@@ -9,8 +9,9 @@ use std::{
 
 use tokio::time::Instant;
 use tracing::{error, info};
+use types::Lock as _;
 
-use crate::{OpenError, SiteFile, lock};
+use crate::{OpenError, SiteFile};
 
 /// Minimum interval between reads of the file.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,12 +49,12 @@ impl WatchedFile {
         {
             self.reload(&mut source);
         }
-        Arc::clone(&lock(&self.current))
+        Arc::clone(&self.current.locked())
     }
 
     fn reload(&self, source: &mut Source) {
         source.read_at = Instant::now();
-        let current = Arc::clone(&lock(&self.current));
+        let current = Arc::clone(&self.current.locked());
         let result = read(&source.path).and_then(|file| match file.storage == current.storage {
             true => Ok(file),
             false => Err("changing the storage requires a restart".to_owned()),
@@ -62,7 +63,7 @@ impl WatchedFile {
         match &result {
             Ok(file) if *file != *current => {
                 info!(%path, "site file reloaded");
-                *lock(&self.current) = Arc::new(file.clone());
+                *self.current.locked() = Arc::new(file.clone());
             }
             Err(error) if source.error.as_ref() != Some(error) => {
                 error!(%path, error, "invalid site file; keeping the previous settings");
@@ -95,7 +96,7 @@ mod tests {
             [("here", "2", 2), ("here", "many", 2), ("there", "3", 2), ("here", "4", 4)]
         {
             fs::write(&path, text(storage, threshold)).unwrap();
-            file.reload(&mut lock(file.source.as_ref().unwrap()));
+            file.reload(&mut file.source.as_ref().unwrap().locked());
             assert_eq!(file.get().isolate_above_files, expected);
         }
     }

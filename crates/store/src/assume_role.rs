@@ -1,7 +1,7 @@
 //! Gets temporary credentials for an AWS role from STS, and renews them before they expire.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use object_store::{
     client::HttpRequest,
 };
 use tokio::time::{Instant, timeout};
+use types::Lock as _;
 use url::form_urlencoded;
 
 use crate::{AwsClient, summarize};
@@ -150,9 +151,9 @@ impl Cache {
             },
         };
         let started = now();
-        if self.state().renew_at.is_none_or(|at| at <= started) {
+        if self.state.locked().renew_at.is_none_or(|at| at <= started) {
             let response = request.await;
-            let (mut state, retry_at) = (self.state(), now() + RETRY_INTERVAL);
+            let (mut state, retry_at) = (self.state.locked(), now() + RETRY_INTERVAL);
             match response {
                 Ok((credential, lifetime)) => {
                     let session = Some((Arc::new(credential), started + lifetime));
@@ -165,15 +166,11 @@ impl Cache {
     }
 
     fn current(&self, now: Instant) -> Result<Arc<AwsCredential>, String> {
-        let state = self.state();
+        let state = self.state.locked();
         match &state.session {
             Some((credential, expiry)) if now < *expiry => Ok(Arc::clone(credential)),
             Some(_) | None => Err(state.error.clone().unwrap_or_else(|| "the credentials have expired".to_owned())),
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

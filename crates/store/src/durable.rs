@@ -13,6 +13,8 @@ use std::{
     sync::Mutex,
 };
 
+use types::Lock as _;
+
 /// Maximum number of remembered directories. A store has 256 per kind of object, and gains one per corpus with each
 /// ruleset version. At the limit, all are forgotten and synced again on their next write.
 const MAX_DIRS: usize = 8_192;
@@ -37,23 +39,18 @@ impl DurableDirs {
     pub(crate) fn sync_ancestors(&self, key: &str) -> io::Result<()> {
         let object = self.root.join(key);
         let Some(dir) = object.parent() else { return Ok(()) };
-        if self.lock().contains(dir) {
+        if self.synced.locked().contains(dir) {
             return Ok(());
         }
         for ancestor in dir.ancestors().skip(1).take_while(|ancestor| ancestor.starts_with(&self.root)) {
             sync_dir(ancestor)?;
         }
-        let mut synced = self.lock();
+        let mut synced = self.synced.locked();
         if synced.len() >= MAX_DIRS {
             synced.clear();
         }
         synced.insert(dir.to_owned());
         Ok(())
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashSet<PathBuf>> {
-        // Entries are added only after syncing, so the set is valid even if the lock is poisoned.
-        self.synced.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 

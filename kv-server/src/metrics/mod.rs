@@ -15,11 +15,13 @@ mod process;
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
+
+use types::Lock as _;
 
 pub use exposition::register;
 pub use histogram::Histogram;
@@ -234,13 +236,13 @@ impl Metrics {
     /// Registers and returns the counters for a new thread.
     pub fn register_thread(&self) -> Arc<Stats> {
         let stats = Arc::new(Stats::default());
-        self.lock().push(stats.clone());
+        self.threads.locked().push(stats.clone());
         stats
     }
 
     pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
-        for stats in self.lock().iter() {
+        for stats in self.threads.locked().iter() {
             totals.requests += stats.commands.iter().map(Histogram::count).sum::<u64>();
             totals.hits += stats.hits.value();
             totals.misses += stats.misses.value();
@@ -269,12 +271,12 @@ impl Metrics {
     /// Returns the histogram of batch latencies across all threads.
     pub fn batches(&self) -> Histogram {
         let sum = Histogram::default();
-        self.lock().iter().for_each(|stats| sum.add(&stats.batches));
+        self.threads.locked().iter().for_each(|stats| sum.add(&stats.batches));
         sum
     }
 
     fn histograms(&self) -> Vec<(&'static str, Histogram)> {
-        let threads = self.lock();
+        let threads = self.threads.locked();
         let names = command::names().iter().enumerate();
         names
             .map(|(number, name)| {
@@ -284,9 +286,5 @@ impl Metrics {
             })
             .filter(|(_, histogram)| histogram.count() > 0)
             .collect()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Stats>>> {
-        self.threads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,11 +3,7 @@
 //! Each resource owns its entries through its own field manager, so that updates do not affect other resources.
 //! Kubernetes deletes the Secret when its last owner is deleted.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use auth::{
     authority::Authority,
@@ -25,6 +21,7 @@ use kube::{
 };
 use tokio::time::Instant;
 use tracing::info;
+use types::Lock as _;
 
 use super::{LIFETIME, Pki, RENEW_AFTER};
 use crate::{
@@ -211,7 +208,7 @@ impl Pki {
         let cache_key = cache_key(namespace, secret, group, owner);
         let authority = self.authority().await?;
         {
-            let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+            let verified = self.verified.locked();
             if verified.get(&cache_key).is_some_and(|(at, all)| at.elapsed() < RECHECK_INTERVAL && all == entries) {
                 return Ok(());
             }
@@ -224,7 +221,7 @@ impl Pki {
             self.write(namespace, secret, group, owner, data).await?;
             info!(namespace, owner = owner.name_any(), "issued certificates");
         }
-        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut verified = self.verified.locked();
         verified.retain(|_, (at, _)| at.elapsed() < RECHECK_INTERVAL);
         verified.insert(cache_key, (Instant::now(), entries.to_vec()));
         Ok(())
@@ -284,7 +281,7 @@ impl Pki {
     ) -> Result<Option<Vec<u8>>, Error> {
         let namespace = owner.namespace().unwrap_or_default();
         let cache_key = cache_key(&namespace, SECRET, group, owner);
-        let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner).get(&cache_key).cloned();
+        let verified = self.verified.locked().get(&cache_key).cloned();
         let entries = verified.filter(|(at, _)| at.elapsed() < RECHECK_INTERVAL).map(|(_, entries)| entries);
         if let Some(Subject::Token(token)) = entries.into_iter().flatten().find(|it| it.key == key).map(|it| it.subject)
         {
@@ -302,7 +299,7 @@ impl Pki {
     ) -> Result<(), Error> {
         let namespace = owner.namespace().unwrap_or_default();
         let cache_key = cache_key(&namespace, SECRET, group, owner);
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner).remove(&cache_key);
+        self.verified.locked().remove(&cache_key);
         // Keep the CA bundle, which other groups' pods also mount. If this group is the bundle's only field manager,
         // omitting it would delete it.
         let (mut found, _) = self.read(&namespace, SECRET, owner).await?;

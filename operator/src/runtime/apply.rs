@@ -1,10 +1,6 @@
 //! Server-side apply of owned objects, skipping the request when nothing changed.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Debug,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fmt::Debug, sync::Mutex};
 
 use k8s_openapi::{
     NamespaceResourceScope, api::core::v1::ObjectReference, apimachinery::pkg::apis::meta::v1::OwnerReference,
@@ -15,6 +11,7 @@ use kube::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
+use types::Lock as _;
 
 use super::{Context, Error, labels};
 
@@ -44,7 +41,7 @@ impl ApplyCache {
     /// Invalidates an object's cache entry if a watch event shows that the object was modified or deleted.
     pub fn observe<K: Resource<DynamicType = ()>>(&self, meta: &ObjectMeta, deleted: bool) {
         let key = key_of::<K>(meta);
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.locked();
         if entries.get(&key).is_some_and(|entry| deleted || entry.token != token(meta)) {
             entries.remove(&key);
         }
@@ -53,17 +50,17 @@ impl ApplyCache {
     /// Invalidates the cache entries of all objects of kind `K`. This is needed after a watch relists, because a relist
     /// does not report deletions.
     pub fn invalidate_kind<K: Resource<DynamicType = ()>>(&self) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.locked();
         entries.retain(|(kind, ..), _| *kind != K::kind(&()));
     }
 
     fn is_current(&self, key: &Key, digest: &[u8; 32]) -> bool {
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.locked();
         entries.get(key).is_some_and(|entry| entry.digest == *digest)
     }
 
     fn record(&self, key: Key, digest: [u8; 32], meta: &ObjectMeta) {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.locked();
         entries.insert(key, Entry { digest, token: token(meta) });
     }
 }

@@ -4,12 +4,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
 use kube::api::ObjectMeta;
 use tokio::time::Instant;
+use types::Lock as _;
 
 /// Maximum time to wait for the operator's own write to reach the watch cache before using the stale cache anyway. At
 /// least twice the time needed to reopen a broken watch.
@@ -31,27 +32,27 @@ pub(super) struct InFlight<'a> {
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        lock(&self.writes.in_flight).remove(&self.uid);
+        self.writes.in_flight.locked().remove(&self.uid);
     }
 }
 
 impl LastWrites {
     pub(super) fn begin(&self, meta: &ObjectMeta) -> InFlight<'_> {
         let uid = meta.uid.clone().unwrap_or_default();
-        lock(&self.in_flight).insert(uid.clone());
+        self.in_flight.locked().insert(uid.clone());
         InFlight { writes: self, uid }
     }
 
     /// Returns whether another process wrote the `watched` version, and no write of this one follows it.
     pub(super) fn is_foreign(&self, watched: &ObjectMeta) -> bool {
         let (Some(uid), Some(version)) = (&watched.uid, version(watched)) else { return false };
-        !lock(&self.in_flight).contains(uid) && lock(&self.completed).get(uid).is_none_or(|(own, _)| version > *own)
+        !self.in_flight.locked().contains(uid) && self.completed.locked().get(uid).is_none_or(|(own, _)| version > *own)
     }
 
     /// Records the metadata that the API server returned for a write.
     pub(crate) fn record(&self, meta: &ObjectMeta) {
         let (Some(uid), Some(version)) = (&meta.uid, version(meta)) else { return };
-        let mut entries = lock(&self.completed);
+        let mut entries = self.completed.locked();
         entries.retain(|_, (_, at)| at.elapsed() < MAX_STALENESS);
         entries.insert(uid.clone(), (version, Instant::now()));
     }
@@ -59,17 +60,13 @@ impl LastWrites {
     /// Returns whether `cached` predates the last write.
     pub(crate) fn is_ahead_of(&self, cached: &ObjectMeta) -> bool {
         let (Some(uid), Some(version)) = (&cached.uid, version(cached)) else { return false };
-        let mut entries = lock(&self.completed);
+        let mut entries = self.completed.locked();
         let is_ahead = entries.get(uid).is_some_and(|(written, at)| version < *written && at.elapsed() < MAX_STALENESS);
         if !is_ahead {
             entries.remove(uid);
         }
         is_ahead
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Parses the resource version, which increases with each write to a resource.
@@ -107,7 +104,7 @@ mod tests {
         assert!(!written.is_ahead_of(&at("9")), "the entry is dropped once the cache catches up");
         written.record(&at("12"));
         assert!(written.is_ahead_of(&at("11")));
-        lock(&written.completed).get_mut("a").unwrap().1 -= MAX_STALENESS;
+        written.completed.locked().get_mut("a").unwrap().1 -= MAX_STALENESS;
         assert!(!written.is_ahead_of(&at("11")));
     }
 }

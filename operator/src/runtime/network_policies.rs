@@ -4,11 +4,7 @@
 //! Policies are created only for new resources, so that the clients of existing resources keep working. The operator
 //! updates a policy but does not recreate it, so a user can opt out by deleting the policy.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Debug,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fmt::Debug, sync::Mutex};
 
 use crd::Kind;
 use k8s_openapi::{
@@ -19,6 +15,7 @@ use k8s_openapi::{
 };
 use kube::{Api, Resource, ResourceExt as _, api::ObjectMeta};
 use serde::Deserialize;
+use types::Lock as _;
 
 use super::{
     Context, Error, Key, apply,
@@ -64,14 +61,14 @@ where
     let peers = Peers { clients: [&peers.clients, more_clients].concat(), ..peers.clone() };
     let policy = policy(&peers, owner, component);
     let key = (policy.namespace().unwrap_or_default(), policy.name_any());
-    if !is_new && ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).get(&key) == Some(&policy) {
+    if !is_new && ctx.network_policies.locked().get(&key) == Some(&policy) {
         return Ok(());
     }
     // NetworkPolicies are not watched, so check before each update that the user has not deleted this one.
     if is_new || exists(ctx, &key).await? {
         apply::apply(ctx, &policy).await?;
     }
-    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).insert(key, policy);
+    ctx.network_policies.locked().insert(key, policy);
     Ok(())
 }
 
@@ -88,7 +85,7 @@ where
 {
     let policy = policy(&Peers::default(), owner, component);
     let key = (policy.namespace().unwrap_or_default(), policy.name_any());
-    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+    ctx.network_policies.locked().remove(&key);
     apply::delete_owned::<NetworkPolicy>(ctx, &policy.metadata).await
 }
 
@@ -97,7 +94,7 @@ where
 pub(super) fn evict(ctx: &Context, kind: Kind, (namespace, instance): &Key) {
     for component in Component::ALL.into_iter().filter(|component| component.kind() == kind) {
         let (namespace, name) = (namespace.clone(), name(instance, component));
-        ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).remove(&(namespace.clone(), name.clone()));
+        ctx.network_policies.locked().remove(&(namespace.clone(), name.clone()));
         let meta = ObjectMeta { namespace: Some(namespace), name: Some(name), ..ObjectMeta::default() };
         ctx.applied.observe::<NetworkPolicy>(&meta, true);
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -28,7 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info_span, warn};
-use types::Backoff;
+use types::{Backoff, Lock as _};
 
 use super::{Context, Error, Watched, network_policies, status, watched::cleanup_stub};
 
@@ -364,16 +364,11 @@ struct Retries(Mutex<BTreeMap<Key, Backoff>>);
 impl Retries {
     /// Records a failure and returns the backoff, which doubles from 1 s to 1 minute.
     fn failed(&self, key: &Key) -> Duration {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key.clone())
-            .or_insert(Backoff::new(MIN_BACKOFF, MAX_BACKOFF))
-            .next_delay()
+        self.0.locked().entry(key.clone()).or_insert(Backoff::new(MIN_BACKOFF, MAX_BACKOFF)).next_delay()
     }
 
     fn succeeded(&self, key: &Key) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.locked().remove(key);
     }
 }
 

@@ -7,15 +7,12 @@
 //! Each such update takes one of a fixed number of slots, and loses the slot after a timeout. The Orchestrator
 //! controller has its own, stricter limiter, whose slots never expire.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PodTemplateSpec};
 use kube::ResourceExt as _;
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::pods::{self, RESTART};
 
@@ -111,7 +108,7 @@ impl UpgradeLimiter {
         limit: usize,
     ) -> bool {
         let same = |annotation: &str| existing.get(annotation) == wanted.get(annotation);
-        let mut updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut updating = self.updating.locked();
         updating.retain(|other, since| {
             (other != key || !settled || !same(TEMPLATE)) && now.saturating_sub(*since) < SLOT_TIMEOUT
         });

@@ -6,7 +6,7 @@
 use std::{
     collections::VecDeque,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use tokio::{
     task::spawn_blocking,
     time::{Instant, timeout},
 };
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use crate::raft::codec;
 
@@ -57,7 +57,7 @@ impl StateDigests {
         let compute: Compute = Box::new(move || Digest::of_stream(|out| codec::encode_to(out, &state)));
         if segments > LARGE_SEGMENTS {
             self.start_in_background(index, compute);
-            return lock(&self.history).recent.iter().copied().collect();
+            return self.history.locked().recent.iter().copied().collect();
         }
         self.recent_with(index, compute).await
     }
@@ -78,21 +78,21 @@ impl StateDigests {
                 drop(spawn_blocking(job).await);
             }
         };
-        let is_slow = lock(&self.history).last_duration > MAX_WAIT;
+        let is_slow = self.history.locked().last_duration > MAX_WAIT;
         _ = timeout(if is_slow { Duration::ZERO } else { MAX_WAIT }, update).await;
-        lock(&self.history).recent.iter().copied().collect()
+        self.history.locked().recent.iter().copied().collect()
     }
 
     /// Returns the job that computes and records a digest, or `None` if none is due.
     fn job(&self, index: u64, compute: Compute, computing: OwnedMutexGuard<()>) -> Option<Box<dyn FnOnce() + Send>> {
-        if !lock(&self.history).is_due(index) {
+        if !self.history.locked().is_due(index) {
             return None;
         }
         let history = Arc::clone(&self.history);
         Some(Box::new(move || {
             let started = Instant::now();
             match compute() {
-                Ok(digest) => lock(&history).record(index, digest, started.elapsed()),
+                Ok(digest) => history.locked().record(index, digest, started.elapsed()),
                 Err(error) => tracing::warn!(%error, "failed to compute the state's digest"),
             }
             drop(computing);
@@ -115,10 +115,6 @@ impl History {
     }
 }
 
-fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
-    history.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
@@ -130,7 +126,7 @@ mod tests {
 
     async fn finished(digests: &StateDigests) -> Vec<(u64, Digest)> {
         drop(digests.computing.lock().await);
-        lock(&digests.history).recent.iter().copied().collect()
+        digests.history.locked().recent.iter().copied().collect()
     }
 
     #[tokio::test]
@@ -155,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn cooldown_returns_only_the_cached_digest() {
         let (digests, first) = (StateDigests::default(), Digest::of(b"first"));
-        lock(&digests.history).record(7, first, Duration::from_secs(400));
+        digests.history.locked().record(7, first, Duration::from_secs(400));
         assert_eq!(digests.recent(8, State::default()).await, [(7, first)]);
         assert_eq!(finished(&digests).await, [(7, first)]);
     }

@@ -2,14 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
 use protocol::v1;
 use scheduling::State;
 use tokio::time::Instant;
-use types::{Backoff, CorpusId, SegmentOrdinal};
+use types::{Backoff, CorpusId, Lock as _, SegmentOrdinal};
 
 use super::{object::Object, repair};
 
@@ -59,34 +59,34 @@ struct Found {
 impl Damage {
     /// Queues a segment for verification, because a client could not read it.
     pub(crate) fn suspect(&self, corpus: CorpusId, segment: SegmentOrdinal) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         if inner.suspects.len() < MAX_SUSPECTS {
             inner.suspects.insert((corpus, segment));
         }
     }
 
     pub(crate) fn next_suspect(&self) -> Option<(CorpusId, SegmentOrdinal)> {
-        self.lock().suspects.pop_first()
+        self.0.locked().suspects.pop_first()
     }
 
     /// Returns segments that have a damaged object or await verification, as many as can be queued again.
     pub(crate) fn segments(&self) -> Vec<(CorpusId, SegmentOrdinal)> {
-        let inner = self.lock();
+        let inner = self.0.locked();
         let damaged = inner.found.keys().filter_map(|object| object.segment());
         damaged.chain(inner.suspects.iter().copied()).take(MAX_SUSPECTS).collect()
     }
 
     pub(super) fn restart_round(&self) {
-        self.lock().restart_round = true;
+        self.0.locked().restart_round = true;
     }
 
     pub(crate) fn take_restart(&self) -> bool {
-        std::mem::take(&mut self.lock().restart_round)
+        std::mem::take(&mut self.0.locked().restart_round)
     }
 
     /// Records the result of verifying an object.
     pub(crate) fn record(&self, object: Object, key: &str, problem: Option<Problem>) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         let Some(problem) = problem else {
             if inner.found.remove(&object).is_some() {
                 tracing::info!(key, "damaged object repaired");
@@ -103,21 +103,21 @@ impl Damage {
     /// Records that the stored copy of the access ledger is damaged.
     pub(crate) fn record_ledger(&self, key: &str, problem: Problem) {
         tracing::error!(key, problem = problem.as_str(), "object in storage is damaged");
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         inner.ledger = Some((key.to_owned(), problem));
         inner.found_total += 1;
     }
 
     /// Records that the stored copy of the access ledger is current.
     pub(crate) fn ledger_saved(&self) {
-        if let Some((key, _)) = self.lock().ledger.take() {
+        if let Some((key, _)) = self.0.locked().ledger.take() {
             tracing::info!(key, "damaged object repaired");
         }
     }
 
     /// Returns up to `limit` damaged objects that are due for a repair attempt, and schedules their next attempt.
     pub(crate) fn take_due(&self, limit: usize) -> Vec<Object> {
-        let (now, mut inner) = (Instant::now(), self.lock());
+        let (now, mut inner) = (Instant::now(), self.0.locked());
         let due = inner.found.iter_mut().filter(|(_, found)| found.repair_at <= now).take(limit);
         due.map(|(object, found)| {
             found.repair_at = now + REPAIR_BACKOFF.after(found.repairs.saturating_add(1));
@@ -129,13 +129,13 @@ impl Damage {
 
     /// Removes an object from the list of damaged objects, because the state no longer needs the object.
     pub(crate) fn remove(&self, object: Object) {
-        if self.lock().found.remove(&object).is_some() {
+        if self.0.locked().found.remove(&object).is_some() {
             tracing::info!(?object, "damaged object replaced or no longer needed");
         }
     }
 
     pub(crate) fn clear(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         inner.found.clear();
         inner.ledger = None;
         inner.suspects.clear();
@@ -143,7 +143,7 @@ impl Damage {
 
     /// Returns the number of damaged objects that this process has found.
     pub(crate) fn found_total(&self) -> u64 {
-        self.lock().found_total
+        self.0.locked().found_total
     }
 
     /// Lists the damaged objects that the state still needs.
@@ -153,22 +153,18 @@ impl Damage {
             (wanted, object) => matches!(object, Object::Manifest(corpus, _) if corpus.0 == wanted),
         };
         let found: Vec<_> = {
-            let inner = self.lock();
+            let inner = self.0.locked();
             inner.found.iter().filter(|(object, _)| is_wanted(object)).map(|(it, found)| (*it, found.problem)).collect()
         };
         let is_visible = |object: &v1::DamagedObject| {
             let owner = object.corpus.as_ref().or(object.ruleset.as_ref());
             request.tenant.is_empty() || owner.is_some_and(|key| key.tenant == request.tenant)
         };
-        let ledger = self.lock().ledger.clone().filter(|_| request.manifests_of_corpus == 0).map(describe_ledger);
+        let ledger = self.0.locked().ledger.clone().filter(|_| request.manifests_of_corpus == 0).map(describe_ledger);
         let others = found.into_iter().filter_map(|(object, problem)| describe(state, object, problem));
         let mut all = ledger.into_iter().chain(others).filter(is_visible);
         let objects: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
         v1::ListDamageResponse { total: (objects.len() + all.count()) as u64, objects }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

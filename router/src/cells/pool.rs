@@ -4,7 +4,7 @@
 //! flow-control window and stall all other calls. Watches would also use up the cell's limit of streams per connection.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -12,7 +12,7 @@ use protocol::Channel;
 use site::Connections;
 use tokio::time::Instant;
 use tonic::Status;
-use types::Name;
+use types::{Lock as _, Name};
 
 const MAX_IDLE: usize = 64;
 /// Maximum time that a connection may be idle and still be reused. A firewall may have silently dropped a connection
@@ -59,22 +59,18 @@ impl Pool {
     }
 
     fn take_idle(&self, address: &str) -> Option<Channel> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.locked();
         let expired = idle.partition_point(|connection| connection.since.elapsed() >= IDLE_TIMEOUT);
         idle.drain(..expired);
         let newest = idle.iter().rposition(|connection| connection.address == address)?;
         Some(idle.remove(newest).channel)
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         if self.is_healthy {
-            let mut idle = self.pool.idle();
+            let mut idle = self.pool.idle.locked();
             if idle.len() == MAX_IDLE {
                 idle.remove(0);
             }

@@ -2,12 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use tokio::time::Instant;
-use types::{RulesetId, RulesetVersion};
+use types::{Lock as _, RulesetId, RulesetVersion};
 
 /// Time after which an unused entry is released. Workers are not told when a ruleset is retired or moved.
 const MAX_IDLE: Duration = Duration::from_hours(24);
@@ -56,12 +56,12 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     }
 
     pub(super) fn get(&self, key: &K, user: User) -> Option<Arc<V>> {
-        self.lock().get(key, user)
+        self.inner.locked().get(key, user)
     }
 
     /// Inserts `value` unless the key is present. Returns the cached value, so that all callers share one copy.
     pub(super) fn insert(&self, key: K, user: User, weight: usize, value: V) -> Arc<V> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         if let Some(cached) = inner.get(&key, user) {
             return cached;
         }
@@ -84,7 +84,7 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     /// Records that a ruleset has reached `version`. If that is new, removes and returns the entries that only
     /// superseded versions have used, and those that have been idle for [`MAX_IDLE`].
     pub(super) fn release_superseded(&self, (ruleset, version): User, now: Instant) -> Vec<(K, Arc<V>)> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         let Inner { entries, newest, .. } = &mut *inner;
         if newest.get(&ruleset) >= Some(&version) {
             return Vec::new();
@@ -95,10 +95,6 @@ impl<K: Ord + Clone, V> Cache<K, V> {
                 && entry.users.iter().any(|(id, used)| newest.get(id) <= Some(used))
         };
         entries.extract_if(.., |_, entry| !is_needed(entry)).map(|(key, entry)| (key, entry.value)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner<K, V>> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,9 +10,7 @@ use std::{
 
 use corpus::Manifest;
 use protocol::v1;
-use types::{Digest, FileOrdinal, SegmentOrdinal};
-
-use super::lock;
+use types::{Digest, FileOrdinal, Lock as _, SegmentOrdinal};
 
 /// Maximum total length of the stored keys that one job reports, and of the unverified ones. Stored files beyond it are
 /// not backed off.
@@ -73,7 +71,7 @@ impl Changes {
         if self.confirm_only {
             return if is_awaited { Decision::Remove } else { Decision::Keep };
         }
-        let mut unreported = lock(&self.unreported);
+        let mut unreported = self.unreported.locked();
         if !is_awaited && self.backed_off.get(key).is_some_and(|allowed| allowed != version) {
             unreported.postponed.push(v1::FileVersion { key: key.to_vec(), version: version.to_owned() });
             return Decision::Keep;
@@ -88,12 +86,12 @@ impl Changes {
 
     /// Records that the job's new segments may hold the files of these `segments`, whose manifests are lost.
     pub(super) fn record_lost(&self, segments: impl Iterator<Item = SegmentOrdinal>) {
-        lock(&self.unreported).lost.extend(segments.map(|segment| segment.0));
+        self.unreported.locked().lost.extend(segments.map(|segment| segment.0));
     }
 
     /// Records files that must be checked again once the jobs that read their `segment` have ended.
     pub(super) fn record_unverified(&self, segment: SegmentOrdinal, mut keys: Vec<Vec<u8>>) {
-        let mut unreported = lock(&self.unreported);
+        let mut unreported = self.unreported.locked();
         unreported.unverified_bytes += keys.iter().map(Vec::len).sum::<usize>();
         if unreported.unverified_bytes > MAX_REPORTED_BYTES {
             keys = Vec::new();
@@ -103,7 +101,7 @@ impl Changes {
 
     /// Returns the old versions of the files in a new segment, or `None` if all its files are new.
     pub(super) fn replacements(&self, digest: &Digest, manifest: &Manifest) -> Option<v1::Replacements> {
-        let unreported = lock(&self.unreported);
+        let unreported = self.unreported.locked();
         let mut found = v1::Replacements { manifest: digest.as_bytes().to_vec(), ..v1::Replacements::default() };
         for (file, entry) in (0..).zip(&manifest.files) {
             let Some((segment, old)) = unreported.replaced.get(&entry.key) else { continue };
@@ -116,7 +114,7 @@ impl Changes {
 
     /// Returns the decisions since the last call, together with `replacements`. Returns `None` if there are neither.
     pub(super) fn take_report(&self, replacements: Vec<v1::Replacements>) -> Option<v1::FileChanges> {
-        let Unreported { stored, postponed, lost, unverified, .. } = &mut *lock(&self.unreported);
+        let Unreported { stored, postponed, lost, unverified, .. } = &mut *self.unreported.locked();
         let report = v1::FileChanges {
             replacements,
             stored: std::mem::take(stored),

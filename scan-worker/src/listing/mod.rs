@@ -29,7 +29,7 @@ mod whole;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -43,7 +43,7 @@ use telemetry::chain;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
-use types::{CorpusId, LeaseId, Mount, Skipped};
+use types::{CorpusId, LeaseId, Lock as _, Mount, Skipped};
 
 use crate::{
     job::Corpus,
@@ -222,7 +222,7 @@ impl Lister {
         }
         if released {
             self.headers.clear();
-            *lock(&self.summaries) = Default::default();
+            *self.summaries.locked() = Default::default();
             let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         }
     }
@@ -239,7 +239,7 @@ impl Lister {
     }
 
     fn indexes(&self) -> MutexGuard<'_, IndexCache> {
-        lock(&self.indexes)
+        self.indexes.locked()
     }
 }
 
@@ -287,8 +287,4 @@ async fn settle(lease: LeaseId, corpus: &str, session: &leader::Handle, outcome:
         debug!(%lease, reason = rejection, "listing result rejected");
     }
     JobEnd::from(answer)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

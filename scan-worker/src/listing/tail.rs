@@ -12,9 +12,9 @@ use std::{
 use corpus::{CatalogEntry, KeySpan, Manifest};
 use futures::TryStreamExt as _;
 use tokio::time::Instant;
-use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+use types::{Digest, FileOrdinal, Lock as _, SegmentDescriptor, SegmentOrdinal};
 
-use super::{Error, Lister, index, lock, segments::Segments};
+use super::{Error, Lister, index, segments::Segments};
 
 /// Memory limit for cached summaries of manifest keys, which take 4 bytes per file. It suffices even for a corpus of a
 /// billion files, because only segments that no catalog covers yet need a summary.
@@ -134,7 +134,7 @@ impl Lister {
         wanted: &Wanted<'_>,
         found: &mut (dyn FnMut(CatalogEntry) + Send),
     ) -> Result<Vec<SegmentOrdinal>, Error> {
-        let selected = lock(&self.summaries).select(segments, wanted);
+        let selected = self.summaries.locked().select(segments, wanted);
         let (mut manifests, mut lost) = (index::read_all(&self.store, selected), Vec::new());
         while let Some((ordinal, descriptor, manifest)) = manifests.try_next().await? {
             let Some(manifest) = manifest else {
@@ -142,7 +142,7 @@ impl Lister {
                 continue;
             };
             let summary = Summary::new(&manifest, wanted, Instant::now());
-            lock(&self.summaries).insert(descriptor.manifest, summary);
+            self.summaries.locked().insert(descriptor.manifest, summary);
             for (file, entry) in (0..).map(FileOrdinal).zip(manifest.files) {
                 if wanted.contains(&entry.key) && segments.is_live(ordinal, file) {
                     found(CatalogEntry::new(entry, ordinal, file, None));

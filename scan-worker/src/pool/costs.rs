@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use scanner::wire;
 use store::{CasResult, Store, keys};
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
-use types::{Digest, UnitCost, UnitCosts};
+use types::{Digest, Lock as _, UnitCost, UnitCosts};
 
 use super::{AnalyzedRules, Program};
 
@@ -71,7 +71,7 @@ fn add_files(costs: &mut BTreeMap<Digest, UnitCost>, units: Vec<Digest>, files: 
 impl Costs {
     /// Records the costs that a scanner reported for `files` files scanned with `program`.
     pub(crate) fn record(&self, program: &Program, files: usize, costs: &[wire::UnitCost]) {
-        let mut pending = self.lock();
+        let mut pending = self.0.locked();
         for part in &program.parts {
             let key = (part.from, part.to);
             if !pending.rulesets.contains_key(&key) {
@@ -94,7 +94,7 @@ impl Costs {
 
     /// Returns whether there are unwritten costs and the write interval has elapsed.
     pub fn is_write_due(&self) -> bool {
-        let pending = self.lock();
+        let pending = self.0.locked();
         pending.rulesets.values().any(|scanned| scanned.count > 0)
             && pending.last_write.is_none_or(|last_write| last_write.elapsed() >= WRITE_INTERVAL)
     }
@@ -114,7 +114,7 @@ impl Costs {
     }
 
     fn take(&self) -> BTreeMap<Digest, UnitCost> {
-        let mut pending = self.lock();
+        let mut pending = self.0.locked();
         pending.last_write = Some(Instant::now());
         let take = |scanned: &mut ScannedFiles| (mem::take(&mut scanned.units), mem::take(&mut scanned.count));
         let counts: Vec<_> = pending.rulesets.values_mut().map(take).collect();
@@ -126,7 +126,7 @@ impl Costs {
 
     /// Returns the units of the ruleset versions that have been used and are still cached.
     fn cached_units(&self) -> HashSet<Digest> {
-        let cached: Vec<_> = self.lock().rulesets.values().filter_map(|scanned| scanned.rules.upgrade()).collect();
+        let cached: Vec<_> = self.0.locked().rulesets.values().filter_map(|scanned| scanned.rules.upgrade()).collect();
         let mut units = HashSet::new();
         for part in cached {
             units.extend(part.units.snapshot().iter().map(|unit| unit.digest));
@@ -143,15 +143,11 @@ impl Costs {
         if unwritten.len() > MAX_UNITS {
             unwritten.retain(|_, cost| cost.ran > 0);
         }
-        let mut pending = self.lock();
+        let mut pending = self.0.locked();
         for (unit, cost) in mem::take(&mut pending.units) {
             unwritten.entry(unit).or_default().add(cost);
         }
         pending.units = unwritten;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingCosts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -214,7 +210,7 @@ mod tests {
         costs.record(&old, 2, &[]);
         drop(old);
         costs.record(&new, 3, &[]);
-        assert_eq!((old_rules.strong_count(), costs.lock().rulesets.len()), (0, 1));
+        assert_eq!((old_rules.strong_count(), costs.0.locked().rulesets.len()), (0, 1));
 
         let unwritten = costs.take();
         assert_eq!(unwritten, BTreeMap::from([(old_unit, files(2)), (new_unit, files(3))]));

@@ -5,12 +5,12 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use tokio::time::Instant;
-use types::FileOrdinal;
+use types::{FileOrdinal, Lock as _};
 
 /// Accounting for one job. Clones share the same totals.
 #[derive(Clone, Debug, Default)]
@@ -29,16 +29,16 @@ struct Totals {
 
 impl Meter {
     pub fn add_scanner_time(&self, time: Duration) {
-        let mut totals = self.lock();
+        let mut totals = self.0.locked();
         totals.scanners = totals.scanners.saturating_add(time);
     }
 
     pub fn add_time_in_pool(&self, time: Duration) {
-        self.lock().in_pool += time;
+        self.0.locked().in_pool += time;
     }
 
     pub(super) fn record_scanned(&self, file: FileOrdinal, size: u64) {
-        let mut totals = self.lock();
+        let mut totals = self.0.locked();
         if totals.scanned.insert(file) {
             totals.scanned_bytes = totals.scanned_bytes.saturating_add(size);
         }
@@ -46,7 +46,7 @@ impl Meter {
 
     /// Returns the number of files that have a result, and their total size.
     pub fn scanned(&self) -> (u32, u64) {
-        let totals = self.lock();
+        let totals = self.0.locked();
         (u32::try_from(totals.scanned.len()).unwrap_or(u32::MAX), totals.scanned_bytes)
     }
 
@@ -55,12 +55,8 @@ impl Meter {
     /// Time outside the scanner pool, such as waiting for storage, counts as the use of one scanner. A worker runs
     /// about one job per scanner, so a waiting job keeps one scanner idle.
     pub fn cost(&self, elapsed: Duration) -> Duration {
-        let totals = self.lock();
+        let totals = self.0.locked();
         totals.scanners.saturating_add(elapsed.saturating_sub(totals.in_pool))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Totals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

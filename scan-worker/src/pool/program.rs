@@ -2,11 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use rules::Units;
-use types::{Digest, Engine, RulesetSource};
+use types::{Digest, Engine, Lock as _, RulesetSource};
 
 use super::DraftCosts;
 
@@ -86,16 +86,16 @@ impl SharedUnits {
 
     /// Returns the units in their current state.
     pub fn snapshot(&self) -> Arc<Units> {
-        Arc::clone(&self.lock().units)
+        Arc::clone(&self.0.locked().units)
     }
 
     pub fn false_negative_count(&self) -> usize {
-        self.lock().false_negatives.len()
+        self.0.locked().false_negatives.len()
     }
 
     /// Disables the prefilter for the given `units`. Ignores units that are not in this set.
     pub fn disable_prefilter(&self, units: &BTreeSet<Digest>) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let is_new = |unit: &Digest| units.contains(unit) && !state.false_negatives.contains(unit);
         let added: Vec<_> = state.units.iter().map(|unit| unit.digest).filter(is_new).collect();
         if !added.is_empty() {
@@ -106,11 +106,7 @@ impl SharedUnits {
 
     /// Returns the units for which the prefilter is disabled.
     pub fn false_negatives(&self) -> BTreeSet<Digest> {
-        self.lock().false_negatives.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, UnitsState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked().false_negatives.clone()
     }
 }
 

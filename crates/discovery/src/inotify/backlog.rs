@@ -3,10 +3,11 @@
 
 use std::{
     collections::{HashSet, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use tokio::sync::Notify;
+use types::Lock as _;
 
 use crate::Changes;
 
@@ -30,7 +31,7 @@ struct Queue {
 
 impl Backlog {
     pub(super) fn push(&self, key: Vec<u8>) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.locked();
         if queue.keys.len() >= MAX_KEYS {
             queue.relist |= !queue.keys.contains(&key);
         } else if queue.keys.insert(key.clone()) {
@@ -41,7 +42,7 @@ impl Backlog {
 
     /// Requests a full listing.
     pub(super) fn relist(&self) {
-        self.lock().relist = true;
+        self.queue.locked().relist = true;
         self.changed.notify_one();
     }
 
@@ -57,17 +58,13 @@ impl Backlog {
     }
 
     fn take_now(&self, limit: usize) -> Changes {
-        let mut queue = self.lock();
+        let mut queue = self.queue.locked();
         let count = limit.min(queue.order.len());
         let keys: Vec<_> = queue.order.drain(..count).collect();
         for key in &keys {
             queue.keys.remove(key);
         }
         Changes { keys, objects: Vec::new(), relist: std::mem::take(&mut queue.relist) }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

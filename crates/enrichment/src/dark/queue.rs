@@ -3,12 +3,10 @@
 //! Enqueueing adds to a lookup's latency. To keep it cheap, all answers of a lookup are copied into one buffer instead
 //! of being allocated per key.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
 
 use tokio::sync::Notify;
+use types::Lock as _;
 
 use super::comparison::Reply;
 use crate::{Lookup, Variants, Version};
@@ -54,7 +52,7 @@ impl Queue {
     /// not contain [`Lookup::Unavailable`].
     pub(super) fn push(&self, mut answers: Vec<(&[u8], &Lookup)>, variants: Variants) -> usize {
         let offered = answers.len();
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let mut room = self.max_bytes.saturating_sub(state.bytes + CHUNK_OVERHEAD);
         answers.retain(|(key, lookup)| {
             let rest = room.checked_sub(size_of::<Entry>() + data_len(key, lookup));
@@ -72,12 +70,12 @@ impl Queue {
 
     /// Returns whether no answer is queued or being compared.
     pub(super) fn is_idle(&self) -> bool {
-        self.lock().bytes == 0
+        self.state.locked().bytes == 0
     }
 
     /// Waits until the queue has a chunk.
     pub(super) async fn wait(&self) {
-        while self.lock().chunks.is_empty() {
+        while self.state.locked().chunks.is_empty() {
             self.not_empty.notified().await;
         }
     }
@@ -85,7 +83,7 @@ impl Queue {
     /// Dequeues the oldest chunks until they total at least `keys` keys or the queue is empty. The chunks still count
     /// towards the size limit until they are passed to [`Self::release`].
     pub(super) fn take(&self, keys: usize) -> Vec<Chunk> {
-        let (mut state, mut chunks, mut taken) = (self.lock(), Vec::new(), 0);
+        let (mut state, mut chunks, mut taken) = (self.state.locked(), Vec::new(), 0);
         while taken < keys
             && let Some(chunk) = state.chunks.pop_front()
         {
@@ -97,11 +95,7 @@ impl Queue {
 
     pub(super) fn release(&self, chunks: Vec<Chunk>) {
         let bytes: usize = chunks.into_iter().map(|chunk| chunk.bytes()).sum();
-        self.lock().bytes -= bytes;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked().bytes -= bytes;
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::{future::ready, ops::Range, sync::Mutex};
 
+use types::Lock as _;
+
 use super::*;
-use crate::{clock::SystemClock, lock, testing::name};
+use crate::{clock::SystemClock, testing::name};
 
 fn facts(times: Range<u64>) -> Vec<v1::AccessFact> {
     times.map(|at_ms| v1::AccessFact { kind: "token".to_owned(), at_ms, ..v1::AccessFact::default() }).collect()
@@ -18,7 +20,7 @@ fn report(digest: &str) -> CellReport {
 async fn run(cells: &[(&str, &str, Range<u64>)]) -> Vec<String> {
     let log = Mutex::new(Vec::new());
     let call = |cell: &Name, request: v1::SyncAccessRequest| -> Reply<'static, v1::SyncAccessResponse> {
-        lock(&log).push(match request.facts.first() {
+        log.locked().push(match request.facts.first() {
             Some(first) => format!("send {cell} {} from {}", request.facts.len(), first.at_ms),
             None => format!("read {cell}"),
         });
@@ -28,7 +30,7 @@ async fn run(cells: &[(&str, &str, Range<u64>)]) -> Vec<String> {
     };
     let reports: BTreeMap<_, _> = cells.iter().map(|(cell, digest, _)| (name(cell), report(digest))).collect();
     let outcome = synchronize(&SystemClock::new(), &call, reports.iter().collect()).await;
-    let mut lines = lock(&log).clone();
+    let mut lines = log.locked().clone();
     lines.extend(outcome.err().map(|status| status.message().to_owned()));
     lines
 }

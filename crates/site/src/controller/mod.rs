@@ -18,12 +18,11 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::join3, stream::FuturesUnordered};
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use crate::{
     Placement, Site,
     clock::race,
-    lock,
     moves::{Driver, Tracker},
 };
 pub use health::{Health, MoveHealth, Totals};
@@ -83,18 +82,18 @@ impl Controller {
 
     /// Returns the state of the site, as this controller last saw it.
     pub fn health(&self) -> Health {
-        let moves = lock(&self.moves).iter().map(|(tenant, tracker)| (tenant.clone(), tracker.health())).collect();
-        Health { moves, ..lock(&self.health).clone() }
+        let moves = self.moves.locked().iter().map(|(tenant, tracker)| (tenant.clone(), tracker.health())).collect();
+        Health { moves, ..self.health.locked().clone() }
     }
 
     pub(crate) fn placement(&self) -> Option<Arc<Placement>> {
-        lock(&self.placement).clone()
+        self.placement.locked().clone()
     }
 
     pub(crate) fn set_placement(&self, placement: Placement) {
         let placement = Arc::new(placement);
-        let previous = lock(&self.placement).replace(Arc::clone(&placement));
-        let mut health = lock(&self.health);
+        let previous = self.placement.locked().replace(Arc::clone(&placement));
+        let mut health = self.health.locked();
         health.is_placement_readable = true;
         health.totals.count_closed_moves(&placement, previous.is_some());
     }
@@ -104,7 +103,7 @@ impl Controller {
             match self.site.placement().await {
                 Ok(Some(placement)) => self.set_placement(placement),
                 // The error is not logged here, because the reconciler reports it.
-                Ok(None) | Err(_) => lock(&self.health).is_placement_readable = false,
+                Ok(None) | Err(_) => self.health.locked().is_placement_readable = false,
             }
             self.site.clock.sleep(self.settings.poll).await;
         }
@@ -114,7 +113,7 @@ impl Controller {
         let mut reconciler = Reconciler::new(self.site.clone(), self.id.clone());
         loop {
             let (diagnosis, has_acted) = reconciler.pass().await;
-            lock(&self.health).update(diagnosis);
+            self.health.locked().update(diagnosis);
             let is_starting = self.placement().is_none();
             self.site
                 .clock
@@ -130,7 +129,7 @@ impl Controller {
             for (tenant, epoch, tracker) in self.track_new_moves() {
                 drivers.push(async move {
                     Driver { controller: self, tenant: &tenant, epoch, tracker: &tracker }.run().await;
-                    lock(&self.moves).remove(&tenant);
+                    self.moves.locked().remove(&tenant);
                 });
             }
             let finished =
@@ -142,7 +141,7 @@ impl Controller {
     /// Starts tracking each unfinished move that this controller is not yet tracking. Returns the tenant, epoch and
     /// tracker of each.
     fn track_new_moves(&self) -> Vec<(Tenant, u64, Arc<Tracker>)> {
-        let (placement, mut moves, mut new) = (self.placement(), lock(&self.moves), Vec::new());
+        let (placement, mut moves, mut new) = (self.placement(), self.moves.locked(), Vec::new());
         for (tenant, open) in placement.iter().flat_map(|placement| placement.open_moves()) {
             if !moves.contains_key(tenant) {
                 let tracker = Arc::new(Tracker::new(self.site.clone(), tenant.clone()));

@@ -3,9 +3,9 @@
 use std::{sync::Mutex, time::Duration};
 
 use tracing::warn;
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
-use crate::{MoveHealth, Site, Stage, lock, progress::Progress, transfer::BackfillProgress};
+use crate::{MoveHealth, Site, Stage, progress::Progress, transfer::BackfillProgress};
 
 /// Tracks the progress of a tenant move, whether this controller or another controller runs the move.
 pub(crate) struct Tracker {
@@ -31,11 +31,11 @@ impl Tracker {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        lock(&self.state).progress.clone()
+        self.state.locked().progress.clone()
     }
 
     pub(crate) fn health(&self) -> MoveHealth {
-        let state = lock(&self.state);
+        let state = self.state.locked();
         MoveHealth {
             stage: state.progress.stage,
             time_in_stage: self.site.clock.elapsed().saturating_sub(state.stage_since),
@@ -46,27 +46,27 @@ impl Tracker {
     /// Updates this tracker from a progress report. Used when another controller is running the move.
     pub(super) fn follow(&self, progress: Progress) {
         self.set_stage(progress.stage);
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         state.inherited_bytes = progress.bytes_copied;
         state.progress = progress;
     }
 
     pub(super) fn set_stage(&self, stage: Stage) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         if state.progress.stage != stage {
             (state.progress.stage, state.stage_since) = (stage, self.site.clock.elapsed());
         }
     }
 
     pub(super) fn set_error(&self, error: Option<String>) {
-        let previous = std::mem::replace(&mut lock(&self.state).progress.error, error.clone());
+        let previous = std::mem::replace(&mut self.state.locked().progress.error, error.clone());
         if let Some(error) = error.filter(|error| Some(error) != previous.as_ref()) {
             warn!(tenant = %self.tenant, error, "move is blocked");
         }
     }
 
     pub(super) fn record_backfill(&self, backfill: BackfillProgress) {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.locked();
         let progress = &mut state.progress;
         if backfill.objects_copied > progress.objects_copied {
             progress.error = None;
@@ -79,13 +79,13 @@ impl Tracker {
     /// Records the start of the write fence, the period in which the tenant accepts no writes. The period starts at the
     /// first attempt to freeze the tenant.
     pub(super) fn start_fence(&self) {
-        lock(&self.state).fence_since.get_or_insert(self.site.clock.elapsed());
+        self.state.locked().fence_since.get_or_insert(self.site.clock.elapsed());
     }
 
     /// Records that the target cell now serves the tenant. Returns how long writes were blocked, or `None` if this
     /// controller did not freeze the tenant.
     pub(super) fn end_fence(&self) -> Option<Duration> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         let duration = self.site.clock.elapsed().saturating_sub(state.fence_since?);
         Some(*state.fence.get_or_insert(duration))
     }

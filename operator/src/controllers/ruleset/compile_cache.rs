@@ -3,12 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use super::{compiler::CompileReport, sources::Rejection};
 
@@ -56,13 +56,13 @@ impl CompileCache {
     }
 
     pub(crate) fn checked(&self, name: &Name, spec_version: &SpecVersion) -> Option<Checked> {
-        locked(&self.checked).get(name).filter(|checked| checked.spec_version.as_ref() == Some(spec_version)).cloned()
+        self.checked.locked().get(name).filter(|checked| checked.spec_version.as_ref() == Some(spec_version)).cloned()
     }
 
     /// Returns the cached compiler report if the sources and options, as identified by `cache_key`, are unchanged.
     /// Other edits to the spec do not cause a cache miss.
     pub(crate) fn report(&self, name: &Name, cache_key: Digest) -> Option<Arc<CompileReport>> {
-        let checked = locked(&self.checked);
+        let checked = self.checked.locked();
         let entry = checked.get(name)?.rules.as_ref().ok()?;
         (entry.cache_key == cache_key).then(|| Arc::clone(&entry.report))
     }
@@ -70,7 +70,7 @@ impl CompileCache {
     /// Caches a result, unless a referenced ConfigMap changed during compilation. Obtain `since` from `change_count`
     /// before compiling.
     pub(crate) fn insert(&self, name: &Name, since: ChangeCount, checked: Checked) {
-        let mut entries = locked(&self.checked);
+        let mut entries = self.checked.locked();
         if self.change_count() == since {
             entries.insert(name.clone(), checked);
         }
@@ -78,7 +78,7 @@ impl CompileCache {
 
     /// Sets the ConfigMaps that a ruleset refers to.
     pub(crate) fn set_config_maps(&self, (namespace, name): &Name, maps: &BTreeSet<&str>) {
-        let mut readers = locked(&self.readers);
+        let mut readers = self.readers.locked();
         for ((_, map), names) in readers.iter_mut().filter(|((map_namespace, _), _)| map_namespace == namespace) {
             if !maps.contains(map.as_str()) {
                 names.remove(name);
@@ -92,11 +92,11 @@ impl CompileCache {
 
     /// Invalidates the cached results of the rulesets that refer to a changed ConfigMap, and returns their names.
     pub(crate) fn invalidate(&self, map: &Name) -> Vec<String> {
-        let names: Vec<_> = locked(&self.readers).get(map).into_iter().flatten().cloned().collect();
+        let names: Vec<_> = self.readers.locked().get(map).into_iter().flatten().cloned().collect();
         if names.is_empty() {
             return names; // Most ConfigMaps hold no rules, and some change every second.
         }
-        let mut checked = locked(&self.checked);
+        let mut checked = self.checked.locked();
         self.changes.fetch_add(1, Ordering::AcqRel);
         for name in &names {
             // Keep the compiler's result, because often only metadata changed.
@@ -110,20 +110,16 @@ impl CompileCache {
     /// Invalidates the cached results of all rulesets that use any ConfigMap, and returns those rulesets. Call this
     /// after the ConfigMap watch relists, because a relist does not report deleted ConfigMaps.
     pub(crate) fn invalidate_all(&self) -> BTreeSet<Name> {
-        let maps: Vec<Name> = locked(&self.readers).keys().cloned().collect();
+        let maps: Vec<Name> = self.readers.locked().keys().cloned().collect();
         let readers =
             |map: &Name| self.invalidate(map).into_iter().map(|name| (map.0.clone(), name)).collect::<Vec<_>>();
         maps.iter().flat_map(readers).collect()
     }
 
     pub(crate) fn remove(&self, name: &Name) {
-        locked(&self.checked).remove(name);
+        self.checked.locked().remove(name);
         self.set_config_maps(name, &BTreeSet::new());
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

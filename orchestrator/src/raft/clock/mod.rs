@@ -9,14 +9,11 @@ mod survey;
 mod tests;
 mod timekeeper;
 
-use std::{
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt, sync::Mutex};
 
 use protocol::v1;
 use tokio::sync::watch;
-use types::Timestamp;
+use types::{Lock as _, Timestamp};
 
 pub(crate) use survey::{Offset, Reading, Source, Survey, TOLERANCE_MS};
 pub(crate) use timekeeper::Timekeeper;
@@ -84,17 +81,17 @@ impl Clock {
 
     /// Returns a copy of the state that determines cluster time.
     pub(crate) fn timekeeper(&self) -> Timekeeper {
-        *lock(&self.timekeeper)
+        *self.timekeeper.locked()
     }
 
     pub(crate) fn set(&self, timekeeper: Timekeeper) {
-        *lock(&self.timekeeper) = timekeeper;
+        *self.timekeeper.locked() = timekeeper;
         self.is_known.send_replace(timekeeper.offset().is_some());
     }
 
     /// Returns the time for the next log entry. The result is never earlier than `latest`, the log's latest timestamp.
     pub(super) fn log_time(&self, latest: Timestamp) -> Timestamp {
-        let (uptime_ms, mut log) = (self.host.uptime_ms(), lock(&self.log));
+        let (uptime_ms, mut log) = (self.host.uptime_ms(), self.log.locked());
         let now = self.now().max(log.map(|log| log.time_at(uptime_ms))).unwrap_or_default();
         if latest > now {
             *log = Some(Offset::new(latest, uptime_ms));
@@ -104,7 +101,7 @@ impl Clock {
 
     /// Forgets the log's time, because the log may have been rewound.
     pub(super) fn reset_log_time(&self) {
-        *lock(&self.log) = None;
+        *self.log.locked() = None;
     }
 }
 
@@ -112,10 +109,6 @@ impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Clock").field("timekeeper", &self.timekeeper()).finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads the system clock.

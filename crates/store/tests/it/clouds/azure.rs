@@ -3,10 +3,9 @@
 //! Based on <https://learn.microsoft.com/en-us/rest/api/storageservices/blob-service-rest-api>, its error codes, and
 //! <https://azure.github.io/azure-workload-identity/docs/>.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
+
+use types::Lock as _;
 
 use super::{
     CONTENT, UNUSUAL_KEY,
@@ -46,7 +45,7 @@ pub(super) fn start() -> String {
         if request.header("authorization") != format!("Bearer {TOKEN}") || request.header("x-ms-version").is_empty() {
             return Reply::error(401, "NoAuthenticationInformation");
         }
-        container.lock().unwrap_or_else(PoisonError::into_inner).respond(request)
+        container.locked().respond(request)
     })
 }
 

@@ -4,10 +4,9 @@
 //! <https://cloud.google.com/storage/docs/request-preconditions>, <https://cloud.google.com/storage/docs/transcoding>
 //! and <https://cloud.google.com/kubernetes-engine/docs/concepts/workload-identity>.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
+
+use types::Lock as _;
 
 use super::{
     CONTENT, UNUSUAL_KEY,
@@ -42,7 +41,7 @@ pub(super) fn start() -> String {
         if request.header("authorization") != format!("Bearer {TOKEN}") {
             return Reply::error(401, "AuthenticationRequired");
         }
-        bucket.lock().unwrap_or_else(PoisonError::into_inner).respond(request)
+        bucket.locked().respond(request)
     })
 }
 

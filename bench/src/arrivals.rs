@@ -8,8 +8,8 @@ use futures::future::try_join_all;
 use protocol::client::channel;
 use protocol::v1::{self, discovery_client::DiscoveryClient};
 use testcluster::{Deadline, S3Server, eventually};
+use testkit::receiver::Receiver;
 
-use crate::alerts::receiver::Receiver;
 use crate::cluster::Cluster;
 use crate::scheduler::control;
 
@@ -35,7 +35,7 @@ impl Arrivals<'_> {
         let mut times = Vec::new();
         eventually("every alert has arrived", Deadline::after(TIMEOUT), || {
             for alert in self.receiver.take() {
-                let body = String::from_utf8_lossy(&alert.body);
+                let body = alert.body;
                 for (_, sent_at) in waiting.extract_if(.., |(key, _)| body.contains(key.as_str())) {
                     times.push(alert.arrived_at.duration_since(sent_at)?.as_secs_f64() * 1e3);
                 }

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
+use testkit::receiver::Receiver;
 
-use crate::alerts::receiver::Receiver;
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::measure::percentile;
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let (receiver, mut rows) = (Receiver::start()?, Vec::new());
+    let (receiver, mut rows) = (Receiver::start(), Vec::new());
     for &files in &args.files {
         let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
         let cluster = start(dir.path(), files, &receiver)?;
@@ -70,7 +70,7 @@ fn start(dir: &Path, files: u32, receiver: &Receiver) -> Result<Cluster> {
     let cluster = Cluster::start(machine::cores()?, &[])?;
     cluster.dragnet(&["corpus", "add", "files", &root.to_string_lossy(), "--events", "inotify"])?;
     cluster.dragnet(&["rules", "push", &rules.to_string_lossy()])?;
-    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url(), "--batch-size", "1"])?;
+    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url("/accept"), "--batch-size", "1"])?;
     wait_for(&cluster, &["receipt", "live"], |receipt| receipt["clean"] == files)?;
     // Starting the inotify watch triggers a second listing, so wait for that listing too.
     wait_for(&cluster, &["corpus", "list"], is_quiet)?;
@@ -138,7 +138,7 @@ fn measure_latencies(cluster: &Cluster, dir: &Path, files: u32, samples: u32, re
     wait_for(cluster, &["alerts", "show", "live"], |shown| shown["receipt"]["delivered"] == samples)?;
     let requests = receiver.take();
     let latency = |(name, written_at): (String, SystemTime)| -> Result<f64> {
-        let alert = requests.iter().find(|request| String::from_utf8_lossy(&request.body).contains(&name));
+        let alert = requests.iter().find(|request| request.body.contains(&name));
         let alert = alert.with_context(|| format!("no alert for {name} arrived"))?;
         Ok(alert.arrived_at.duration_since(written_at)?.as_secs_f64() * 1e3)
     };

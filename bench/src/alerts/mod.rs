@@ -3,8 +3,6 @@
 //! The baseline (the peer) is a plain HTTP client that resends the request bodies that Dragnet sent. Unlike Dragnet, it
 //! does not read findings, format or sign alerts, or commit its progress.
 
-pub(crate) mod receiver;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,12 +11,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use testkit::receiver::{Behaviour, Receiver, Request};
 
-use self::receiver::{Receiver, Request};
 use crate::cluster::Cluster;
 use crate::findings::corpus;
 use crate::machine;
-use crate::measure::{anonymous_memory, peak_memory, percentile};
+use crate::measure::{anonymous_memory, peak_memory, percentile, timed};
 use crate::report::{Better, Report, Row};
 
 const TARGET_LATENCY_MS: f64 = 1000.0;
@@ -51,7 +49,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let receiver = Receiver::start()?;
+    let receiver = Receiver::start();
+    receiver.set("/refuse", Behaviour::Status(503));
     let mut rows = vec![measure_latency(&receiver, args.samples)?];
 
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
@@ -87,7 +86,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 fn start_with_backlog(receiver: &Receiver, rules: &Path, dirs: &[PathBuf], findings: u32) -> Result<Cluster> {
     println!("hunting for {findings} findings while the receiver is unavailable");
     let cluster = Cluster::start(machine::cores()?, &[])?;
-    cluster.dragnet(&["alerts", "add", "down", "--url", &receiver.unavailable_url()])?;
+    cluster.dragnet(&["alerts", "add", "down", "--url", &receiver.url("/refuse")])?;
     cluster.sweep("bench", rules, &cluster.add_corpora("files", dirs)?)?;
     wait_for(&cluster, "down", "pending", findings)?;
     Ok(cluster)
@@ -109,7 +108,7 @@ fn measure_latency(receiver: &Receiver, samples: u32) -> Result<Row> {
     let cluster = Cluster::start(machine::cores()?, &[])?;
     cluster.dragnet(&["corpus", "add", "files", &files.to_string_lossy(), "--list-every", "100ms"])?;
     cluster.dragnet(&["rules", "push", &rules.to_string_lossy()])?;
-    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url(), "--batch-size", "1"])?;
+    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url("/accept"), "--batch-size", "1"])?;
     for number in 0..samples {
         let staged = dir.path().join("staged");
         fs::write(&staged, format!("needle {number}"))?;
@@ -119,13 +118,13 @@ fn measure_latency(receiver: &Receiver, samples: u32) -> Result<Row> {
     wait_for(&cluster, "live", "delivered", samples)?;
     let requests = receiver.take();
     let ours = requests.iter().map(latency).collect::<Result<_>>()?;
-    let [ours, peer] = [ours, receiver.repost(requests)?].map(p95_ms);
+    let [ours, peer] = [ours, repost(receiver, requests)?].map(p95_ms);
     let row = Row::against_peer("committed finding to webhook, p95", "ms", ours, peer, Better::Lower);
     Ok(row.with_ours_below(TARGET_LATENCY_MS))
 }
 
 fn latency(request: &Request) -> Result<Duration> {
-    let alert: Value = serde_json::from_slice(&request.body)?;
+    let alert: Value = serde_json::from_str(&request.body)?;
     let committed_at: jiff::Timestamp = alert["timestamp"].as_str().context("an alert has no timestamp")?.parse()?;
     Ok(request.arrived_at.duration_since(committed_at.into()).unwrap_or_default())
 }
@@ -142,7 +141,7 @@ fn measure_throughput(cluster: &Cluster, receiver: &Receiver, findings: u32, for
     // A signing secret is also a valid Splunk token.
     let secret = tempfile::NamedTempFile::new()?;
     fs::write(&secret, outbound::generate_signing_secret().expose())?;
-    let (url, size, secret_file) = (receiver.url(), batch.to_string(), secret.path().to_string_lossy());
+    let (url, size, secret_file) = (receiver.url("/accept"), batch.to_string(), secret.path().to_string_lossy());
     let options = ["--url", &url, "--format", format, "--batch-size", &size, "--secret-file", &secret_file];
     cluster.dragnet(&[&["alerts", "add", "fast", "--paused"], &options[..]].concat())?;
     cluster.dragnet(&["alerts", "replay", "fast"])?;
@@ -156,7 +155,7 @@ fn measure_throughput(cluster: &Cluster, receiver: &Receiver, findings: u32, for
     let ours = requests.last().context("no request arrived")?.arrived_at.duration_since(started)?;
     let arrived = distinct_findings(&requests)?;
     ensure!(arrived == findings as usize, "{arrived} of {findings} findings arrived as {format}");
-    let peer: Duration = receiver.repost(requests)?.iter().sum();
+    let peer: Duration = repost(receiver, requests)?.iter().sum();
     let [ours, peer] = [ours, peer].map(|time| f64::from(findings) / time.as_secs_f64());
     let row = Row::against_peer(&format!("{format}, {batch} per request"), "findings/s", ours, peer, Better::Higher);
     Ok(if batch > 1 { row.with_ours_at_least(TARGET_FINDINGS_PER_SECOND) } else { row })
@@ -166,7 +165,7 @@ fn measure_throughput(cluster: &Cluster, receiver: &Receiver, findings: u32, for
 fn distinct_findings(requests: &[Request]) -> Result<usize> {
     let mut ids = BTreeSet::new();
     for request in requests {
-        ids.extend(str::from_utf8(&request.body)?.split("&finding=").skip(1).filter_map(|rest| rest.get(..32)));
+        ids.extend(request.body.split("&finding=").skip(1).filter_map(|rest| rest.get(..32)));
     }
     Ok(ids.len())
 }
@@ -182,4 +181,18 @@ fn wait_for(cluster: &Cluster, destination: &str, counter: &str, expected: u32) 
         sleep(POLL_INTERVAL);
     }
     anyhow::bail!("timed out waiting until {expected} alerts are {counter}: {shown}")
+}
+
+/// Resends the bodies of `requests` sequentially over one connection, as the baseline for alert delivery. Returns the
+/// duration of each request.
+fn repost(receiver: &Receiver, requests: Vec<Request>) -> Result<Vec<Duration>> {
+    let (client, url) = (reqwest::Client::builder().no_proxy().build()?, receiver.url("/accept"));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let send = |request: Request| {
+        let request = client.post(&url).header("content-type", "application/json").body(request.body);
+        Ok(timed(|| Ok(runtime.block_on(async { request.send().await })?.error_for_status()?))?.1)
+    };
+    let times = requests.into_iter().map(send).collect();
+    receiver.take();
+    times
 }

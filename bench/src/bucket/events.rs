@@ -1,12 +1,12 @@
 //! Measures the time from an object's event to its alert at a webhook, and the time to read those findings.
 
 use anyhow::{Result, ensure};
+use testkit::receiver::Receiver;
 
 use super::results::Results;
 use super::setup::{RULESET, Setup, first_hunt};
 use super::workloads::{BUCKET, MARKER};
 use super::{CLOUD_MS, DELAYS_MS};
-use crate::alerts::receiver::Receiver;
 use crate::arrivals::{Arrivals, CORPUS};
 use crate::cluster::Cluster;
 use crate::measure::{percentile, timed};
@@ -16,7 +16,7 @@ const TARGET_LATENCY_MS: f64 = 1000.0;
 const SAMPLES: u32 = 40;
 
 pub(super) fn measure(setup: &Setup, results: &mut Results) -> Result<()> {
-    let receiver = Receiver::start()?;
+    let receiver = Receiver::start();
     for delay_ms in DELAYS_MS {
         let prefix = format!("{CORPUS}/{delay_ms}");
         let cluster = start(setup, &prefix, &receiver)?;
@@ -42,6 +42,6 @@ fn start(setup: &Setup, prefix: &str, receiver: &Receiver) -> Result<Cluster> {
     setup.server.put(&format!("{prefix}/clean"), b"hay")?;
     let cluster = setup.start_cluster(&setup.first_rule)?;
     first_hunt(&cluster, CORPUS, &format!("s3://{BUCKET}/{prefix}"), &["--events", "webhook", "--no-compaction"], 1)?;
-    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url(), "--batch-size", "1"])?;
+    cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url("/accept"), "--batch-size", "1"])?;
     Ok(cluster)
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use service::clock::unix_millis;
 use testcluster::{Deadline, RequestKind, eventually};
+use testkit::receiver::Receiver;
 
 use super::bucket::{self, Bucket, Requests};
 use super::{Measure, NO_GROWTH};
-use crate::alerts::receiver::Receiver;
 use crate::arrivals::{self, Arrivals};
 use crate::cluster::{Cluster, Corpora};
 use crate::findings::server::Server;
@@ -48,7 +48,7 @@ struct Setup<'s> {
 pub(super) fn measure(segments: u32) -> Result<Vec<Measure>> {
     println!("{segments} segments: first scan");
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
-    let (bucket, receiver) = (Bucket::start()?, Receiver::start()?);
+    let (bucket, receiver) = (Bucket::start()?, Receiver::start());
     let setup = Setup::new(&bucket, &receiver, dir.path(), segments)?;
     bucket.set_delayed(true);
     println!("{segments} segments: updates");
@@ -74,7 +74,7 @@ impl<'s> Setup<'s> {
         ensure!(receipt.matched == u64::from(segments), "expected {segments} matched files: {receipt:?}");
         bucket.wait_for_background_work(&cluster)?;
 
-        cluster.dragnet(&["alerts", "add", "hook", "--url", &receiver.url()])?;
+        cluster.dragnet(&["alerts", "add", "hook", "--url", &receiver.url("/accept")])?;
         let inbox = Server::start(cluster.address(), &dir.join("web"))?;
         inbox.wait_for_index()?;
         let arrivals = Arrivals { server, prefix: arrivals::CORPUS, marker: MARKER, receiver };

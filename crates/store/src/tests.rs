@@ -7,12 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use object_store::{BackoffConfig, RetryConfig};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpListener,
-    sync::OnceCell,
-    task::JoinSet,
-};
+use testbucket::s3;
+use testkit::server::{self, After, Reply, Request};
+use tokio::sync::OnceCell;
 use url::Url;
 
 use crate::{
@@ -40,65 +37,28 @@ fn prefixed_settings_without_keys_use_the_workload_identity() {
     assert_eq!(select_prefixed(pairs(&env), "Y_"), pairs(&env), "no variable has this prefix");
 }
 
-/// The server's behaviour after it writes a response.
-#[derive(Clone, Copy)]
-enum AfterResponse {
-    Close,
-    /// Keep the connection open without sending anything.
-    Stall,
-}
-
 struct Server {
     store: Store,
-    requests: Arc<Mutex<Vec<String>>>,
-    _tasks: JoinSet<()>,
+    requests: Arc<Mutex<Vec<Request>>>,
+    _server: server::Server,
 }
 
 impl Server {
-    /// Starts a server that passes each raw request to `respond`. The client's own retries are disabled.
-    async fn start(respond: impl Fn(&str) -> (Vec<u8>, AfterResponse) + Send + Sync + 'static) -> Self {
-        Self::with_read_timeout("2m", respond).await
+    /// Starts a server that passes each request to `respond`. The client's own retries are disabled.
+    fn start(respond: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Self {
+        Self::with_read_timeout("2m", respond)
     }
 
-    async fn with_read_timeout(
-        timeout: &str,
-        respond: impl Fn(&str) -> (Vec<u8>, AfterResponse) + Send + Sync + 'static,
-    ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    fn with_read_timeout(timeout: &str, respond: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> Self {
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let mut tasks = JoinSet::new();
         let log = Arc::clone(&requests);
-        tasks.spawn(async move {
-            let mut stalled = Vec::new();
-            loop {
-                let (mut connection, _) = listener.accept().await.unwrap();
-                let mut request = Vec::new();
-                while !request.ends_with(b"\r\n\r\n") {
-                    request.push(connection.read_u8().await.unwrap());
-                }
-                let request = String::from_utf8(request).unwrap().to_ascii_lowercase();
-                let length = request.split_once("content-length: ").map(|(_, rest)| rest.split_once('\r').unwrap().0);
-                let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-                connection.read_exact(&mut body).await.unwrap();
-                let (bytes, then) = respond(&request);
-                log.lock().unwrap().push(request);
-                connection.write_all(&bytes).await.unwrap();
-                match then {
-                    AfterResponse::Close => drop(connection),
-                    AfterResponse::Stall => stalled.push(connection),
-                }
-            }
+        let server = server::Server::start(move |request| {
+            log.lock().unwrap().push(request.clone());
+            respond(request)
         });
-        let options = [
-            ("aws_endpoint", endpoint.as_str()),
-            ("aws_allow_http", "true"),
-            ("aws_region", "us-east-1"),
-            ("aws_access_key_id", "key"),
-            ("aws_secret_access_key", "secret"),
-            ("aws_read_timeout", timeout),
-        ];
-        let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+        let endpoint = format!("http://{}", server.address);
+        let options = s3::environment(server.address).into_iter().chain([("AWS_READ_TIMEOUT", timeout.to_owned())]);
+        let options = options.map(|(name, value)| (name.to_lowercase(), value)).collect();
         let no_retries = RetryConfig { max_retries: 0, backoff: BackoffConfig::default(), ..RetryConfig::default() };
         let builder = builder(&Url::parse("s3://bucket").unwrap(), options).unwrap().with_retry(no_retries);
         let objects = Box::new(key_escaping::connect(builder).unwrap());
@@ -115,7 +75,7 @@ impl Server {
         Self {
             store: Store { inner: Arc::new(inner), probes_before_write: false, marker: None },
             requests,
-            _tasks: tasks,
+            _server: server,
         }
     }
 
@@ -129,16 +89,16 @@ impl Server {
     }
 }
 
-fn response(status: &str, headers: &str, body: &[u8]) -> Vec<u8> {
-    let head = format!("HTTP/1.1 {status}\r\netag: {ETAG}\r\nconnection: close\r\n{headers}\r\n");
-    [head.as_bytes(), body].concat()
+fn response(status: u16, body: impl Into<Vec<u8>>) -> Reply {
+    Reply::new(status, body).with("etag", ETAG).with("connection", "close").then(After::Close)
 }
 
 #[tokio::test]
 async fn tolerates_malformed_response_headers() {
-    let headers =
-        "x-amz-meta-filename: übung.exe\r\nlast-modified: yesterday\r\ncontent-type: größe\r\ncontent-length: 7\r\n";
-    let server = Server::start(move |_| (response("200 OK", headers, b"content"), AfterResponse::Close)).await;
+    let server = Server::start(|_| {
+        let reply = response(200, "content").with("x-amz-meta-filename", "übung.exe");
+        reply.with("last-modified", "yesterday").with("content-type", "größe")
+    });
     assert_eq!(server.read(7).await, b"content");
     assert_eq!(server.store.get("file").await.unwrap(), "content");
     assert_eq!(server.store.get_versioned("file").await.unwrap().unwrap().0, "content");
@@ -151,11 +111,9 @@ async fn listing_and_stat_report_the_same_modification_time() {
     let server = Server::start(|request| {
         let page = "<ListBucketResult><Contents><Key>lists/a</Key><LastModified>2026-11-22T20:15:07.250Z</LastModified>\
              <ETag>\"one\"</ETag><Size>7</Size></Contents></ListBucketResult>";
-        let (length, body) = if request.starts_with("head") { (7, "") } else { (page.len(), page) };
-        let headers = format!("last-modified: Sun, 22 Nov 2026 20:15:07 GMT\r\ncontent-length: {length}\r\n");
-        (response("200 OK", &headers, body.as_bytes()), AfterResponse::Close)
+        let body = if request.method == "HEAD" { "content" } else { page };
+        response(200, body).with("last-modified", "Sun, 22 Nov 2026 20:15:07 GMT")
     });
-    let server = server.await;
     let store = &server.store;
     let listed = store.list_with_times("lists").next().await.unwrap().unwrap();
     let head = store.stat("lists/a").await.unwrap().unwrap();
@@ -165,14 +123,8 @@ async fn listing_and_stat_report_the_same_modification_time() {
 
 #[tokio::test]
 async fn listing_skips_directory_placeholders() {
-    let object = |(key, bytes)| {
-        let at = "<LastModified>2026-12-01T00:00:00.000Z</LastModified><ETag>x</ETag>";
-        format!("<Contents><Key>{key}</Key>{at}<Size>{bytes}</Size></Contents>")
-    };
-    let objects: String = [("day=1/", 0), ("day=1/_empty", 0), ("day=1/part.csv", 7), ("odd/", 3)].map(object).concat();
-    let page = format!("<ListBucketResult><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>");
-    let length = format!("content-length: {}\r\n", page.len());
-    let server = Server::start(move |_| (response("200 OK", &length, page.as_bytes()), AfterResponse::Close)).await;
+    let objects = [("day=1/", 0), ("day=1/_empty", 0), ("day=1/part.csv", 7), ("odd/", 3)];
+    let server = Server::start(move |_| s3::listing(objects.map(|(key, bytes)| (key, bytes, "x".to_owned())), None));
     let listed = server.store.list_all().await.unwrap();
     let keys: Vec<_> = listed.iter().map(|object| key_escaping::unescape(&object.key)).collect();
     assert_eq!(keys, ["day=1/_empty", "day=1/part.csv", "odd/"]);
@@ -181,53 +133,51 @@ async fn listing_skips_directory_placeholders() {
 #[tokio::test]
 async fn accepts_responses_without_content_length() {
     let chunks = b"4\r\ncont\r\n3\r\nent\r\n0\r\n\r\n";
-    let server = Server::start(|request| {
-        let (status, range) = match request.contains("range: ") {
-            true => ("206 Partial Content", "content-range: bytes 2-8/100\r\n"),
-            false => ("200 OK", ""),
+    let server = Server::start(move |request| {
+        let reply = match request.header("range") {
+            "" => response(200, chunks),
+            _ => response(206, chunks).with("content-range", "bytes 2-8/100"),
         };
-        (response(status, &format!("transfer-encoding: chunked\r\n{range}"), chunks), AfterResponse::Close)
+        reply.with("transfer-encoding", "chunked")
     });
-    let server = server.await;
     assert_eq!(server.read(7).await, b"content");
     assert_eq!(server.store.get("file").await.unwrap(), "content");
     assert_eq!(server.store.get_range("file", 2..9).await.unwrap(), "content");
 }
 
 /// Responds with only 10 bytes of the 100-byte object per request.
-fn partial_response(content: &[u8], request: &str) -> Vec<u8> {
-    let range = request.split_once("range: bytes=").map(|(_, rest)| rest.split_once('-').unwrap().0);
+fn partial_response(content: &[u8], request: &Request) -> Reply {
+    let range = request.header("range").strip_prefix("bytes=").map(|rest| rest.split_once('-').unwrap().0);
     let start: usize = range.map_or(0, |start| start.parse().unwrap());
     let (end, all) = (content.len() - 1, content.len());
-    let headers = format!("content-length: {}\r\ncontent-range: bytes {start}-{end}/{all}\r\n", all - start);
-    let status = if range.is_some() { "206 Partial Content" } else { "200 OK" };
-    response(status, &headers, &content[start..all.min(start + 10)])
+    response(if range.is_some() { 206 } else { 200 }, &content[start..all.min(start + 10)])
+        .with("content-length", (all - start).to_string())
+        .with("content-range", format!("bytes {start}-{end}/{all}"))
 }
 
 #[tokio::test]
 async fn download_resumes_while_it_makes_progress() {
-    for then in [AfterResponse::Close, AfterResponse::Stall] {
+    for then in [After::Close, After::Stall] {
         let content: Vec<u8> = (0..100).collect();
         let sent = content.clone();
-        let respond = move |request: &str| {
-            (partial_response(&sent, request), if request.contains("bytes=50-") { then } else { AfterResponse::Close })
+        let respond = move |request: &Request| {
+            let is_halfway = request.header("range").starts_with("bytes=50-");
+            partial_response(&sent, request).then(if is_halfway { then } else { After::Close })
         };
-        let server = Server::with_read_timeout(STALL_TIMEOUT, respond).await;
+        let server = Server::with_read_timeout(STALL_TIMEOUT, respond);
         assert_eq!(server.read(100).await, content);
         let requests = server.requests.lock().unwrap();
         assert_eq!(requests.len(), 10);
-        assert!(requests.iter().all(|request| request.contains(&format!("if-match: {ETAG}"))), "{requests:?}");
+        assert!(requests.iter().all(|request| request.header("if-match") == ETAG), "{requests:?}");
     }
 }
 
 #[tokio::test]
 async fn resumed_download_rejects_another_version_if_the_server_ignores_if_match() {
     let server = Server::start(|request| {
-        let etag = if request.contains("range: bytes=") { "\"two\"" } else { ETAG };
-        let response = String::from_utf8(partial_response(&[b'a'; 20], request)).unwrap();
-        (response.replace(ETAG, etag).into_bytes(), AfterResponse::Close)
-    })
-    .await;
+        let etag = if request.headers.contains_key("range") { "\"two\"" } else { ETAG };
+        partial_response(&[b'a'; 20], request).with("etag", etag)
+    });
     let entry = Entry { key: "file".to_owned(), bytes: 20, etag: ETAG.to_owned(), modified_secs: 0 };
     let Read::Content(chunks) = server.store.read_if_unchanged(&entry).await.unwrap() else { panic!("no content") };
     assert!(matches!(resume::collect(chunks).await, Err(Error::NotFound { .. })));
@@ -235,8 +185,8 @@ async fn resumed_download_rejects_another_version_if_the_server_ignores_if_match
 
 #[tokio::test]
 async fn stalled_download_fails() {
-    let stall = |_: &str| (response("200 OK", "content-length: 9\r\n", b""), AfterResponse::Stall);
-    let server = Server::with_read_timeout(STALL_TIMEOUT, stall).await;
+    let stall = |_: &Request| response(200, "").with("content-length", "9").then(After::Stall);
+    let server = Server::with_read_timeout(STALL_TIMEOUT, stall);
     let error = server.store.get("file").await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(server.requests.lock().unwrap().len(), 1);

@@ -1,6 +1,8 @@
 //! A bucket for tests that counts requests, and can hold them until several are in flight.
 //!
-//! Holding requests shows that code overlaps them, without measuring any time.
+//! Holding requests shows that code overlaps them, without measuring any time. [`s3`] has a server with faults.
+
+pub mod s3;
 
 use std::{fmt, sync::Arc};
 

@@ -1,15 +1,11 @@
 //! Tests `dragnet up --storage`.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::{TcpListener, TcpStream},
-    os::unix::fs::PermissionsExt as _,
-    path::Path,
-    thread,
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use testkit::free_ports;
+use testkit::{
+    free_ports,
+    server::{self, Reply, Request},
+};
 
 use crate::cluster::{Cluster, dragnet, eventually, stderr};
 
@@ -18,20 +14,8 @@ const SECRET: &str = "dummy-secret";
 
 /// Starts an S3 server that answers every request with `status` and an empty listing, and returns its URL.
 fn serve(status: u16) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    thread::spawn(move || listener.incoming().flatten().for_each(|connection| respond(&connection, status)));
-    url
-}
-
-fn respond(mut connection: &TcpStream, status: u16) {
-    let mut reader = BufReader::new(connection);
-    let headers: Vec<_> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let length = headers.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
-    _ = reader.read_exact(&mut vec![0; length.unwrap_or(0)]);
-    let body = "<ListBucketResult></ListBucketResult>";
-    let headers = format!("Connection: close\r\nETag: \"1\"\r\nContent-Length: {}\r\n", body.len());
-    _ = write!(connection, "HTTP/1.1 {status} -\r\n{headers}\r\n{body}");
+    let respond = move |_: &Request| Reply { status, ..testbucket::s3::listing([], None) }.with("etag", "\"1\"");
+    format!("http://{}", server::serve(respond))
 }
 
 fn environment(endpoint: &str) -> [(&str, &str); 4] {

@@ -3,12 +3,12 @@
 use std::{fs, path::Path, process::Command};
 
 use protocol::v1::{self, FileException};
+use testbucket::s3::S3;
 use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveTotals, Digest, SegmentArchives};
 
 use crate::{
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, Results, Segment, target},
-    s3::S3,
     work_stealing::{LAST, Stalled, numbered},
 };
 
@@ -42,7 +42,7 @@ pub(crate) fn pack(dir: &Path, script: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn object_with_gzip_content_encoding_has_findings_for_its_text() {
-    let s3 = S3::start().await;
+    let s3 = S3::start();
     let fixture = Fixture::with_bucket(s3.environment(), "s3://files").await;
     let stored = pack(fixture.dir.path(), "gzip < text");
     s3.put("site.js", &stored);

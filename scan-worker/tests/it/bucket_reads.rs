@@ -3,12 +3,12 @@
 use std::process::Command;
 
 use protocol::v1;
+use testbucket::s3::S3;
 
 use crate::{
     archives::{self, run},
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, Segment, delta, target},
-    s3::S3,
 };
 
 const SMALL_PHP: &str =
@@ -17,7 +17,7 @@ const LARGE: &str = "rule large { condition: filesize > 1000 }";
 
 /// Lists a bucket with 4 objects, and returns their total size. One is an archive whose member matches `SMALL_PHP`.
 async fn fixture(variables: &[(&'static str, &str)]) -> (Fixture, S3, Segment, u64) {
-    let s3 = S3::start().await;
+    let s3 = S3::start();
     let mut environment = s3.environment();
     environment.extend(variables.iter().map(|(name, value)| (*name, (*value).to_owned())));
     let fixture = Fixture::with_bucket(environment, "s3://files").await;

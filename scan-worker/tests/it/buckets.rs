@@ -1,21 +1,18 @@
 //! Corpora in a mock bucket: short pages, unusual keys and failures. See `real_bucket` for the rest.
 
-use axum::http::StatusCode;
 use corpus::Manifest;
 use protocol::v1::{self, FileException, ruleset_result::Verdict, settle_listing::Result as Listed};
 use store::keys;
+use testbucket::s3::S3;
 use types::Digest;
 
-use crate::{
-    fixture::{Fixture, Segment, target},
-    s3::S3,
-};
+use crate::fixture::{Fixture, Segment, target};
 
 pub(crate) const MARKER_RULE: &str = r#"rule marked { strings: $a = "find me" condition: $a }"#;
 
 /// Starts a worker whose corpus is a bucket with a dozen objects, plus some that are not part of the corpus.
 async fn fixture() -> (Fixture, S3) {
-    let s3 = S3::start().await;
+    let s3 = S3::start();
     for number in 0..12 {
         s3.put(&format!("in/dir-{}/f{number}", number % 3), format!("file {number}"));
     }
@@ -81,11 +78,11 @@ async fn object_errors_are_unreadable_and_credential_errors_are_transient() {
     let rules = fixture.rules(1, MARKER_RULE).await;
     let refuse = |status, code| s3.bucket().refused.insert("in/dir-0/f0".to_owned(), (status, code));
 
-    refuse(StatusCode::BAD_REQUEST, "InvalidRequest"); // encrypted with a customer-provided key
+    refuse(400, "InvalidRequest"); // encrypted with a customer-provided key
     let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!(results.excepted(1, &segment), [("dir-0/f0".to_owned(), FileException::Unreadable)].into());
 
-    refuse(StatusCode::FORBIDDEN, "InvalidObjectState");
+    refuse(403, "InvalidObjectState");
     let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     let reason = "the object is archived; restore it first: 403 Forbidden (InvalidObjectState)".to_owned();
     assert_eq!(
@@ -98,7 +95,7 @@ async fn object_errors_are_unreadable_and_credential_errors_are_transient() {
     let unreadable = ["dir-0/f0", "dir-2/f2"].map(|file| (file.to_owned(), FileException::Unreadable));
     assert_eq!(results.excepted(1, &segment), unreadable.into());
 
-    refuse(StatusCode::FORBIDDEN, "RequestTimeTooSkewed");
+    refuse(403, "RequestTimeTooSkewed");
     let (_, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert!(matches!(results.verdict(1), Verdict::Hindered(_)), "{results:?}");
 }
@@ -111,7 +108,7 @@ async fn unreadable_object_does_not_affect_others() {
     let rules = fixture.rules(1, MARKER_RULE).await;
     s3.bucket().notes.insert("in/dir-1/marked".to_owned(), "übung.exe");
     // The server returns an error for this object only.
-    s3.bucket().refused.insert("in/dir-0/f0".to_owned(), (StatusCode::BAD_REQUEST, "XDamaged"));
+    s3.bucket().refused.insert("in/dir-0/f0".to_owned(), (400, "XDamaged"));
 
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
 

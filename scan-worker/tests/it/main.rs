@@ -23,7 +23,6 @@ mod look_up;
 mod processes;
 mod real_bucket;
 mod released;
-mod s3;
 mod scans;
 mod sessions;
 mod storage_profiles;

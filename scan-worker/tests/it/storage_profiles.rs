@@ -3,17 +3,17 @@
 use std::{fs, time::Duration};
 
 use protocol::v1::{ruleset_result::Verdict, settle_listing::Result as Listed};
+use testbucket::s3::S3;
 use tokio::time::{interval, timeout};
 
 use crate::{
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, target},
-    s3::S3,
 };
 
 #[tokio::test]
 async fn profile_is_used_until_its_tenant_is_removed() {
-    let (own, partner, dir) = (S3::start().await, S3::start().await, tempfile::tempdir().unwrap());
+    let (own, partner, dir) = (S3::start(), S3::start(), tempfile::tempdir().unwrap());
     partner.put("in/marked", "find me");
     fs::write(dir.path().join("AWS_ACCESS_KEY_ID"), "partner").unwrap();
     fs::write(dir.path().join("AWS_SECRET_ACCESS_KEY"), "secret").unwrap();

@@ -1,20 +1,19 @@
 //! Objects whose download disagrees with their listing.
 
-use axum::http::StatusCode;
 use protocol::v1::{self, FileException};
+use testbucket::s3::{MODIFIED, Quirk, S3};
 
 use crate::{
     buckets::{MARKER_RULE, listed},
     fixture::{Fixture, Results, Segment, delta, target},
     identities::{self, run_index},
-    s3::{MODIFIED, Quirk, S3},
 };
 
 const LATER: &str = "Sat, 23 Nov 2024 20:00:00 GMT";
 
 /// Lists a bucket with the objects `clean` and `marked`, which both have `quirk`.
 async fn fixture(quirk: Option<Quirk>) -> (Fixture, S3, Segment, v1::VersionRef) {
-    let s3 = S3::start().await;
+    let s3 = S3::start();
     for (key, content) in [("in/clean", "nothing here"), ("in/marked", "find me here")] {
         s3.put(key, content);
         s3.bucket().quirks.extend(quirk.map(|quirk| (key.to_owned(), quirk)));
@@ -89,7 +88,7 @@ async fn short_download_is_unreadable() {
 
 #[tokio::test]
 async fn listed_object_that_is_never_returned_is_unreadable_at_the_second_attempt() {
-    for refusal in [(StatusCode::NOT_FOUND, "NoSuchKey"), (StatusCode::PRECONDITION_FAILED, "PreconditionFailed")] {
+    for refusal in [(404, "NoSuchKey"), (412, "PreconditionFailed")] {
         let (fixture, s3, segment, rules) = fixture(None).await;
         s3.bucket().refused.insert("in/clean".to_owned(), refusal);
         let (gone, lists) = ([("clean".to_owned(), FileException::Gone)], s3.bucket().lists);

@@ -2,13 +2,12 @@
 
 use findings::Finding;
 use scheduling::PolicyChange;
-use testkit::asynchronous::eventually;
+use testkit::{asynchronous::eventually, receiver::Receiver};
 use types::{AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget, Timestamp};
 
 use crate::{
-    cluster::{Cluster, sorted},
+    cluster::{Cluster, PATH, sorted},
     policy::{change, override_rule, suppress, target},
-    receiver::{Behavior, Receiver},
 };
 
 /// Commits the next versions of the file in segment 0, with the same match. Returns their finding IDs.
@@ -28,7 +27,7 @@ fn first_version() -> SuppressionTarget {
 #[tokio::test]
 async fn file_alerts_once_after_its_suppression_ends() {
     for suppression in [first_version(), target("a", "/data/0")] {
-        let (cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+        let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
         cluster.add("hook", &receiver);
         suppress(&cluster, suppression.clone(), None);
         cluster.scan(0, &["a"], &[]).await;
@@ -42,7 +41,7 @@ async fn file_alerts_once_after_its_suppression_ends() {
 
 #[tokio::test]
 async fn file_alerts_once_after_its_severity_is_raised() {
-    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     let filter = AlertFilter { min_severity: Some(Severity::High), ..AlertFilter::default() };
     cluster.put("hook", DestinationSpec { filter, ..cluster.spec(AlertFormat::Json, &receiver) }, true);
     let first = cluster.scan(0, &["a", "high_b"], &[]).await;
@@ -56,7 +55,7 @@ async fn file_alerts_once_after_its_severity_is_raised() {
 #[tokio::test]
 async fn file_alerts_only_the_destination_that_missed_it() {
     let cluster = Cluster::start(3).await;
-    let (early, late) = (Receiver::start(Behavior::Accept).await, Receiver::start(Behavior::Accept).await);
+    let (early, late) = (Receiver::start(), Receiver::start());
     cluster.add("early", &early);
     let first = cluster.scan(0, &["a"], &[]).await;
     cluster.add("late", &late);
@@ -69,7 +68,7 @@ async fn file_alerts_only_the_destination_that_missed_it() {
 
 #[tokio::test]
 async fn pending_versions_alert_once() {
-    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     let spec = cluster.spec(AlertFormat::Json, &receiver);
     cluster.put("hook", spec.clone(), false);
     let first = cluster.scan(0, &["a"], &[]).await;
@@ -81,7 +80,7 @@ async fn pending_versions_alert_once() {
 
 #[tokio::test]
 async fn new_leader_repeats_nothing_for_a_destination_that_got_every_alert() {
-    let (mut cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+    let (mut cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     cluster.add("hook", &receiver);
     let added_at = findings::now();
     eventually("the destination is older than new findings", async || (findings::now() > added_at).then_some(())).await;
@@ -109,7 +108,7 @@ async fn touch_older_file(receiver: &Receiver, again: Timestamp) -> (Cluster, Ve
 
 #[tokio::test]
 async fn new_leader_alerts_for_the_change_of_a_touched_file_that_never_alerted() {
-    let receiver = Receiver::start(Behavior::Accept).await;
+    let receiver = Receiver::start();
     let (mut cluster, _) = touch_older_file(&receiver, Timestamp(1)).await;
     cluster.restart().await;
     cluster.replace(2);
@@ -120,7 +119,7 @@ async fn new_leader_alerts_for_the_change_of_a_touched_file_that_never_alerted()
 
 #[tokio::test]
 async fn touched_file_that_never_alerted_does_so_if_its_finding_lost_its_time() {
-    let receiver = Receiver::start(Behavior::Accept).await;
+    let receiver = Receiver::start();
     let (cluster, ids) = touch_older_file(&receiver, findings::now().plus_ms(60_000)).await;
     cluster.receipt("hook", [1, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), ids);
@@ -128,13 +127,13 @@ async fn touched_file_that_never_alerted_does_so_if_its_finding_lost_its_time() 
 
 #[tokio::test]
 async fn unscanned_file_of_a_lost_manifest_alerts_once() {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start());
     cluster.put("hook", DestinationSpec { unscanned: true, ..cluster.spec(AlertFormat::Json, &receiver) }, true);
     cluster.scan(0, &[], &[8]).await;
     cluster.receipt("hook", [1, 0, 0, 0]).await;
     cluster.relist(0).await;
     cluster.scan(1, &[], &[8, 9]).await;
     cluster.receipt("hook", [2, 0, 0, 0]).await;
-    let paths: Vec<_> = receiver.alerts().iter().map(|alert| alert["data"]["path"].clone()).collect();
+    let paths: Vec<_> = receiver.alerts(PATH).iter().map(|alert| alert["data"]["path"].clone()).collect();
     assert_eq!(paths, ["/data/8", "/data/9"]);
 }

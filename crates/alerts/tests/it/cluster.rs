@@ -11,15 +11,17 @@ use scheduling::{
 };
 use store::{Store, keys};
 use tempfile::TempDir;
-use testkit::asynchronous::eventually;
+use testkit::{asynchronous::eventually, receiver::Receiver};
 use tokio::task::JoinSet;
 use types::{
     AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
     FileOrdinal, LeaseId, RulesetKey, SegmentOrdinal, Skipped, Tenant,
 };
 
-use crate::{host::Member, receiver::Receiver};
+use crate::host::Member;
 
+/// The path of every receiver's URL, which is secret.
+pub(crate) const PATH: &str = "/hunter2";
 pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const FILES_PER_SEGMENT: u32 = 1_000;
 
@@ -102,7 +104,7 @@ impl Cluster {
     }
 
     pub(crate) fn spec(&self, format: AlertFormat, receiver: &Receiver) -> DestinationSpec {
-        self.spec_with_headers(format, &receiver.url, &[])
+        self.spec_with_headers(format, &receiver.url(PATH), &[])
     }
 
     /// Returns default settings with secret headers, whose names must be lowercase and sorted.

@@ -5,19 +5,20 @@ use std::{fs, sync::atomic::Ordering};
 use alerts::Host as _;
 use outbound::ProxyArgs;
 use scheduling::{AlertCommand, Command};
-use testkit::{Tinyproxy, asynchronous::eventually};
+use testkit::{
+    Tinyproxy,
+    asynchronous::eventually,
+    receiver::{Behaviour, Receiver},
+};
 use types::{AlertFormat, DestinationSpec};
 
-use crate::{
-    cluster::{Cluster, key, sorted},
-    receiver::{Behavior, Receiver},
-};
+use crate::cluster::{Cluster, PATH, key, sorted};
 
 #[tokio::test]
 async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
     let mut cluster = Cluster::start(6).await;
-    let (down, hanging) = (Receiver::start(Behavior::Fail(503, None)).await, Receiver::start(Behavior::Hang).await);
-    let fast = Receiver::start(Behavior::Accept).await;
+    let (down, hanging) = (Receiver::with(Behaviour::Status(503)), Receiver::with(Behaviour::HangAfter(0)));
+    let fast = Receiver::with(Behaviour::Status(204));
     for (name, receiver) in [("down", &down), ("hanging", &hanging), ("fast", &fast)] {
         cluster.add(name, receiver);
     }
@@ -33,7 +34,7 @@ async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
     cluster.member.apply(Command::Alerts(AlertCommand::Delete { key: key("hanging") }));
     cluster.restart().await;
     cluster.receipt("down", [0, 5400, 0, 0]).await;
-    down.set(Behavior::Accept);
+    down.set_default(Behaviour::Accept);
     cluster.receipt("down", [5400, 0, 0, 0]).await;
     eventually("the failure clears", async || cluster.engine.status(&key("down")).filter(|it| it.failure.is_none()))
         .await;
@@ -44,7 +45,7 @@ async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
 #[tokio::test]
 async fn backlog_is_read_in_one_round_trip() {
     const SEGMENTS: u32 = 10;
-    let (mut cluster, receiver) = (Cluster::start(SEGMENTS).await, Receiver::start(Behavior::Accept).await);
+    let (mut cluster, receiver) = (Cluster::start(SEGMENTS).await, Receiver::start());
     cluster.stop().await;
     for segment in 0..SEGMENTS {
         cluster.scan(segment, &["a"], &[]).await;
@@ -66,7 +67,7 @@ async fn backlog_is_read_in_one_round_trip() {
 
 #[tokio::test]
 async fn uncommitted_deliveries_are_repeated_only_by_a_new_leader_and_counted_once() {
-    let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start());
     cluster.add("hook", &receiver);
     cluster.member.lacks_quorum.store(true, Ordering::SeqCst);
     let scanned = cluster.scan(0, &["a"; 3], &[]).await;
@@ -86,18 +87,18 @@ async fn uncommitted_deliveries_are_repeated_only_by_a_new_leader_and_counted_on
 
 #[tokio::test]
 async fn retry_after_holds_until_the_destination_changes() {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Fail(429, Some("3600"))).await);
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::with(Behaviour::Respond(429, "retry-after", "3600")));
     let spec = cluster.spec(AlertFormat::Json, &receiver);
     cluster.put("hook", spec.clone(), true);
     let before = cluster.member.now();
     cluster.scan(0, &["a"], &[]).await;
     assert!(cluster.failure("hook", "429").await.retry_at >= before.plus_ms(3_600_000));
 
-    receiver.set(Behavior::Fail(308, None));
+    receiver.set_default(Behaviour::Status(308));
     let outcome = cluster.engine.test(&key("hook")).await.unwrap();
     assert_eq!(outcome.http_status, Some(308));
     assert!(outcome.error.unwrap().ends_with("redirects are not followed, so set the final URL"));
-    receiver.set(Behavior::Accept);
+    receiver.set_default(Behaviour::Accept);
     let outcome = cluster.engine.test(&key("hook")).await.unwrap();
     assert_eq!((outcome.error, receiver.ids()), (None, vec![outcome.id]));
     cluster.receipt("hook", [0, 1, 0, 0]).await;
@@ -109,7 +110,7 @@ async fn retry_after_holds_until_the_destination_changes() {
 
 #[tokio::test]
 async fn rejected_alert_fails_only_once_the_receiver_accepts_another() {
-    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Reject("poison".to_owned())).await);
+    let (cluster, receiver) = (Cluster::start(2).await, Receiver::with(Behaviour::RejectContaining("poison")));
     cluster.add("hook", &receiver);
     let poison = cluster.scan(0, &["poison"], &[]).await;
     eventually("3 attempts are rejected", async || receiver.attempts() >= 3).await;
@@ -124,7 +125,7 @@ async fn rejected_alert_fails_only_once_the_receiver_accepts_another() {
 
 #[tokio::test]
 async fn gone_receiver_pauses_the_destination_until_it_is_saved_again() {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Fail(410, None)).await);
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::with(Behaviour::Status(410)));
     let spec = cluster.spec(AlertFormat::Json, &receiver);
     let is_gone = || cluster.member.state.lock().unwrap().destination(&key("hook")).unwrap().gone_at.is_some();
     cluster.put("hook", spec.clone(), true);
@@ -139,7 +140,7 @@ async fn gone_receiver_pauses_the_destination_until_it_is_saved_again() {
     let attempts = receiver.attempts();
     assert_eq!(cluster.receipt("hook", [0, 3, 0, 0]).await.failure, None);
 
-    receiver.set(Behavior::Accept);
+    receiver.set_default(Behaviour::Accept);
     cluster.put("hook", spec, true);
     cluster.receipt("hook", [3, 0, 0, 0]).await;
     assert_eq!((receiver.ids(), receiver.attempts()), (sorted(&[&scanned.ids]), attempts + 1));
@@ -147,7 +148,7 @@ async fn gone_receiver_pauses_the_destination_until_it_is_saved_again() {
 
 #[tokio::test]
 async fn secret_headers_arrive_through_a_proxy_whose_credentials_are_reread() {
-    let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start());
     let (proxy, credentials) = (Tinyproxy::start(Some(("dragnet", "right"))), cluster.path("proxy"));
     fs::create_dir(&credentials).unwrap();
     fs::write(credentials.join("username"), "dragnet").unwrap();
@@ -161,7 +162,7 @@ async fn secret_headers_arrive_through_a_proxy_whose_credentials_are_reread() {
     cluster.proxy = args.load().unwrap();
     cluster.restart().await;
     fs::write(credentials.join("password"), "wrong").unwrap();
-    let url = receiver.url.replace("127.0.0.1", "localhost");
+    let url = receiver.url(PATH).replace("127.0.0.1", "localhost");
     let headers = [("authorization", "Bearer abc"), ("x-api-key", "def")];
     cluster.put("hook", cluster.spec_with_headers(AlertFormat::Json, &url, &headers), true);
     cluster.scan(0, &["a"], &[]).await;
@@ -174,12 +175,13 @@ async fn secret_headers_arrive_through_a_proxy_whose_credentials_are_reread() {
     for (name, value) in headers {
         assert_eq!(request.headers[name], value);
     }
+    assert_eq!([request.method, request.target], ["POST", PATH]);
     assert!(request.headers.contains_key("webhook-signature"));
 }
 
 #[tokio::test]
 async fn missing_key_keeps_alerts_pending() {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start());
     cluster.add("hook", &receiver);
     fs::rename(cluster.path("keys/current.key"), cluster.path("moved")).unwrap();
     cluster.scan(0, &["a"], &[]).await;
@@ -192,7 +194,7 @@ async fn missing_key_keeps_alerts_pending() {
 
 #[tokio::test]
 async fn lost_findings_count_as_failed_and_alert_after_a_rescan() {
-    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     let spec = cluster.spec(AlertFormat::Json, &receiver);
     cluster.put("hook", DestinationSpec { paused: true, ..spec.clone() }, true);
     let (missing, corrupt) = (cluster.scan(0, &["a"; 2], &[]).await, cluster.scan(1, &["a"; 3], &[]).await);

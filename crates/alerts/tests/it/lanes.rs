@@ -1,19 +1,16 @@
 //! Live alerts during a retrohunt. Segment 0 is older than the hunt, and segment 1 is newer.
 
-use std::sync::Arc;
-
 use scheduling::Command;
-use testkit::asynchronous::eventually;
-use tokio::sync::Notify;
+use testkit::{
+    asynchronous::eventually,
+    receiver::{Behaviour, Receiver},
+};
 use types::{AlertFormat, DestinationSpec};
 
-use crate::{
-    cluster::{Cluster, sorted},
-    receiver::{Behavior, Receiver},
-};
+use crate::cluster::{Cluster, sorted};
 
-async fn start(behavior: Behavior) -> (Cluster, Receiver) {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(behavior).await);
+async fn start(behaviour: Behaviour) -> (Cluster, Receiver) {
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::with(behaviour));
     cluster.member.apply(Command::EnableFormat13);
     cluster.list(1).await;
     cluster.add("hook", &receiver);
@@ -22,7 +19,7 @@ async fn start(behavior: Behavior) -> (Cluster, Receiver) {
 
 #[tokio::test]
 async fn live_alert_overtakes_the_stalled_alert_of_its_earlier_version() {
-    let (mut cluster, receiver) = start(Behavior::HangOn("retroactive")).await;
+    let (mut cluster, receiver) = start(Behaviour::HangOn("retroactive")).await;
     let old = cluster.scan(0, &["a"; 2], &[]).await;
     eventually("the retrohunt stalls", async || (receiver.attempts() > 0).then_some(())).await;
     cluster.replace(1);
@@ -30,7 +27,7 @@ async fn live_alert_overtakes_the_stalled_alert_of_its_earlier_version() {
     cluster.receipt("hook", [1, 2, 0, 0]).await;
     assert_eq!(receiver.ids(), live.ids);
 
-    receiver.set(Behavior::Accept);
+    receiver.set_default(Behaviour::Accept);
     cluster.restart().await;
     cluster.receipt("hook", [3, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), sorted(&[&old.ids, &live.ids]));
@@ -38,7 +35,7 @@ async fn live_alert_overtakes_the_stalled_alert_of_its_earlier_version() {
 
 #[tokio::test]
 async fn retrohunt_does_not_use_up_the_hourly_cap_of_live_alerts() {
-    let (cluster, receiver) = start(Behavior::Accept).await;
+    let (cluster, receiver) = start(Behaviour::Accept).await;
     let spec = DestinationSpec { max_per_rule_per_hour: 2, ..cluster.spec(AlertFormat::Json, &receiver) };
     cluster.put("hook", spec, true);
     cluster.scan(0, &["a"; 5], &[]).await;
@@ -49,7 +46,7 @@ async fn retrohunt_does_not_use_up_the_hourly_cap_of_live_alerts() {
 
 #[tokio::test]
 async fn rejected_alert_fails_once_the_other_lane_is_accepted() {
-    let (cluster, receiver) = start(Behavior::Reject("retroactive".to_owned())).await;
+    let (cluster, receiver) = start(Behaviour::RejectContaining("retroactive")).await;
     cluster.scan(0, &["a"], &[]).await;
     cluster.failure("hook", "400").await;
     let live = cluster.scan(1, &["a"], &[]).await;
@@ -59,18 +56,17 @@ async fn rejected_alert_fails_once_the_other_lane_is_accepted() {
 
 #[tokio::test]
 async fn request_from_before_the_receiver_broke_fails_no_alert_of_the_other_lane() {
-    let respond = Arc::new(Notify::new());
-    let (cluster, receiver) = start(Behavior::AcceptSlowly(Arc::clone(&respond))).await;
+    let (cluster, receiver) = start(Behaviour::Hold).await;
     cluster.scan(1, &["a"], &[]).await;
     eventually("the live alert is sent", async || (receiver.attempts() > 0).then_some(())).await;
-    receiver.set(Behavior::Fail(400, None));
+    receiver.set_default(Behaviour::Status(400));
     cluster.scan(0, &["a"], &[]).await;
     cluster.failure("hook", "400").await;
-    respond.notify_one();
+    receiver.release();
     cluster.receipt("hook", [1, 1, 0, 0]).await;
 
     let attempts = receiver.attempts();
     eventually("the alert is still retried", async || (receiver.attempts() >= attempts + 3).then_some(())).await;
-    receiver.set(Behavior::Accept);
+    receiver.set_default(Behaviour::Accept);
     cluster.receipt("hook", [2, 0, 0, 0]).await;
 }

@@ -8,7 +8,6 @@ mod failures;
 mod host;
 mod lanes;
 mod policy;
-mod receiver;
 mod selection;
 mod splunk;
 mod triage;

@@ -2,15 +2,12 @@
 
 use alerts::Host as _;
 use scheduling::{Command, PolicyChange, PolicyCommand};
-use testkit::asynchronous::eventually;
+use testkit::{asynchronous::eventually, receiver::Receiver};
 use types::{
     AlertFilter, AlertFormat, DestinationSpec, OverrideSpec, RuleRef, Severity, SuppressionTarget, Tenant, Timestamp,
 };
 
-use crate::{
-    cluster::{Cluster, sorted},
-    receiver::{Behavior, Receiver},
-};
+use crate::cluster::{Cluster, PATH, sorted};
 
 pub(crate) fn change(cluster: &Cluster, change: PolicyChange) {
     cluster.member.apply(Command::Policy(PolicyCommand { tenant: Tenant::default(), user: "bob".to_owned(), change }));
@@ -33,7 +30,7 @@ pub(crate) fn override_rule(cluster: &Cluster, rule: &str, disabled: bool, sever
 
 #[tokio::test]
 async fn suppressed_alerts_are_held_back_until_the_suppression_ends() {
-    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start());
     let spec = DestinationSpec { unscanned: true, ..cluster.spec(AlertFormat::Json, &receiver) };
     cluster.put("hook", spec.clone(), false);
     let first = cluster.scan(0, &["a", "a", "off", "expired"], &[9]).await;
@@ -58,7 +55,7 @@ async fn suppressed_alerts_are_held_back_until_the_suppression_ends() {
 
 #[tokio::test]
 async fn severity_overrides_apply_to_the_filter_and_to_pending_alerts() {
-    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start());
     let filter = AlertFilter { min_severity: Some(Severity::High), ..AlertFilter::default() };
     let spec = DestinationSpec { filter, ..cluster.spec(AlertFormat::Json, &receiver) };
     cluster.put("hook", spec.clone(), false);
@@ -76,5 +73,5 @@ async fn severity_overrides_apply_to_the_filter_and_to_pending_alerts() {
     let second = cluster.scan(1, &["c", "high_b"], &[]).await;
     cluster.receipt("hook", [3, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), sorted(&[&first.ids[..2], &second.ids[..1]]));
-    assert_eq!(receiver.alerts()[0]["data"]["severity"], "critical");
+    assert_eq!(receiver.alerts(PATH)[0]["data"]["severity"], "critical");
 }

@@ -3,17 +3,14 @@
 use alerts::TestError;
 use outbound::{Secret, SigningKey};
 use scheduling::{AlertCommand, Command, SetTriage, TriageState};
-use testkit::asynchronous::eventually;
+use testkit::{asynchronous::eventually, receiver::Receiver};
 use types::{AlertFilter, AlertFormat, DestinationSpec, Severity, Tenant};
 
-use crate::{
-    cluster::{Cluster, SECRET, key, sorted},
-    receiver::{Behavior, Receiver},
-};
+use crate::cluster::{Cluster, PATH, SECRET, key, sorted};
 
 #[tokio::test]
 async fn only_new_findings_alert_until_a_replay() {
-    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start());
     let before = cluster.scan(0, &["a"], &[]).await;
     cluster.add("hook", &receiver);
     cluster.scan(1, &["a", "b"], &[]).await;
@@ -25,7 +22,7 @@ async fn only_new_findings_alert_until_a_replay() {
     let status = cluster.receipt("hook", [4, 0, 0, 0]).await;
     assert_eq!((status.due(), status.oldest_pending, status.last_success.is_some()), (4, None, true));
     assert_eq!(receiver.ids(), sorted(&[&rescanned.ids, &fresh.ids]));
-    for alert in receiver.alerts() {
+    for alert in receiver.alerts(PATH) {
         let data = &alert["data"];
         assert_eq!(data["discovery"], if data["rule"] == "live" { "live" } else { "retroactive" });
         assert!(data["url"].as_str().unwrap().starts_with("https://dragnet.example/"), "{data}");
@@ -39,7 +36,7 @@ async fn only_new_findings_alert_until_a_replay() {
 #[tokio::test]
 async fn requests_are_authenticated_and_have_matched_bytes_only_on_request() {
     let cluster = Cluster::start(1).await;
-    let (hook, splunk) = (Receiver::start(Behavior::Accept).await, Receiver::start(Behavior::Accept).await);
+    let (hook, splunk) = (Receiver::start(), Receiver::start());
     cluster.put("hook", DestinationSpec { batch_size: 1, ..cluster.spec(AlertFormat::Json, &hook) }, true);
     let spec = DestinationSpec { include_matches: true, ..cluster.spec(AlertFormat::SplunkHec, &splunk) };
     cluster.put("splunk", spec, true);
@@ -48,7 +45,7 @@ async fn requests_are_authenticated_and_have_matched_bytes_only_on_request() {
     cluster.receipt("splunk", [1, 0, 0, 0]).await;
 
     let (hook, splunk) = (hook.accepted().remove(0), splunk.accepted().remove(0));
-    let timestamp = hook.headers["webhook-timestamp"].to_str().unwrap().parse().unwrap();
+    let timestamp = hook.headers["webhook-timestamp"].parse().unwrap();
     let signature =
         SigningKey::new(&Secret::new(SECRET)).unwrap().sign(&scanned.ids[0], timestamp, hook.body.as_bytes());
     assert_eq!(hook.headers["webhook-id"], scanned.ids[0]);
@@ -60,7 +57,7 @@ async fn requests_are_authenticated_and_have_matched_bytes_only_on_request() {
 
 #[tokio::test]
 async fn pending_alerts_follow_the_current_filter_and_triage() {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start());
     let spec = DestinationSpec { unscanned: true, ..cluster.spec(AlertFormat::Json, &receiver) };
     cluster.put("hook", spec.clone(), false);
     let scanned = cluster.scan(0, &["high_a", "high_b", "high_other", "a"], &[9]).await;
@@ -79,14 +76,14 @@ async fn pending_alerts_follow_the_current_filter_and_triage() {
     cluster.member.apply(Command::SetTriage(triage));
     cluster.put("hook", spec, true);
     cluster.receipt("hook", [2, 0, 1, 0]).await;
-    let alerts = receiver.alerts();
+    let alerts = receiver.alerts(PATH);
     assert_eq!((alerts.len(), &alerts[0]["id"]), (2, &scanned.ids[0].as_str().into()));
     assert_eq!([&alerts[1]["data"]["path"], &alerts[1]["data"]["reason"]], ["/data/9", "timed_out"]);
 }
 
 #[tokio::test]
 async fn summary_and_cap_survive_a_new_leader() {
-    let (mut cluster, chat) = (Cluster::start(2).await, Receiver::start(Behavior::Accept).await);
+    let (mut cluster, chat) = (Cluster::start(2).await, Receiver::start());
     let spec = DestinationSpec { max_per_rule_per_hour: 2, ..cluster.spec(AlertFormat::Slack, &chat) };
     cluster.put("chat", spec, true);
     cluster.scan(0, &["old"; 30], &[]).await;

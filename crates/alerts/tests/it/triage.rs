@@ -8,16 +8,16 @@ use scheduling::{
     TriageState::{self, FalsePositive, InProgress, Resolved},
 };
 use serde_json::{Value, json};
-use testkit::asynchronous::eventually;
+use testkit::{
+    asynchronous::eventually,
+    receiver::{Behaviour, Receiver},
+};
 use types::{AlertFilter, AlertFormat, CorpusSelection, DestinationSpec, Digest, RulesetKey, Severity, Tenant};
 
-use crate::{
-    cluster::{Cluster, key},
-    receiver::{Behavior, Receiver},
-};
+use crate::cluster::{Cluster, PATH, key};
 
-async fn start(behavior: Behavior) -> (Cluster, Receiver) {
-    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(behavior).await);
+async fn start(behaviour: Behaviour) -> (Cluster, Receiver) {
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::with(behaviour));
     cluster.member.apply(Command::EnableFormat13);
     cluster.list(1).await;
     (cluster, receiver)
@@ -34,12 +34,12 @@ fn set(cluster: &Cluster, ids: &[String], state: TriageState) {
 }
 
 fn events(receiver: &Receiver) -> Vec<Value> {
-    receiver.alerts().into_iter().filter(|alert| alert["type"] == "dragnet.triage").collect()
+    receiver.alerts(PATH).into_iter().filter(|alert| alert["type"] == "dragnet.triage").collect()
 }
 
 #[tokio::test]
 async fn changes_have_their_own_ids_which_a_new_leader_and_a_replay_keep() {
-    let (mut cluster, receiver) = start(Behavior::Accept).await;
+    let (mut cluster, receiver) = start(Behaviour::Accept).await;
     let ids = cluster.scan(0, &["a"], &[]).await.ids;
     cluster.put("tickets", tickets(&cluster, AlertFormat::Json, &receiver), true);
     cluster.add("plain", &receiver);
@@ -72,7 +72,7 @@ async fn changes_have_their_own_ids_which_a_new_leader_and_a_replay_keep() {
 
 #[tokio::test]
 async fn filter_applies_unless_the_finding_is_not_in_storage() {
-    let (cluster, receiver) = start(Behavior::Accept).await;
+    let (cluster, receiver) = start(Behaviour::Accept).await;
     let mut ids = cluster.scan(0, &["high_a", "high_b", "a"], &[]).await.ids;
     ids.push("ab".repeat(16));
     let spec = DestinationSpec { paused: true, ..tickets(&cluster, AlertFormat::Json, &receiver) };
@@ -92,8 +92,8 @@ async fn filter_applies_unless_the_finding_is_not_in_storage() {
 
 #[tokio::test]
 async fn filtered_destination_gets_no_note_about_an_unknown_finding() {
-    let (cluster, filtered) = start(Behavior::Accept).await;
-    let (all, chat) = (Receiver::start(Behavior::Accept).await, Receiver::start(Behavior::Accept).await);
+    let (cluster, filtered) = start(Behaviour::Accept).await;
+    let (all, chat) = (Receiver::start(), Receiver::start());
     let known = u128::from_str_radix(&cluster.scan(0, &["a"], &[]).await.ids[0], 16).unwrap();
     let filter = AlertFilter { rules: vec!["a".to_owned()], ..AlertFilter::default() };
     cluster.put("all", tickets(&cluster, AlertFormat::Json, &all), true);
@@ -112,7 +112,7 @@ async fn filtered_destination_gets_no_note_about_an_unknown_finding() {
 
 #[tokio::test]
 async fn report_sends_no_changes_until_it_is_activated() {
-    let (cluster, receiver) = start(Behavior::Accept).await;
+    let (cluster, receiver) = start(Behaviour::Accept).await;
     let in_report = |row: Finding| if row.rule == "a" { Finding { ruleset: "report".to_owned(), ..row } } else { row };
     let ids = cluster.scan_with(0, &["a", "b"], &[], in_report).await.ids;
     let change_report = |change| {
@@ -139,8 +139,8 @@ async fn report_sends_no_changes_until_it_is_activated() {
 
 #[tokio::test]
 async fn bulk_change_is_one_event_per_finding_but_one_message_in_chat() {
-    let (cluster, receiver) = start(Behavior::Accept).await;
-    let (ids, chat) = (cluster.scan(0, &["a"; 250], &[]).await.ids, Receiver::start(Behavior::Accept).await);
+    let (cluster, receiver) = start(Behaviour::Accept).await;
+    let (ids, chat) = (cluster.scan(0, &["a"; 250], &[]).await.ids, Receiver::start());
     let capped = DestinationSpec { max_per_rule_per_hour: 1, ..tickets(&cluster, AlertFormat::Json, &receiver) };
     cluster.put("tickets", capped, true);
     cluster.put("chat", tickets(&cluster, AlertFormat::Slack, &chat), true);
@@ -156,7 +156,7 @@ async fn bulk_change_is_one_event_per_finding_but_one_message_in_chat() {
 #[tokio::test]
 async fn change_does_not_overtake_the_alert_of_its_finding() {
     for segment in [0, 1] {
-        let (mut cluster, receiver) = start(Behavior::HangOn("dragnet.finding")).await;
+        let (mut cluster, receiver) = start(Behaviour::HangOn("dragnet.finding")).await;
         cluster.put("tickets", tickets(&cluster, AlertFormat::Json, &receiver), true);
         let ids = cluster.scan(segment, &["a"], &[]).await.ids;
         eventually("the alert stalls", async || (receiver.attempts() > 0).then_some(())).await;
@@ -164,10 +164,10 @@ async fn change_does_not_overtake_the_alert_of_its_finding() {
         cluster.receipt("tickets", [0, 2, 0, 0]).await;
 
         cluster.stop().await;
-        receiver.set(Behavior::Accept);
+        receiver.set_default(Behaviour::Accept);
         cluster.restart().await;
         cluster.receipt("tickets", [2, 0, 0, 0]).await;
-        let types: Vec<_> = receiver.alerts().into_iter().map(|mut alert| alert["type"].take()).collect();
+        let types: Vec<_> = receiver.alerts(PATH).into_iter().map(|mut alert| alert["type"].take()).collect();
         assert_eq!(types, ["dragnet.finding", "dragnet.triage"]);
     }
 }
@@ -175,7 +175,7 @@ async fn change_does_not_overtake_the_alert_of_its_finding() {
 #[tokio::test]
 async fn rejected_alert_does_not_hold_up_changes() {
     for segment in [0, 1] {
-        let (cluster, receiver) = start(Behavior::Reject("dragnet.finding".to_owned())).await;
+        let (cluster, receiver) = start(Behaviour::RejectContaining("dragnet.finding")).await;
         cluster.put("tickets", tickets(&cluster, AlertFormat::Json, &receiver), true);
         let ids = cluster.scan(segment, &["a"], &[]).await.ids;
         cluster.failure("tickets", "400").await;

@@ -7,9 +7,8 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use url::form_urlencoded;
 
-use super::{AfterResponse, ETAG, Server, response};
+use super::{ETAG, Server, response};
 use crate::{Entry, Read};
 
 type Query = BTreeMap<String, String>;
@@ -18,14 +17,10 @@ const TRUNCATED: &str = "<IsTruncated>true</IsTruncated>";
 const ENCODED: &str = "<EncodingType>url</EncodingType>";
 
 /// Starts a server that answers each query with the elements of a listing page.
-async fn serve(list: impl Fn(&Query) -> String + Send + Sync + 'static) -> Server {
+fn serve(list: impl Fn(&Query) -> String + Send + Sync + 'static) -> Server {
     Server::start(move |request| {
-        let (_, query) = request.split(' ').nth(1).unwrap().split_once('?').unwrap();
-        let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        let page = format!("<ListBucketResult>{}</ListBucketResult>", list(&query));
-        (response("200 OK", &format!("content-length: {}\r\n", page.len()), page.as_bytes()), AfterResponse::Close)
+        response(200, format!("<ListBucketResult>{}</ListBucketResult>", list(&request.query)))
     })
-    .await
 }
 
 fn contents(keys: impl IntoIterator<Item = impl AsRef<str>>) -> String {
@@ -75,8 +70,7 @@ async fn truncated_listing_without_a_token_continues_after_the_last_key() {
             assert!(!query.contains_key("continuation-token"));
             let (keys, more) = page(&KEYS, query, param);
             format!("<IsTruncated>{more}</IsTruncated>{empty_token}{}", contents(keys))
-        })
-        .await;
+        });
         assert_eq!(keys(&server).await, KEYS);
         assert_eq!(server.store.list("d").await.unwrap().len(), KEYS.len());
     }
@@ -89,26 +83,25 @@ async fn truncated_listing_fails_if_it_cannot_continue_safely() {
         let server = serve(
             move |query| if query.contains_key("marker") { String::new() } else { format!("{TRUNCATED}{first}") },
         );
-        let failure = failure(&server.await).await;
+        let failure = failure(&server).await;
         assert!(failure.contains("without a usable continuation token"), "{failure}");
     }
-    let ignores_offsets = serve(|_| format!("{TRUNCATED}{}", contents(["a", "b"]))).await;
+    let ignores_offsets = serve(|_| format!("{TRUNCATED}{}", contents(["a", "b"])));
     assert!(failure(&ignores_offsets).await.contains("without a usable continuation token"));
     assert!(ignores_offsets.store.list_root().await.is_err());
 }
 
 #[tokio::test]
 async fn listing_that_repeats_a_page_fails() {
-    let same_token = serve(|_| token("next") + contents(["a"]).as_str()).await;
+    let same_token = serve(|_| token("next") + contents(["a"]).as_str());
     let issued = AtomicUsize::new(0);
     let new_tokens =
-        serve(move |_| token(&issued.fetch_add(1, Ordering::Relaxed).to_string()) + contents(["a"]).as_str()).await;
+        serve(move |_| token(&issued.fetch_add(1, Ordering::Relaxed).to_string()) + contents(["a"]).as_str());
     let cycle = serve(|query| {
         let number: u32 = query.get("continuation-token").map_or(0, |token| token.parse().unwrap());
         token(&(number % 3 + 1).to_string()) + contents([number.to_string()]).as_str()
-    })
-    .await;
-    let empty_pages = serve(|_| token("next")).await;
+    });
+    let empty_pages = serve(|_| token("next"));
     for server in [same_token, new_tokens, cycle, empty_pages] {
         let failure = failure(&server).await;
         assert!(failure.contains("the server repeats a page"), "{failure}");
@@ -122,15 +115,14 @@ async fn listing_restores_control_characters_and_changes_no_other_key() {
         let server = serve(move |query| match query.contains_key("encoding-type") {
             true => contents(KEYS.map(|key| encode(key).replace(from, to))) + ENCODED,
             false => contents(KEYS.map(lossy)),
-        })
-        .await;
+        });
         assert_eq!(keys(&server).await, KEYS, "{from} as {to}");
     }
 }
 
 #[tokio::test]
 async fn keys_are_decoded_only_if_the_server_confirms_the_encoding() {
-    let server = serve(|_| contents(["a%01", "a\u{fffd}"])).await;
+    let server = serve(|_| contents(["a%01", "a\u{fffd}"]));
     assert_eq!(keys(&server).await, ["a%01", "a\u{fffd}"]);
 }
 
@@ -144,13 +136,13 @@ async fn keys_are_probed_by_prefix_if_the_server_ignores_the_encoding() {
         });
         // A page with only one of two equal keys cannot tell which it has.
         let expected: &[&str] = if listed == 1 { &["a\u{fffd}b"] } else { &KEYS };
-        assert_eq!(keys(&server.await).await, expected);
+        assert_eq!(keys(&server).await, expected);
     }
 }
 
 #[tokio::test]
 async fn ordinary_page_takes_one_request() {
-    let server = serve(|_| format!("<StartAfter>\u{fffd}</StartAfter>{}", contents(["a+%41"]))).await;
+    let server = serve(|_| format!("<StartAfter>\u{fffd}</StartAfter>{}", contents(["a+%41"])));
     assert_eq!(keys(&server).await, ["a+%41"]);
     assert_eq!(server.requests.lock().unwrap().len(), 1);
 }
@@ -166,16 +158,15 @@ async fn token_with_a_control_character_skips_no_keys() {
                 true => format!("{ENCODED}{next}{}", contents(keys.into_iter().map(encode))),
                 false => format!("{next}{}", contents(keys.into_iter().map(lossy))),
             }
-        })
-        .await;
+        });
         assert_eq!(keys(&server).await, all.map(if can_encode { str::to_owned } else { lossy }));
     }
 }
 
 /// Reads `key` from a server that always sends the same response. Returns the reason if the object is unreadable.
-async fn unreadable(key: &str, status: &'static str, header: &str) -> Option<String> {
-    let headers = format!("{header}: x\r\ncontent-length: 1\r\n");
-    let server = Server::start(move |_| (response(status, &headers, b"x"), AfterResponse::Close)).await;
+async fn unreadable(key: &str, status: u16, header: &str) -> Option<String> {
+    let header = header.to_owned();
+    let server = Server::start(move |_| response(status, "x").with(&header, "x"));
     let entry = Entry { key: key.to_owned(), bytes: 1, etag: ETAG.to_owned(), modified_secs: 0 };
     match server.store.read_if_unchanged(&entry).await.unwrap() {
         Read::Unreadable(reason) => Some(reason),
@@ -185,18 +176,18 @@ async fn unreadable(key: &str, status: &'static str, header: &str) -> Option<Str
 
 #[tokio::test]
 async fn missing_object_with_an_altered_key_is_unreadable() {
-    assert!(unreadable("a\u{fffd}", "404 Not Found", "server").await.unwrap().contains("control character"));
-    assert_eq!(unreadable("a\u{fffd}", "200 OK", "server").await, None);
-    assert_eq!(unreadable("a", "404 Not Found", "server").await, None);
+    assert!(unreadable("a\u{fffd}", 404, "server").await.unwrap().contains("control character"));
+    assert_eq!(unreadable("a\u{fffd}", 200, "server").await, None);
+    assert_eq!(unreadable("a", 404, "server").await, None);
 }
 
 #[tokio::test]
 async fn object_encrypted_by_the_client_is_unreadable() {
     for name in ["x-amz-key", "X-Amz-Key-V2", "x-amz-d", "encryptiondata"] {
-        let reason = unreadable("a", "200 OK", &format!("x-amz-meta-{name}")).await;
+        let reason = unreadable("a", 200, &format!("x-amz-meta-{name}")).await;
         assert!(reason.unwrap().contains("the client encrypted it"), "{name}");
     }
-    assert_eq!(unreadable("a", "200 OK", "x-amz-server-side-encryption").await, None);
+    assert_eq!(unreadable("a", 200, "x-amz-server-side-encryption").await, None);
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{
     Fixture, NEEDLE, THREAD,
     receiver::{Behaviour, Receiver},
+    standard_webhooks::is_signed_with,
     terms, text,
 };
 use crate::{
@@ -54,7 +55,7 @@ fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a
     let findings = fixture.finding_ids("");
     assert_eq!(findings.len(), 600);
     assert_eq!(receiver.values("/hook", "/id"), findings);
-    assert!(receiver.requests("/hook").iter().all(|request| request.is_signed_with(&secret)));
+    assert!(receiver.requests("/hook").iter().all(|request| is_signed_with(request, &secret)));
 }
 
 #[test]
@@ -87,5 +88,5 @@ fn pending_alerts_and_their_secret_survive_a_restart_and_a_move() {
     fixture.wait_receipt("hook", [22, 0, 0, 0]);
     assert_eq!(receiver.values("/hook", "/id"), fixture.finding_ids(""));
     assert_eq!(receiver.alerts("/hook").len(), 22, "the old cell must not send them too");
-    assert!(receiver.requests("/hook").iter().all(|request| request.is_signed_with(&secret)));
+    assert!(receiver.requests("/hook").iter().all(|request| is_signed_with(request, &secret)));
 }

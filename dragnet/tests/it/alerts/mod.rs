@@ -6,7 +6,6 @@ mod compaction;
 mod delivery;
 mod durability;
 mod hosts;
-pub(crate) mod receiver;
 mod reports;
 mod secrets;
 mod standard_webhooks;
@@ -19,6 +18,7 @@ mod verdicts;
 use std::{collections::BTreeSet, fs};
 
 use serde_json::Value;
+pub(crate) use testkit::receiver;
 
 use crate::cluster::{Cluster, eventually, stderr, stdout};
 

@@ -11,6 +11,7 @@ use testkit::free_ports;
 use super::{
     Fixture, NEEDLE,
     receiver::{Behaviour, Receiver},
+    standard_webhooks::is_signed_with,
 };
 use crate::cluster::{Cluster, eventually, stdout};
 
@@ -52,8 +53,8 @@ fn secrets_reach_only_the_receiver() {
     let second = fixture.ok("alerts set hook --rotate-secret");
     fixture.ok("alerts test hook");
     let request = receiver.requests(URL_PATH).remove(0);
-    assert!(first != second && request.is_signed_with(&first) && request.is_signed_with(&second));
-    assert_eq!(request.uri.query(), Some(URL_QUERY));
+    assert!(first != second && is_signed_with(&request, &first) && is_signed_with(&request, &second));
+    assert_eq!(request.target, format!("{URL_PATH}?{URL_QUERY}"));
 
     // Errors are the likeliest place for a URL to appear.
     receiver.set(URL_PATH, Behaviour::Respond(302, "location", URL_PATH));

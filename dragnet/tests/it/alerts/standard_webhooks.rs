@@ -2,9 +2,14 @@
 
 use std::{env, fs::File, path::PathBuf, process::Command};
 
+use aws_lc_rs::hmac;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
-use super::{Fixture, NEEDLE, receiver::Receiver};
+use super::{
+    Fixture, NEEDLE,
+    receiver::{Receiver, Request},
+};
 use crate::cluster::stderr;
 
 const OLD_SECRET: &str = "whsec_b2xkIG9sZCBvbGQgb2xkIG9sZCBvbGQg";
@@ -41,4 +46,13 @@ fn reference_library_verifies_signatures_also_during_a_rotation() {
     assert!(output.status.success(), "{}", stderr(&output));
     let errors: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(errors, json!([[], ["No matching signature found"], [], []]));
+}
+
+/// Verifies the signature as Standard Webhooks specifies, without using Dragnet's code.
+pub(super) fn is_signed_with(request: &Request, secret: &str) -> bool {
+    let key = BASE64_STANDARD.decode(secret.trim().strip_prefix("whsec_").unwrap()).unwrap();
+    let content = format!("{}.{}.{}", request.header("webhook-id"), request.header("webhook-timestamp"), request.body);
+    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), content.as_bytes());
+    let expected = format!("v1,{}", BASE64_STANDARD.encode(signature));
+    request.header("webhook-signature").split(' ').any(|signature| signature == expected)
 }

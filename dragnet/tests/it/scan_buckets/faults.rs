@@ -8,10 +8,11 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use testkit::server::Reply;
 
 use super::{
     MARKER, counts,
-    fake::{Response, serve},
+    fake::{listing, replaced, serve, unchanged},
     parse,
 };
 use crate::cluster::{PROGRAM, stderr, stdout};
@@ -19,9 +20,9 @@ use crate::cluster::{PROGRAM, stderr, stdout};
 #[test]
 fn scans_google() {
     let fixture = serve(|target| match target {
-        "/samples/in/a%20b" => Response::ok(MARKER),
-        _ if target.contains("list-type=2") => Response::listing(&[("in/a b", MARKER.len())], false),
-        _ => Response::error(404, "NoSuchKey"),
+        "/samples/in/a%20b" => unchanged(MARKER),
+        _ if target.contains("list-type=2") => listing(&[("in/a b", MARKER.len())], false),
+        _ => Reply::error(404, "NoSuchKey"),
     });
     let output = fixture.scan(&["--json", "gs://samples/in/"]);
     assert_eq!(parse(&output).0, ["gs://samples/in/a b"], "{output:?}");
@@ -30,18 +31,18 @@ fn scans_google() {
 #[test]
 fn replaced_objects_are_scanned_and_failures_are_never_clean() {
     let fixture = serve(|target| match target {
-        "/samples/in/clean" => Response::ok("plain"),
-        "/samples/in/replaced" => Response::replaced(MARKER),
-        "/samples/in/grown" => Response::replaced(&MARKER.repeat(100)),
-        "/samples/in/archived" => Response::error(403, "InvalidObjectState"),
-        "/samples/in/denied" => Response::error(403, "AccessDenied"),
-        _ if target.contains("continuation-token") => Response::error(400, "ExpiredToken"),
+        "/samples/in/clean" => unchanged("plain"),
+        "/samples/in/replaced" => replaced(MARKER),
+        "/samples/in/grown" => replaced(&MARKER.repeat(100)),
+        "/samples/in/archived" => Reply::error(403, "InvalidObjectState"),
+        "/samples/in/denied" => Reply::error(403, "AccessDenied"),
+        _ if target.contains("continuation-token") => Reply::error(400, "ExpiredToken"),
         _ if target.contains("list-type=2") => {
             let keys =
                 ["in/../a", "in/archived", "in/clean", "in/deleted\u{202e}", "in/denied", "in/grown", "in/replaced"];
-            Response::listing(&keys.map(|key| (key, "plain".len())), true)
+            listing(&keys.map(|key| (key, "plain".len())), true)
         }
-        _ => Response::error(404, "NoSuchKey"),
+        _ => Reply::error(404, "NoSuchKey"),
     });
     let output = fixture.scan(&["--json", "--max-file-size=1KiB", "--fail-on=unscanned", "s3://samples/in/"]);
     let (paths, receipt) = parse(&output);
@@ -61,8 +62,8 @@ fn replaced_objects_are_scanned_and_failures_are_never_clean() {
 #[test]
 fn object_needs_no_permission_to_list() {
     let fixture = serve(|target| match target {
-        "/samples/a" => Response::ok(MARKER),
-        _ => Response::error(403, "AccessDenied"),
+        "/samples/a" => unchanged(MARKER),
+        _ => Reply::error(403, "AccessDenied"),
     });
     assert_eq!(parse(&fixture.scan(&["--json", "s3://samples/a"])).0, ["s3://samples/a"]);
 }
@@ -70,8 +71,8 @@ fn object_needs_no_permission_to_list() {
 #[test]
 fn missing_credentials_and_redirects_say_what_to_set() {
     let mut fixture = serve(|target| match target {
-        "/latest/api/token" => Response::error(404, "NotFound"),
-        _ => Response::error(301, "PermanentRedirect"),
+        "/latest/api/token" => Reply::error(404, "NotFound"),
+        _ => Reply::error(301, "PermanentRedirect"),
     });
     assert!(stderr(&fixture.scan(&["s3://samples/in"])).contains("set AWS_REGION"));
     // The client then asks the metadata service, which is the same server.
@@ -85,8 +86,8 @@ fn missing_credentials_and_redirects_say_what_to_set() {
 #[test]
 fn open_files_are_bounded() {
     let fixture = serve(|target| match target.contains("list-type=2") {
-        true => Response::listing(&(0..600).map(|number| (number.to_string(), 5)).collect::<Vec<_>>(), false),
-        false => Response::ok("plain"),
+        true => listing(&(0..600).map(|number| (number.to_string(), 5)).collect::<Vec<_>>(), false),
+        false => unchanged("plain"),
     });
     let script = "ulimit -n 512 && exec \"$0\" scan --json --threads 1 --no-cache --rules rules.yar s3://samples";
     let output = fixture.command("sh").args(["-c", script, PROGRAM]).output().unwrap();
@@ -99,8 +100,8 @@ fn stalled_download_delays_neither_other_objects_nor_ctrl_c() {
         "/samples/a-stalled" => loop {
             thread::park();
         },
-        "/samples/b" => Response::ok(MARKER),
-        _ => Response::listing(&[("a-stalled", 1), ("b", MARKER.len())], false),
+        "/samples/b" => unchanged(MARKER),
+        _ => listing(&[("a-stalled", 1), ("b", MARKER.len())], false),
     });
     let mut command = fixture.scan_command(&["--json", "s3://samples"]);
     let mut scan = command.env("AWS_READ_TIMEOUT", "1h").stdout(Stdio::piped()).spawn().unwrap();

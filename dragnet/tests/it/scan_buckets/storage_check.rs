@@ -3,10 +3,11 @@
 use std::{fs, process::Output};
 
 use serde_json::Value;
+use testkit::server::Reply;
 
 use super::{
     Fixture,
-    fake::{Response, serve},
+    fake::{listing, serve, unchanged},
 };
 use crate::cluster::{PROGRAM, stdout};
 
@@ -28,15 +29,15 @@ fn check(fixture: &Fixture, args: &[&str]) -> (Value, String) {
 }
 
 /// Answers for a bucket with 2 objects. Returns `second_page` for a request with a token.
-fn two_objects(request: &str, second_page: &[(&str, usize)]) -> Response {
+fn two_objects(request: &str, second_page: &[(&str, usize)]) -> Reply {
     if request.contains("continuation-token=") {
-        Response::listing(second_page, false)
+        listing(second_page, false)
     } else if request.contains("max-keys=1") {
-        Response::listing(&[("in/a", 1)], true)
+        listing(&[("in/a", 1)], true)
     } else if request.contains("list-type=2") {
-        Response::listing(&[("in/a", 1), ("in/b", 1)], false)
+        listing(&[("in/a", 1), ("in/b", 1)], false)
     } else {
-        Response::ok("x")
+        unchanged("x")
     }
 }
 
@@ -78,10 +79,10 @@ fn incomplete_or_repeated_second_page_fails() {
 
 #[test]
 fn denied_request_names_the_permission() {
-    let no_list = serve(|_| Response::error(403, "AccessDenied"));
+    let no_list = serve(|_| Reply::error(403, "AccessDenied"));
     let no_read = serve(|request| match request.contains("list-type=2") {
         true => two_objects(request, &[("in/b", 1)]),
-        false => Response::error(403, "AccessDenied"),
+        false => Reply::error(403, "AccessDenied"),
     });
     for (fixture, index, permission) in [(no_list, 0, "s3:ListBucket"), (no_read, 2, "s3:GetObject")] {
         let (report, _) = check(&fixture, &["s3://samples/in"]);
@@ -110,7 +111,7 @@ fn profile_selects_the_identity_and_the_tenants() {
 
 #[test]
 fn secret_in_a_url_is_not_printed() {
-    let fixture = serve(|_| Response::error(403, "AccessDenied"));
+    let fixture = serve(|_| Reply::error(403, "AccessDenied"));
     for url in ["s3://id:hush@samples", "s3://samples/in?sig=hush"] {
         let output = run(&fixture, &[url]);
         assert!(output.status.code() == Some(1) && !format!("{output:?}").contains("hush"), "{output:?}");
@@ -119,7 +120,7 @@ fn secret_in_a_url_is_not_printed() {
 
 #[test]
 fn url_that_would_misplace_the_test_objects_is_refused() {
-    let fixture = serve(|_| Response::error(403, "AccessDenied"));
+    let fixture = serve(|_| Reply::error(403, "AccessDenied"));
     for url in ["s3://samples/c#", "s3://samples/in#1", "s3://samples/in ", "s3://samples/in /"] {
         let output = run(&fixture, &[url, "--cluster-storage"]);
         assert!(output.status.code() == Some(1) && format!("{output:?}").contains("%23 and %20"), "{output:?}");
@@ -128,7 +129,7 @@ fn url_that_would_misplace_the_test_objects_is_refused() {
 
 #[test]
 fn malformed_bucket_url_names_the_expected_form() {
-    let fixture = serve(|_| Response::error(403, "AccessDenied"));
+    let fixture = serve(|_| Reply::error(403, "AccessDenied"));
     let (report, statuses) = check(&fixture, &["s3://samples//in"]);
     assert_eq!(statuses, "open failed");
     assert!(report["checks"][0]["detail"].as_str().is_some_and(|it| it.contains("s3://BUCKET/PREFIX")), "{report}");

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
-use super::http::{Reply, Request, serve};
+use testkit::server::{Reply, Request, serve};
 
 pub(super) const SERVICE_ACCOUNT_TOKEN: &str = "ey.of-the-cluster";
 pub(super) const KEY: &str = "ASIAOFTHEPOD";

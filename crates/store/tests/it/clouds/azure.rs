@@ -5,12 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
+use testkit::server::{Reply, Request, serve};
 use types::Lock as _;
 
-use super::{
-    CONTENT, UNUSUAL_KEY,
-    http::{Reply, Request, serve},
-};
+use super::{CONTENT, UNUSUAL_KEY};
 
 pub(super) const SERVICE_ACCOUNT_TOKEN: &str = "ey.of-the-cluster";
 pub(super) const CLIENT: &str = "11111111-2222-3333-4444-555555555555";

@@ -6,12 +6,10 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
+use testkit::server::{Reply, Request, serve};
 use types::Lock as _;
 
-use super::{
-    CONTENT, UNUSUAL_KEY,
-    http::{Reply, Request, serve},
-};
+use super::{CONTENT, UNUSUAL_KEY};
 
 const TOKEN: &str = "ya29.of-the-pod";
 const LAST_MODIFIED: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
@@ -105,7 +103,7 @@ impl Bucket {
                 {
                     return self.object_reply(200, generation, b"unpacked");
                 }
-                let Reply { status, headers, body } = Reply::content(request, &self.objects[key].0);
+                let Reply { status, headers, body, .. } = Reply::content(request, &self.objects[key].0);
                 let mut response = self.object_reply(status, generation, &body);
                 response.headers.extend(headers);
                 response

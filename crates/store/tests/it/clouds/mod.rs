@@ -6,7 +6,6 @@
 mod amazon;
 mod azure;
 mod google;
-mod http;
 mod profiles;
 mod read_errors;
 
@@ -15,6 +14,7 @@ use std::{env, fs, process::Command};
 use futures::TryStreamExt as _;
 use store::{CasResult, Read, Store};
 use tempfile::TempDir;
+use testkit::server::{Reply, serve};
 
 /// The key of a pre-existing object that can only be found by listing.
 const UNUSUAL_KEY: &str = "samples//packed";
@@ -55,7 +55,7 @@ fn amazon_accepts_pod_identity() {
 
 #[test]
 fn honors_http_proxy() {
-    let blocked = format!("http://{}", http::serve(|_| http::Reply::error(403, "OnlyThroughTheProxy")));
+    let blocked = format!("http://{}", serve(|_| Reply::error(403, "OnlyThroughTheProxy")));
     let proxy = format!("http://{}", amazon::start());
     let env = [
         ("HTTP_PROXY", proxy.as_str()),

@@ -14,10 +14,9 @@ use std::{
 use object_store::client::HttpRequest;
 use store::profiles::{Profile, Profiles};
 use tempfile::TempDir;
+use testkit::server::{Reply, Request, serve};
 use types::Tenant;
 use url::form_urlencoded;
-
-use super::http::{Reply, Request, serve};
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/reader";
 

@@ -2,11 +2,9 @@
 
 use futures::TryStreamExt as _;
 use store::{Entry, Read, Store};
+use testkit::server::{Reply, Request, serve};
 
-use super::{
-    http::{Reply, Request, serve},
-    run_as_pod,
-};
+use super::run_as_pod;
 
 const LAST_MODIFIED: &str = "Wed, 23 Dec 2026 07:00:00 GMT";
 /// Azure lists this name percent-encoded.

@@ -2,32 +2,31 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use client::{
     alerts::{DestinationSettings, PutDestination, Secret},
     feeds::{FeedSettings, PutFeed},
 };
+use testkit::receiver::{Behaviour, Receiver};
 use types::{AlertFormat, FeedSource, Tenant};
 
 use crate::{
     cluster::{Cluster, eventually},
     faults::{SEGMENTS, check_complete, script},
-    receiver::Receiver,
     worker::FakeWorker,
 };
 
 #[tokio::test]
 async fn leader_exports_receipts_and_feed_failures() {
-    let (keys, server) = (tempfile::tempdir().unwrap(), Receiver::start(StatusCode::NOT_FOUND).await);
+    let (keys, server) = (tempfile::tempdir().unwrap(), Receiver::with(Behaviour::Status(404)));
     outbound::Keyring::create(keys.path()).unwrap();
     let cluster = Cluster::start_with(1, &["--keyring", keys.path().to_str().unwrap()]).await;
     let client = client::Cluster::new(cluster.addresses(), Tenant::default());
     for (name, paused) in [("active", false), ("paused", true)] {
         let settings = DestinationSettings { paused, ..DestinationSettings::new(AlertFormat::Json) };
-        let put = PutDestination { url: Some(Secret::new(server.origin.clone())), ..PutDestination::new(settings) };
+        let put = PutDestination { url: Some(Secret::new(server.origin())), ..PutDestination::new(settings) };
         client.put_destination(&name.parse().unwrap(), put).await.unwrap();
     }
-    let feed = FeedSettings::new(FeedSource::Url { url: format!("{}/rules.yar", server.origin) });
+    let feed = FeedSettings::new(FeedSource::Url { url: format!("{}/rules.yar", server.origin()) });
     client.put_feed(&"community".parse().unwrap(), PutFeed::new(feed)).await.unwrap();
 
     // The worker reports 2 findings per segment without storing them, so their alerts fail.

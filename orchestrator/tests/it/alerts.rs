@@ -1,13 +1,13 @@
 //! Tests who may add, approve and test alert destinations, against a real process that requires certificates.
 
-use axum::http::StatusCode;
 use client::{
     ErrorKind::{Conflict, InvalidInput, NotFound, PermissionDenied},
     alerts::{DeliveryState, DestinationSettings, PutDestination, PutMode, Secret, generate_signing_secret},
 };
+use testkit::receiver::{Behaviour, Receiver};
 use types::{AlertFormat, Name};
 
-use crate::receiver::{Receiver, SECRET, Team, refusal};
+use crate::receiver::{SECRET, Team, refusal};
 
 fn name() -> Name {
     "siem".parse().unwrap()
@@ -24,8 +24,7 @@ fn put_url(origin: &str) -> PutDestination {
 
 #[tokio::test]
 async fn destination_is_contacted_only_with_approval_and_keeps_its_secrets() {
-    let (team, first, second) =
-        tokio::join!(Team::start(), Receiver::start(StatusCode::OK), Receiver::start(StatusCode::UNAUTHORIZED));
+    let (team, first, second) = (Team::start().await, Receiver::start(), Receiver::with(Behaviour::Status(401)));
     invalid_requests_are_refused(&team, &first).await;
     let generated = analyst_needs_an_approval(&team, &first).await;
     secret_rotates_and_pausing_keeps_the_approval(&team, &first).await;
@@ -37,7 +36,7 @@ async fn destination_is_contacted_only_with_approval_and_keeps_its_secrets() {
     assert!(!team.analyst.delete_destination(&name()).await.unwrap());
     assert_eq!(team.viewer.destinations().await.unwrap(), []);
 
-    let (first, second) = (&first.origin, &second.origin);
+    let (first, second) = (&first.origin(), &second.origin());
     let expected = [
         format!("PutDestination: created; approved no; origin {first}; format json; batch_size 100"),
         format!("ApproveDestination: approved {first}"),
@@ -63,12 +62,12 @@ async fn destination_is_contacted_only_with_approval_and_keeps_its_secrets() {
 }
 
 async fn invalid_requests_are_refused(team: &Team, receiver: &Receiver) {
-    let valid = put_url(&receiver.origin);
+    let valid = put_url(&receiver.origin());
     let with = |settings| PutDestination { settings, ..valid.clone() };
     let bad_ca = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n".to_owned();
     for (put, expected) in [
         (PutDestination::new(settings()), InvalidInput),
-        (put_url(&receiver.origin.replace("http", "ftp")), InvalidInput),
+        (put_url(&receiver.origin().replace("http", "ftp")), InvalidInput),
         (PutDestination { secret: Some(Secret::new(SECRET)), ..valid.clone() }, InvalidInput),
         (with(DestinationSettings::new(AlertFormat::SplunkHec)), InvalidInput),
         (with(DestinationSettings { batch_size: Some(0), ..settings() }), InvalidInput),
@@ -87,7 +86,7 @@ async fn invalid_requests_are_refused(team: &Team, receiver: &Receiver) {
 
 /// Adds the destination, and returns its generated secret.
 async fn analyst_needs_an_approval(team: &Team, receiver: &Receiver) -> Secret {
-    let create = PutDestination { mode: PutMode::Create, ..put_url(&receiver.origin) };
+    let create = PutDestination { mode: PutMode::Create, ..put_url(&receiver.origin()) };
     let saved = team.analyst.put_destination(&name(), create.clone()).await.unwrap();
     assert_eq!((saved.created, saved.destination.status.state), (true, DeliveryState::AwaitingApproval));
     let again = team.analyst.put_destination(&name(), create.clone()).await.unwrap();
@@ -95,19 +94,19 @@ async fn analyst_needs_an_approval(team: &Team, receiver: &Receiver) -> Secret {
     let other = PutDestination { settings: DestinationSettings { unscanned: true, ..settings() }, ..create };
     assert_eq!(refusal(team.analyst.put_destination(&name(), other).await), Conflict);
     let listed = team.viewer.destination(&name()).await.unwrap();
-    assert_eq!((&listed.origin, format!("{listed:?}").contains(SECRET)), (&receiver.origin, false));
+    assert_eq!((&listed.origin, format!("{listed:?}").contains(SECRET)), (&receiver.origin(), false));
 
     assert_eq!(refusal(team.admin.test_destination(&name()).await), Conflict);
-    assert_eq!(refusal(team.analyst.approve_destination(&name(), &receiver.origin).await), PermissionDenied);
-    let whole_url = format!("{}/{SECRET}", receiver.origin);
+    assert_eq!(refusal(team.analyst.approve_destination(&name(), &receiver.origin()).await), PermissionDenied);
+    let whole_url = format!("{}/{SECRET}", receiver.origin());
     assert_eq!(refusal(team.admin.approve_destination(&name(), &whole_url).await), Conflict);
-    assert_eq!(receiver.requests().len(), 0);
+    assert_eq!(receiver.attempts(), 0);
 
-    let approved = team.admin.approve_destination(&name(), &receiver.origin).await.unwrap();
+    let approved = team.admin.approve_destination(&name(), &receiver.origin()).await.unwrap();
     assert_eq!((approved.approval.unwrap().user.as_str(), approved.status.state), ("root", DeliveryState::CaughtUp));
     let outcome = team.analyst.test_destination(&name()).await.unwrap();
     assert_eq!((outcome.http_status, outcome.error), (Some(200), None));
-    assert_eq!(receiver.requests()[0].0.to_string(), format!("/{SECRET}?key={SECRET}"));
+    assert_eq!(receiver.all()[0].target, format!("/{SECRET}?key={SECRET}"));
     assert_eq!(team.viewer.destination(&name()).await.unwrap().receipt.due, 0);
     saved.generated_secret.unwrap()
 }
@@ -128,10 +127,10 @@ async fn sensitive_changes_withdraw_the_approval(team: &Team, other: &Receiver) 
     let saved = team.admin.put_destination(&name(), PutDestination::new(settings())).await.unwrap();
     assert!(saved.destination.approval.is_some());
 
-    let moved = PutDestination { request_approval: true, ..put_url(&other.origin) };
+    let moved = PutDestination { request_approval: true, ..put_url(&other.origin()) };
     let saved = team.admin.put_destination(&name(), moved).await.unwrap();
     assert_eq!((saved.destination.approval, saved.generated_secret.is_some()), (None, true));
-    team.admin.approve_destination(&name(), &other.origin).await.unwrap();
+    team.admin.approve_destination(&name(), &other.origin()).await.unwrap();
     let outcome = team.admin.test_destination(&name()).await.unwrap();
     assert_eq!((outcome.http_status, outcome.error.unwrap().contains(SECRET)), (Some(401), false));
     assert_eq!(signature_counts(other), [1]);
@@ -144,10 +143,10 @@ async fn header_is_sent_but_only_its_name_is_shown(team: &Team, receiver: &Recei
     assert_eq!(listed.header_names, ["x-api-key"]);
     assert!(!format!("{listed:?}").contains(SECRET));
     team.admin.test_destination(&name()).await.unwrap();
-    assert_eq!(receiver.requests().last().unwrap().1["x-api-key"], SECRET);
+    assert_eq!(receiver.all().last().unwrap().headers["x-api-key"], SECRET);
 }
 
 fn signature_counts(receiver: &Receiver) -> Vec<usize> {
-    let requests = receiver.requests();
-    requests.iter().map(|(_, headers)| headers["webhook-signature"].to_str().unwrap().split(' ').count()).collect()
+    let requests = receiver.all();
+    requests.iter().map(|it| it.headers["webhook-signature"].split(' ').count()).collect()
 }

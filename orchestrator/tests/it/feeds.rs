@@ -1,16 +1,16 @@
 //! Tests who may add, approve and poll rule feeds, against a real process that requires certificates.
 
-use axum::http::StatusCode;
 use client::{
     ErrorKind::{Conflict, InvalidInput, NotFound, PermissionDenied},
     feeds::{Credentials, FeedSettings, FeedState, PutFeed, PutMode, Secret},
 };
 use protocol::v1::{self, feeds_client::FeedsClient};
+use testkit::receiver::{Behaviour, Receiver};
 use types::{Engine, FeedSource, Name, Tenant};
 
 use crate::{
     cluster::Cluster,
-    receiver::{Receiver, SECRET, Team, refusal},
+    receiver::{SECRET, Team, refusal},
 };
 
 fn name() -> Name {
@@ -27,8 +27,8 @@ fn with_token(put: PutFeed) -> PutFeed {
 
 #[tokio::test]
 async fn feed_is_polled_only_with_approval_and_keeps_its_credentials() {
-    let (team, server) = tokio::join!(Team::start(), Receiver::start(StatusCode::NOT_FOUND));
-    let (url, repository) = (format!("{}/rules.yar", server.origin), format!("{}/rules.git", server.origin));
+    let (team, server) = (Team::start().await, Receiver::with(Behaviour::Status(404)));
+    let (url, repository) = (format!("{}/rules.yar", server.origin()), format!("{}/rules.git", server.origin()));
     invalid_requests_are_refused(&team, &url).await;
     analyst_needs_an_approval(&team, &server, &url).await;
 
@@ -60,21 +60,21 @@ async fn feed_is_polled_only_with_approval_and_keeps_its_credentials() {
 
 #[tokio::test]
 async fn token_is_sent_in_its_header_or_in_the_url_and_is_stored_only_encrypted() {
-    let (team, server) = tokio::join!(Team::start(), Receiver::start(StatusCode::NOT_FOUND));
+    let (team, server) = (Team::start().await, Receiver::with(Behaviour::Status(404)));
     let in_header = |header: &str| {
         let header = Some(header.to_owned());
         let credentials = Credentials::Set { username: None, password: Secret::new(SECRET), header };
-        PutFeed { credentials, ..put_url(&format!("{}/export?limit=5", server.origin)) }
+        PutFeed { credentials, ..put_url(&format!("{}/export?limit=5", server.origin())) }
     };
     team.admin.put_feed(&name(), in_header("Auth-Key")).await.unwrap();
     let kept = team.analyst.put_feed(&name(), PutFeed { credentials: Credentials::Keep, ..in_header("") }).await;
     assert_eq!(kept.map(|it| (it.changed, it.feed.token_header)).unwrap(), (false, Some("auth-key".to_owned())));
     assert_eq!(refusal(team.analyst.poll_feed(&name(), None).await), Conflict);
-    let headers = server.requests().remove(0).1;
-    assert_eq!((headers["auth-key"].to_str().unwrap(), headers.get("authorization")), (SECRET, None));
+    let headers = server.all().remove(0).headers;
+    assert_eq!((headers["auth-key"].as_str(), headers.get("authorization")), (SECRET, None));
     assert_eq!(team.analyst.put_feed(&name(), in_header("Authorization")).await.unwrap().feed.approval, None);
 
-    let in_url = put_url(&format!("{}/{{token}}/recent.csv", server.origin));
+    let in_url = put_url(&format!("{}/{{token}}/recent.csv", server.origin()));
     assert_eq!(refusal(team.admin.put_feed(&name(), in_url.clone()).await), InvalidInput);
     team.admin.put_feed(&name(), with_token(in_url)).await.unwrap();
     let error = team.analyst.poll_feed(&name(), None).await.unwrap_err();
@@ -140,17 +140,17 @@ async fn analyst_needs_an_approval(team: &Team, server: &Receiver, url: &str) {
         let saved = team.analyst.put_feed(&name(), same).await.unwrap();
         assert_eq!((saved.changed, saved.feed.has_credentials), (false, true));
     }
-    let other = PutFeed { mode: PutMode::Create, ..put_url(&server.origin) };
+    let other = PutFeed { mode: PutMode::Create, ..put_url(&server.origin()) };
     assert_eq!(refusal(team.analyst.put_feed(&name(), other).await), Conflict);
 
     assert_eq!(refusal(team.admin.poll_feed(&name(), None).await), Conflict);
     assert_eq!(refusal(team.analyst.approve_feed(&name(), url).await), PermissionDenied);
-    assert_eq!(refusal(team.admin.approve_feed(&name(), &server.origin).await), Conflict);
-    assert_eq!(server.requests().len(), 0);
+    assert_eq!(refusal(team.admin.approve_feed(&name(), &server.origin()).await), Conflict);
+    assert_eq!(server.attempts(), 0);
 
     assert_eq!(team.admin.approve_feed(&name(), url).await.unwrap().approval.unwrap().user, "root");
     assert_eq!(refusal(team.analyst.poll_feed(&name(), None).await), Conflict);
-    assert_eq!(server.requests()[0].1["authorization"], format!("Bearer {SECRET}"));
+    assert_eq!(server.all()[0].headers["authorization"], format!("Bearer {SECRET}"));
     let status = team.analyst.feed(&name()).await.unwrap().status;
     assert_eq!((status.state, status.error.unwrap().contains("404")), (FeedState::Failing, true));
     let for_viewer = team.viewer.feed(&name()).await.unwrap().status;

@@ -1,49 +1,14 @@
-//! Test harness: an HTTP server on loopback that records requests, and a cluster that may contact it.
+//! Test harness: a cluster that may contact a receiver on loopback.
 
-use std::{
-    fs,
-    path::Path,
-    sync::{Arc, Mutex},
-};
+use std::{fs, path::Path};
 
-use axum::{
-    Router,
-    http::{HeaderMap, StatusCode, Uri},
-};
 use client::ErrorKind;
 use tempfile::TempDir;
-use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::{access::TestCa, cluster::Cluster, forwarding::audit_records};
 
 /// Part of every secret in these tests.
 pub(crate) const SECRET: &str = "hunter2";
-
-pub(crate) struct Receiver {
-    pub(crate) origin: String,
-    requests: Arc<Mutex<Vec<(Uri, HeaderMap)>>>,
-    _server: JoinSet<()>,
-}
-
-impl Receiver {
-    /// Starts a server that responds to every request with `status`.
-    pub(crate) async fn start(status: StatusCode) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (origin, requests) = (format!("http://{}", listener.local_addr().unwrap()), Arc::new(Mutex::new(vec![])));
-        let recorded = Arc::clone(&requests);
-        let router = Router::new().fallback(move |uri: Uri, headers: HeaderMap, _body: String| async move {
-            recorded.lock().unwrap().push((uri, headers));
-            status
-        });
-        let mut server = JoinSet::new();
-        server.spawn(async move { axum::serve(listener, router).await.unwrap() });
-        Self { origin, requests, _server: server }
-    }
-
-    pub(crate) fn requests(&self) -> Vec<(Uri, HeaderMap)> {
-        self.requests.lock().unwrap().clone()
-    }
-}
 
 /// A member that requires certificates and has a keyring, and one client for each role in the tenant `red`.
 pub(crate) struct Team {

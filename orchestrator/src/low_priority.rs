@@ -6,6 +6,7 @@ use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
 };
+use tonic::Status;
 
 /// Runs `work` on a new low-priority thread. The work completes even if the future is dropped.
 pub(crate) async fn spawn_low_priority<T: Send + 'static>(
@@ -19,6 +20,14 @@ pub(crate) async fn spawn_low_priority<T: Send + 'static>(
         service::process::spawn_low_priority("low-priority", work)?;
     }
     result.await.map_err(|_| io::Error::other("the low-priority thread panicked"))?
+}
+
+/// Runs `work` on a blocking thread of normal priority, because a caller waits for it. A panic fails only that call.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    if cfg!(test) {
+        return Ok(work()); // another thread would not use the simulator's clock
+    }
+    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it for a pass over all

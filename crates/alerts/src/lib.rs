@@ -30,8 +30,8 @@ mod status;
 mod traffic;
 mod verdicts;
 
-use ::verdicts::blocking;
 pub use engine::{Engine, TestError, TestOutcome};
 pub use host::Host;
 pub use replacements::Replacements;
+use service::task::blocking;
 pub use status::{Failure, GONE_MESSAGE, Status};

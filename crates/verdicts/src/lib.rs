@@ -12,6 +12,7 @@ mod query;
 mod tracker;
 
 pub use files::{FileVersion, SegmentFiles};
-pub use objects::{ReadError, blocking};
+pub use objects::ReadError;
 pub use query::{Answer, Place, Queries, Wanted};
+use service::task::blocking;
 pub use tracker::Tracker;

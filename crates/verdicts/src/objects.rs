@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corpus::Manifest;
+use service::task::blocking;
 use store::{Store, keys};
-use tokio::{
-    task::{JoinError, spawn_blocking},
-    time::timeout,
-};
+use tokio::time::timeout;
 use types::Digest;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,14 +41,4 @@ pub(crate) async fn read<T: Send + 'static>(
 
 pub(crate) async fn manifest(store: &Store, digest: Digest) -> Result<Option<Manifest>, ReadError> {
     read(store, keys::manifest(&digest), move |bytes| Manifest::decode(&digest, &bytes).ok()).await
-}
-
-/// Runs CPU-bound or blocking work off the async threads, which also serve Raft.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and will drop the caller.
-        Err(Err(_cancelled)) => std::future::pending().await,
-    }
 }

@@ -20,6 +20,7 @@ use types::{
 
 use crate::{
     cluster::{LogVersions, Replica},
+    low_priority::blocking,
     maintenance::Rescans,
     storage::Storage,
 };
@@ -95,7 +96,7 @@ impl Artifacts {
         self.storage.await_adoption().await.map_err(failed)?;
         if let Some(stored) = self.storage.store.get_optional(&object).await.map_err(failed)? {
             let json = stored.clone();
-            match blocking(move || read(&json).map(|received| (received.digest(), received))).await {
+            match blocking(move || read(&json).map(|received| (received.digest(), received))).await? {
                 Ok((stored_digest, received)) if stored_digest == digest => {
                     let recomputed =
                         if received == sent { sent.clone() } else { self.splitter.split(tenant, stored).await? };
@@ -116,11 +117,8 @@ impl Artifacts {
                 }
             }
         }
-        let (sent, bytes) = blocking(move || {
-            let bytes = serde_json::to_vec(&sent).map_err(|error| Status::internal(error.to_string()))?;
-            Ok((sent, bytes))
-        })
-        .await?;
+        let (bytes, sent) = blocking(move || (serde_json::to_vec(&sent), sent)).await?;
+        let bytes = bytes.map_err(|error| Status::internal(error.to_string()))?;
         self.storage.store.put(&object, bytes.into()).await.map_err(failed)?;
         Ok(sent)
     }
@@ -176,7 +174,7 @@ pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Res
         tracing::warn!(%error, "failed to read a ruleset's skipped sources");
         Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
     })?;
-    let artifact = blocking(move || read(&stored)).await?;
+    let artifact = blocking(move || read(&stored)).await??;
     Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
 }
 
@@ -185,9 +183,4 @@ fn read(bytes: &[u8]) -> Result<RulesetArtifact, Status> {
         .map_err(|error| Status::invalid_argument(format!("failed to parse the ruleset artifact: {error}")))?;
     artifact.validate().map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(artifact)
-}
-
-/// Runs `work` on a blocking thread, because an artifact may be tens of megabytes.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Status> + Send + 'static) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))?
 }

@@ -30,6 +30,7 @@ use types::{Digest, Name, Tenant};
 
 use crate::{
     cluster::{LogVersions, Replica},
+    low_priority::blocking,
     maintenance::{LedgerKeeper, Rescans, prefilter_misses::MissTracker, retention::Deletions},
     proposer::{Proposer, rejection_status},
 };
@@ -146,13 +147,4 @@ fn storage_failure(error: store::Error) -> Status {
     } else {
         client::failing_persistently(reason)
     }
-}
-
-/// Runs `work` on a blocking thread. The thread has normal priority, because a moving tenant may stay frozen until
-/// `work` finishes.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-    if cfg!(test) {
-        return Ok(work()); // another thread would not use the simulator's clock
-    }
-    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
 }

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use corpus::Manifest;
 use protocol::{
     client,
     v1::{self, file_fact::Knowledge, scan_done_report::Result as Report, scan_file_order::File, scan_order::Part},
@@ -186,8 +185,9 @@ async fn smallest_file(
     segment: SegmentOrdinal,
 ) -> Result<Option<(v1::Segment, Vec<u8>)>, Status> {
     let Some(descriptor) = corpus.segment(segment).copied() else { return Ok(None) };
-    let stored = store.get_optional(&keys::manifest(&descriptor.manifest)).await.map_err(storage_failure)?;
-    let Some(manifest) = blocking(move || Manifest::decode(&descriptor.manifest, &stored?).ok()).await? else {
+    let object = objects::manifest(descriptor.manifest);
+    let stored = store.get_optional(&object.key).await.map_err(storage_failure)?;
+    let Ok(manifest) = blocking(move || object.decode(stored)).await? else {
         return Ok(None);
     };
     let present = (0..).zip(manifest.files).filter(|(file, _)| !corpus.is_gone(segment, FileOrdinal(*file)));

@@ -14,14 +14,13 @@ use scheduling::{Pin, ScanAttempt, State};
 use store::Store;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    task::spawn_blocking,
     time::timeout,
 };
 use tonic::Status;
 use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::{gate, lookup};
-use crate::maintenance::pins;
+use crate::{low_priority::blocking, maintenance::pins};
 
 /// Size of each streamed chunk of a findings object, far below the gRPC message limit. Most objects fit in one.
 const CHUNK_BYTES: u32 = 256 << 10;
@@ -191,7 +190,7 @@ impl Chunks {
             // The client reports a corrupt object itself.
             with_version(object.clone(), version).unwrap_or(object)
         };
-        let unsent = spawn_blocking(copy).await.map_err(|error| Status::internal(error.to_string()))?;
+        let unsent = blocking(copy).await?;
         Ok(Self { object_bytes: unsent.len() as u64, fetched: unsent.len() as u64, unsent, ..stored })
     }
 

@@ -37,7 +37,8 @@ pub(super) async fn check(
         let checked = spawn_blocking(move || {
             let _permit = permit;
             // A corrupt object allows nothing, and the scrub repairs it.
-            remove_matched(&mut unmatched, &findings::decode(bytes).unwrap_or_default(), sha256, member);
+            let rows = objects::findings(key).decode(Some(bytes)).unwrap_or_default();
+            remove_matched(&mut unmatched, &rows, sha256, member);
             unmatched
         });
         unmatched = checked.await.map_err(|error| client::failing(error.to_string()))?;

@@ -6,12 +6,12 @@ use admission::Caller;
 use auth::identity::Role;
 use protocol::{ConvertError, v1};
 use scheduling::{ALERTS_FORMAT, Approval, State};
-use tokio::{sync::MutexGuard, task::spawn_blocking};
+use tokio::sync::MutexGuard;
 use tonic::Status;
 use types::Tenant;
 
 use super::gate;
-use crate::node::Node;
+use crate::{low_priority::blocking, node::Node};
 
 /// Parses the required key of a request.
 pub(super) fn parse_key<K: TryFrom<v1::Key, Error = ConvertError>>(key: Option<v1::Key>) -> Result<K, Status> {
@@ -54,7 +54,7 @@ pub(super) async fn with_keyring<T: Send + 'static>(
     step: impl FnOnce(&::outbound::Keyring) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     let keyring = node.keyring.clone();
-    spawn_blocking(move || step(&keyring)).await.map_err(|error| Status::internal(error.to_string()))?
+    blocking(move || step(&keyring)).await?
 }
 
 pub(super) fn parse_mode(value: i32) -> Result<v1::PutMode, ConvertError> {

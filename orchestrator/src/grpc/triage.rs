@@ -15,7 +15,6 @@ use scheduling::{
 };
 use tokio::{
     sync::{Semaphore, mpsc},
-    task::spawn_blocking,
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,6 +25,7 @@ use super::{approvals::parse_tenant, gate, kept_findings};
 use crate::{
     auth::{Caller, admit},
     backup::first_index_since_restore,
+    low_priority::blocking,
     node::Node,
 };
 
@@ -111,7 +111,7 @@ impl triage_server::Triage for Service {
         let busy = |_| Status::resource_exhausted("too many clients are reading triage states; try again");
         let permit = READ_PERMITS.try_acquire().map_err(busy)?;
         let read = move || (state.triage(&tenant).map(|triage| messages(triage, after, &header)), permit);
-        let (messages, permit) = spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
+        let (messages, permit) = blocking(read).await?;
         let (sender, receiver) = mpsc::channel(1);
         let send = timeout(STREAM_TIMEOUT, async move {
             let _permit = permit;

@@ -19,7 +19,7 @@ use super::{
     shared::Shared,
     snapshot::{self, SnapshotDir},
 };
-use crate::low_priority::spawn_low_priority;
+use crate::low_priority::{blocking, spawn_low_priority};
 
 /// A shared handle to the applied state.
 #[derive(Clone, Debug)]
@@ -188,19 +188,19 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, body: Bytes) -> Result<(), io::Error> {
         let (snapshots, meta) = (self.snapshots.clone(), meta.clone());
-        let (meta, state) = blocking(move || {
+        let save = move || -> io::Result<_> {
             let state = snapshot::unpack(&body)?;
             snapshots.save(&meta, &body)?;
             Ok((meta, state))
-        })
-        .await?;
+        };
+        let (meta, state) = blocking(save).await.map_err(io::Error::other)??;
         self.view.replace(&meta, state);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let snapshots = self.snapshots.clone();
-        blocking(move || snapshots.newest()).await
+        blocking(move || snapshots.newest()).await.map_err(io::Error::other)?
     }
 }
 
@@ -221,12 +221,4 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
         })
         .await
     }
-}
-
-/// Runs disk I/O on a blocking thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    if cfg!(test) {
-        return work(); // another thread would not use the simulator's clock
-    }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -117,12 +117,8 @@ async fn download(store: &Store, key: &str, dir: &Path) -> Result<u64> {
             bail!("{key} was truncated during the download");
         }
         done += chunk.len() as u64;
-        file = super::blocking(move || {
-            file.write_all(&chunk)?;
-            Ok(file)
-        })
-        .await
-        .with_context(failed)?;
+        let written = tokio::task::spawn_blocking(move || file.write_all(&chunk).map(|()| file));
+        file = written.await?.with_context(failed)?;
     }
     if tag_before.is_none() || store.etag(key).await? != tag_before {
         bail!("{key} changed during the download; try again");

@@ -5,7 +5,7 @@ use dataset::{SlotHasher, VersionId};
 use serde_json::json;
 use shard::{OpenOptions, Shard};
 
-use super::{blocking, open, resolve_version, verify};
+use super::{open, resolve_version, verify};
 use crate::{commands::Context, render::escape_bytes};
 
 /// Maximum number of bytes printed for a binary value.
@@ -38,15 +38,15 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let entry = manifest.shard_of(slot);
     let local = verify::local_shard(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
     let (dir, lookup_key) = (local.dir.clone(), key.clone());
-    let value = blocking(move || {
+    let value = tokio::task::spawn_blocking(move || {
         let options = OpenOptions { verify_checksums: true, ..OpenOptions::default() };
         let shard = Shard::open(&dir, &options)?;
         let value = shard.get(lookup_key.as_bytes(), |value| value.map(<[u8]>::to_vec))?;
         // Servers use a different lookup path. Check that it returns the same value.
         shard.locator_checker().check(lookup_key.as_bytes(), value.as_deref())?;
-        Ok(value)
+        anyhow::Ok(value)
     })
-    .await?;
+    .await??;
     let Some(value) = value else {
         bail!("version {version} has no key {key:?} (hash slot {slot}, shard {})", entry.index)
     };

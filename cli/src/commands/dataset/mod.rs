@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use clap::Subcommand;
 use client::storage::missing_dir;
 use dataset::{Repository, VersionId};
@@ -133,9 +133,4 @@ async fn resolve_version(repository: &Repository, version: Option<VersionId>) ->
 
 fn now() -> Timestamp {
     Timestamp(service::clock::unix_millis())
-}
-
-/// Runs blocking I/O or CPU-bound work on the blocking thread pool.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| anyhow!("a thread panicked"))?
 }

@@ -7,7 +7,7 @@ use dataset::{FetchOptions, FetchProgress, Manifest, Repository, VersionId};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{blocking, open, progress::Bar, resolve_version};
+use super::{open, progress::Bar, resolve_version};
 use crate::{
     commands::Context,
     render::{bytes, plural},
@@ -38,15 +38,14 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         let local = local_shard(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
         let (dir, entry, manifest) = (local.dir.clone(), entry.clone(), manifest.clone());
         let bar = Bar::new(ctx.out.is_json());
-        blocking(move || {
+        tokio::task::spawn_blocking(move || {
             let total = entry.file_bytes().saturating_add(entry.bytes);
             dataset::verify::shard(&dir, &manifest, &entry, &mut |increment| {
                 bar.add("verifying", increment, total);
                 ControlFlow::Continue(())
-            })?;
-            Ok(())
+            })
         })
-        .await
+        .await?
         .with_context(|| format!("version {version} at {} is damaged", args.url))?;
     }
     if ctx.out.is_json() {

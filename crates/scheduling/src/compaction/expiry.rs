@@ -87,7 +87,9 @@ impl Corpus {
             let gone = self.gone_bitmap(*segment).cloned().unwrap_or_default();
             Arc::make_mut(&mut self.expiry).entry(*segment).or_default().advance(&gone, now);
         }
-        due.retain(|it| self.segment(*it).is_some_and(|segment| self.expired_files_of(*it) == u64::from(segment.files)));
+        due.retain(|it| {
+            self.segment(*it).is_some_and(|segment| self.expired_files_of(*it) == u64::from(segment.files))
+        });
         due
     }
 

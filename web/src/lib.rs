@@ -24,8 +24,6 @@ mod state;
 mod state_dir;
 mod ui;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use api::common::{Page, Time, UserRole};
 use error::{ApiError, ErrorCode};
 use extract::{Json, LimitedBody, Path, Query, json_limit};
@@ -33,8 +31,3 @@ pub use login::KeyError;
 use scope::Scope;
 use state::AppState;
 pub use state_dir::StateDir;
-
-/// Locks a mutex, even if a request panicked while holding it.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

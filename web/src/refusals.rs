@@ -9,9 +9,9 @@ use futures::future::join_all;
 use protocol::{MAX_WEB_REFUSALS, WEB_CALLS, v1};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use types::{Name, Tenant};
+use types::{Lock as _, Name, Tenant};
 
-use crate::{AppState, lock};
+use crate::AppState;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ pub(crate) struct Refusals(Mutex<BTreeMap<Key, v1::WebRefusal>>);
 impl Refusals {
     /// Counts a refusal. Only the first one with the same tenant, caller and call keeps its details.
     pub(crate) fn add(&self, tenant: Option<Tenant>, mut refusal: v1::WebRefusal) {
-        let mut counts = lock(&self.0);
+        let mut counts = self.0.locked();
         let mut key = (tenant, refusal.caller.clone(), refusal.call.clone());
         if counts.len() >= MAX_KEYS && !counts.contains_key(&key) {
             refusal.caller = OTHER_CALLERS.to_owned();
@@ -78,7 +78,7 @@ impl Refusals {
     }
 
     fn take(&self) -> BTreeMap<Option<Tenant>, Vec<v1::WebRefusal>> {
-        let (counts, mut batches) = (std::mem::take(&mut *lock(&self.0)), BTreeMap::<_, Vec<_>>::new());
+        let (counts, mut batches) = (std::mem::take(&mut *self.0.locked()), BTreeMap::<_, Vec<_>>::new());
         for ((tenant, _, _), refusal) in counts {
             batches.entry(tenant).or_default().push(refusal);
         }

@@ -8,11 +8,11 @@ use std::{
     fs,
     io::ErrorKind,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use protocol::v1;
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use crate::{
     Batch, Changes, Directory, Error, ListedObject, Result, Snapshot, compaction,
@@ -81,13 +81,13 @@ impl Index {
 
     /// Returns the cursor from which to list the next changes.
     pub fn cursor(&self) -> String {
-        self.lock().cursor.clone()
+        self.state.locked().cursor.clone()
     }
 
     /// Returns the listed objects that are not indexed yet, newest first. `with_unreadable` includes those that were
     /// marked as unreadable.
     pub fn pending(&self, with_unreadable: bool) -> Vec<Arc<ListedObject>> {
-        let mut objects = self.lock().join.pending(with_unreadable);
+        let mut objects = self.state.locked().join.pending(with_unreadable);
         objects.sort_unstable_by_key(|object| Reverse((object.lease.index, object.lease.slot)));
         objects
     }
@@ -128,7 +128,7 @@ impl Index {
                 Err(Error::Damaged { .. }) => continue,
                 batch => self.add(batch?)?,
             }
-            self.lock().remove_runs(&|run| inputs.iter().any(|input| Arc::ptr_eq(&input.run, run)));
+            self.state.locked().remove_runs(&|run| inputs.iter().any(|input| Arc::ptr_eq(&input.run, run)));
         }
     }
 
@@ -136,7 +136,7 @@ impl Index {
     ///
     /// The first call after a change takes O(index files + rules) time. Later calls take O(index files).
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.remove_runs(&|run| run.is_damaged());
         let State { join, rules, snapshot, .. } = &mut *state;
         snapshot.get_or_insert_with(|| Arc::new(join.snapshot(rules.rules()))).clone()
@@ -144,13 +144,9 @@ impl Index {
 
     /// Locks the state for an update, and discards the cached snapshot.
     fn change(&self) -> MutexGuard<'_, State> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.snapshot = None;
         state
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

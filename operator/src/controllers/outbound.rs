@@ -1,11 +1,7 @@
 //! Code shared by the controllers for alert destinations and rule feeds. It reads user-supplied Secrets, reports
 //! failures and detects drift.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use crd::{ConditionType, reason};
 use k8s_openapi::{ByteString, api::core::v1::Secret};
@@ -13,6 +9,7 @@ use kube::Api;
 use protocol::v1;
 use tokio::time::Instant;
 use tonic::Code;
+use types::Lock as _;
 
 use super::ruleset::status::truncate;
 use crate::{
@@ -118,17 +115,17 @@ impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
     /// Returns whether `request` is already in effect and need not be sent. This is the case if the same request was
     /// sent recently and the orchestrator's `settings` have not changed since.
     pub(super) fn is_applied(&self, key: &Key, request: &Request, settings: &Settings) -> bool {
-        let sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = self.0.locked();
         sent.get(key)
             .is_some_and(|last| (&last.0, &last.1) == (request, settings) && last.2.elapsed() < RESEND_INTERVAL)
     }
 
     pub(super) fn record(&self, key: &Key, request: Request, settings: Settings) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), (request, settings, Instant::now()));
+        self.0.locked().insert(key.clone(), (request, settings, Instant::now()));
     }
 
     pub(super) fn remove(&self, key: &Key) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.locked().remove(key);
     }
 }
 

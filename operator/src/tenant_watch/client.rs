@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     future::Future,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -17,6 +17,7 @@ use protocol::{
 };
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Response, Status, metadata::AsciiMetadataValue};
+use types::Lock as _;
 
 use super::{Target, overrides::PolicyCache};
 use crate::runtime::{
@@ -231,7 +232,7 @@ impl TenantClient {
 
     /// Returns a ruleset from the cluster, cached for at most [`RULESET_CACHE_TTL`].
     pub(crate) async fn ruleset(&self, name: &str) -> Result<Option<v1::Ruleset>, Error> {
-        if let Some((at, rulesets)) = &*self.cached_rulesets()
+        if let Some((at, rulesets)) = &*self.rulesets.locked()
             && at.elapsed() < RULESET_CACHE_TTL
         {
             return Ok(rulesets.get(name).cloned());
@@ -243,12 +244,8 @@ impl TenantClient {
         let named = response.rulesets.into_iter().filter_map(|it| Some((it.key.as_ref()?.name.clone(), it)));
         let rulesets: BTreeMap<_, _> = named.collect();
         let found = rulesets.get(name).cloned();
-        *self.cached_rulesets() = Some((requested_at, rulesets));
+        *self.rulesets.locked() = Some((requested_at, rulesets));
         Ok(found)
-    }
-
-    fn cached_rulesets(&self) -> std::sync::MutexGuard<'_, Option<(Instant, BTreeMap<String, v1::Ruleset>)>> {
-        self.rulesets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) async fn put_ruleset(
@@ -276,7 +273,7 @@ impl TenantClient {
             ScanClient::new(channel).put_ruleset(request).await
         };
         let response = self.send(timeout, request, put).await;
-        *self.cached_rulesets() = None;
+        *self.rulesets.locked() = None;
         response
     }
 
@@ -284,7 +281,7 @@ impl TenantClient {
     pub(crate) async fn set_ruleset_state(&self, name: &str, state: v1::RulesetState) -> Result<(), Error> {
         let request = v1::SetRulesetStateRequest { key: Some(self.wire_key(name)), state: state.into() };
         let response = self.call(request, async |mut client, request| client.set_ruleset_state(request).await).await;
-        *self.cached_rulesets() = None;
+        *self.rulesets.locked() = None;
         match response {
             Ok(v1::SetRulesetStateResponse {}) => Ok(()),
             Err(error) if error.has_code(Code::NotFound) => Ok(()),
@@ -364,7 +361,7 @@ impl TenantClient {
 
     /// Returns the timeout of an ordinary request.
     pub(super) fn timeout(&self) -> Duration {
-        let unreachable_at = *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let unreachable_at = *self.unreachable_at.locked();
         let failed_recently = unreachable_at.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW);
         if failed_recently { SHORT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT }
     }
@@ -391,7 +388,7 @@ impl TenantClient {
         });
         let response = response.await;
         let is_unreachable = matches!(response, Err(protocol::client::Error::NoLeader { .. }));
-        *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner) = is_unreachable.then(Instant::now);
+        *self.unreachable_at.locked() = is_unreachable.then(Instant::now);
         response.map_err(|error| match error {
             protocol::client::Error::Rejected(status) => {
                 Error::Rejected { code: status.code(), message: status.message().to_owned() }

@@ -3,14 +3,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use scheduling::AuditAction;
 use tokio::time::Instant;
 use tonic::Status;
-use types::{Digest, Name, Tenant};
+use types::{Digest, Lock as _, Name, Tenant};
 
 use super::AuditLog;
 
@@ -25,24 +25,20 @@ struct RecentReads(Mutex<BTreeMap<Digest, Instant>>);
 
 impl RecentReads {
     fn is_recent(&self, key: Digest) -> bool {
-        self.lock().get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW)
+        self.0.locked().get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW)
     }
 
     /// Returns whether the cache has an entry for `key`, even an expired one.
     fn contains(&self, key: Digest) -> bool {
-        self.lock().contains_key(&key)
+        self.0.locked().contains_key(&key)
     }
 
     fn insert(&self, key: Digest) {
-        let mut entries = self.lock();
+        let mut entries = self.0.locked();
         if entries.len() >= MAX_ENTRIES {
             entries.clear();
         }
         entries.insert(key, Instant::now());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Digest, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

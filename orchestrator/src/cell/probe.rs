@@ -7,7 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     os::unix::ffi::OsStringExt as _,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -19,7 +19,7 @@ use scheduling::{Corpus, State};
 use store::{Store, keys};
 use tokio::time::timeout;
 use tonic::Status;
-use types::{Digest, FileOrdinal, RulesetSource, SegmentOrdinal, Tenant};
+use types::{Digest, FileOrdinal, Lock as _, RulesetSource, SegmentOrdinal, Tenant};
 
 use super::{Cell, blocking, storage_failure};
 use crate::leader::{
@@ -48,27 +48,23 @@ impl ProbedSegments {
     /// Answers a `ListSegments` request for a probe's temporary corpus ID with the one segment being probed. Returns
     /// `None` for any other ID.
     pub(crate) fn list(&self, request: &v1::ListSegmentsRequest) -> Option<v1::ListSegmentsResponse> {
-        let (owner, segment) = self.lock().get(&request.corpus_id).cloned()?;
+        let (owner, segment) = self.0.locked().get(&request.corpus_id).cloned()?;
         let is_visible = request.tenant.is_empty() || request.tenant == owner.0.as_str();
         is_visible.then(|| v1::ListSegmentsResponse { segments: vec![segment], ..Default::default() })
     }
 
     fn register(&self, tenant: Tenant, segment: v1::Segment) -> TemporaryId<'_> {
-        let mut segments = self.lock();
+        let mut segments = self.0.locked();
         // Real IDs count up from 1.
         let id = (0..=u32::MAX).rev().find(|id| !segments.contains_key(id)).expect("each probe holds only one ID");
         segments.insert(id, (tenant, segment));
         TemporaryId { segments: self, id }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, (Tenant, v1::Segment)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for TemporaryId<'_> {
     fn drop(&mut self) {
-        self.segments.lock().remove(&self.id);
+        self.segments.0.locked().remove(&self.id);
     }
 }
 

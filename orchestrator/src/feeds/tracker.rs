@@ -2,12 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use ::feeds::{CachedDownload, PollStatus};
 use tokio::sync::OwnedMutexGuard;
-use types::{Digest, RulesetKey, Timestamp};
+use types::{Digest, Lock as _, RulesetKey, Timestamp};
 
 use crate::raft::clock::TOLERANCE_MS;
 
@@ -53,13 +53,13 @@ impl Entry {
 impl Tracker {
     pub(super) fn status(&self, key: &RulesetKey) -> PollStatus {
         let status = |entry: &Entry| PollStatus { is_polling: entry.is_in_use(), ..entry.status.clone() };
-        self.lock().get(key).map(status).unwrap_or_default()
+        self.0.locked().get(key).map(status).unwrap_or_default()
     }
 
     /// Stops tracking feeds that are neither in use nor listed in `feeds`. The list holds `(key, generation)` pairs and
     /// must be sorted.
     pub(super) fn retain(&self, feeds: &[(RulesetKey, u64)]) {
-        self.lock().retain(|key, entry| {
+        self.0.locked().retain(|key, entry| {
             entry.is_in_use() || feeds.binary_search_by_key(&(key, entry.generation), |it| (&it.0, it.1)).is_ok()
         });
     }
@@ -79,18 +79,13 @@ impl Tracker {
     }
 
     fn deferred_at(&self, key: &RulesetKey) -> Option<Timestamp> {
-        self.lock().get(key)?.deferred_at
+        self.0.locked().get(key)?.deferred_at
     }
 
     /// Waits until no other poll of the feed is running.
     pub(super) async fn turn<'t>(&'t self, key: &'t RulesetKey) -> PollGuard<'t> {
-        let turn = Arc::clone(&self.lock().entry(key.clone()).or_default().turn);
+        let turn = Arc::clone(&self.0.locked().entry(key.clone()).or_default().turn);
         PollGuard { tracker: self, key, _guard: turn.lock_owned().await }
-    }
-
-    /// Locks the feed status entries. Ignores lock poisoning, because the entries are only informational.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<RulesetKey, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -98,7 +93,7 @@ impl PollGuard<'_> {
     /// Starts a poll, and returns the feed's cache. A new `generation` means that the feed's settings have changed, so
     /// it resets the status and the cache.
     pub(super) fn start(&self, generation: u64) -> PollCache {
-        let mut entries = self.tracker.lock();
+        let mut entries = self.tracker.0.locked();
         let Some(entry) = entries.get_mut(self.key) else { return PollCache::default() };
         if entry.generation != generation {
             *entry = Entry { generation, turn: Arc::clone(&entry.turn), ..Entry::default() };
@@ -114,7 +109,7 @@ impl PollGuard<'_> {
     /// Ends a poll that needs a worker that is still starting. It counts neither as a success nor as a failure. A
     /// scheduled poll is due again soon, while a requested one is repeated by its client.
     pub(super) fn defer(self, now: Timestamp, is_scheduled: bool) {
-        if let Some(entry) = self.tracker.lock().get_mut(self.key) {
+        if let Some(entry) = self.tracker.0.locked().get_mut(self.key) {
             entry.deferred_at = Some(now);
             if is_scheduled {
                 entry.status.next_poll_at = Some(now.plus_ms(DEFER_MS));
@@ -123,7 +118,7 @@ impl PollGuard<'_> {
     }
 
     pub(super) fn finish(self, now: Timestamp, interval_ms: u64, error: Option<String>, cache: PollCache) {
-        if let Some(entry) = self.tracker.lock().get_mut(self.key) {
+        if let Some(entry) = self.tracker.0.locked().get_mut(self.key) {
             entry.status.record(now, interval_ms, error);
             (entry.cache, entry.deferred_at) = (cache, None);
         }

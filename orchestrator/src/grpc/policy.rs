@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use protocol::{
@@ -12,7 +12,7 @@ use protocol::{
 use scheduling::{AuditAction, Command, PolicyChange, PolicyCommand, Rejection};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
-use types::{FindingPolicy, RulesetKey, SuppressionId, Tenant, Timestamp};
+use types::{FindingPolicy, Lock as _, RulesetKey, SuppressionId, Tenant, Timestamp};
 
 use super::{approvals::parse_tenant, gate, outbound::writable_state};
 use crate::{
@@ -167,19 +167,14 @@ struct KnownDigest {
 impl Digests {
     /// Returns whether `policy` is known to have `digest`.
     fn matches(&self, tenant: &Tenant, policy: &Arc<FindingPolicy>, digest: &str) -> bool {
-        self.lock().get(tenant).is_some_and(|it| it.policy.ptr_eq(&Arc::downgrade(policy)) && it.digest == digest)
+        self.0.locked().get(tenant).is_some_and(|it| it.policy.ptr_eq(&Arc::downgrade(policy)) && it.digest == digest)
     }
 
     fn insert(&self, tenant: Tenant, policy: &Arc<FindingPolicy>, digest: String) {
         if !policy.is_empty() {
-            let mut known = self.lock();
+            let mut known = self.0.locked();
             known.retain(|_, it| it.policy.strong_count() > 0);
             known.insert(tenant, KnownDigest { policy: Arc::downgrade(policy), digest });
         }
-    }
-
-    /// Ignores lock poisoning, because every entry is valid by itself.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Tenant, KnownDigest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,11 +5,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use protocol::v1;
-use types::{Name, Tenant};
+use types::{Lock as _, Name, Tenant};
 
 /// Maximum number of warnings kept per worker.
 const MAX_WARNINGS: usize = 64;
@@ -43,7 +43,7 @@ pub(crate) struct Registration<'n> {
 
 impl DatasetWarnings {
     pub(crate) fn register(&self, tenant: Option<Tenant>) -> Registration<'_> {
-        let mut streams = self.lock();
+        let mut streams = self.0.locked();
         streams.last_id += 1;
         Registration { warnings: self, stream: streams.last_id, tenant }
     }
@@ -51,7 +51,7 @@ impl DatasetWarnings {
     /// Returns the distinct warnings that the tenant's workers have reported for the given datasets, in the order of
     /// `datasets`.
     pub(crate) fn for_datasets(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::DatasetNote> {
-        let streams = self.lock();
+        let streams = self.0.locked();
         let reports = || streams.reports.values().filter(|it| it.tenant.as_ref().is_none_or(|own| own == tenant));
         let mut all = Vec::new();
         for dataset in datasets {
@@ -69,12 +69,6 @@ impl DatasetWarnings {
         }
         all
     }
-
-    /// Locks the workers' reports. Ignores lock poisoning: each change is a single insertion or removal, so the data
-    /// stays consistent.
-    fn lock(&self) -> MutexGuard<'_, Streams> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Registration<'_> {
@@ -91,13 +85,13 @@ impl Registration<'_> {
             datasets: surveyed.datasets.iter().cloned().collect(),
             warnings,
         };
-        self.warnings.lock().reports.insert(self.stream, report);
+        self.warnings.0.locked().reports.insert(self.stream, report);
     }
 }
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.warnings.lock().reports.remove(&self.stream);
+        self.warnings.0.locked().reports.remove(&self.stream);
     }
 }
 

@@ -1,11 +1,8 @@
 //! Tracks the processing of each corpus's change events on the leader.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
-use types::{CorpusId, SessionId, Timestamp};
+use types::{CorpusId, Lock as _, SessionId, Timestamp};
 
 /// Time before the expiry of a sender's API token from which its corpus has a warning: 14 days.
 const TOKEN_WARNING_MS: u64 = 14 * 24 * 3_600_000;
@@ -50,15 +47,11 @@ impl Received {
 
 impl EventStatuses {
     pub(crate) fn replace(&self, statuses: BTreeMap<CorpusId, EventStatus>) {
-        *self.lock() = statuses;
+        *self.0.locked() = statuses;
     }
 
     pub(crate) fn get(&self, corpus: CorpusId) -> Option<EventStatus> {
-        self.lock().get(&corpus).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<CorpusId, EventStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked().get(&corpus).cloned()
     }
 }
 

@@ -4,12 +4,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use protocol::v1;
 use scheduling::{State, Work};
-use types::{CorpusId, LeaseId, SessionId};
+use types::{CorpusId, LeaseId, Lock as _, SessionId};
 
 /// The latest report of each session.
 #[derive(Debug, Default)]
@@ -43,15 +43,15 @@ impl JobProgress {
             Some((lease, Job { lease, corpus: *corpus, files, bytes }))
         };
         let jobs: BTreeMap<LeaseId, Job> = report.jobs.iter().filter_map(check).collect();
-        self.lock().insert(session, jobs.into_values().collect());
+        self.0.locked().insert(session, jobs.into_values().collect());
     }
 
     pub(super) fn remove(&self, session: SessionId) {
-        self.lock().remove(&session);
+        self.0.locked().remove(&session);
     }
 
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.0.locked().clear();
     }
 
     /// Sets the uncommitted files and bytes of the running hunts, and returns the progress that it used.
@@ -88,10 +88,6 @@ impl JobProgress {
         if corpora.is_empty() {
             return Vec::new();
         }
-        self.lock().values().flatten().filter(|job| corpora.contains(&job.corpus)).copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionId, Vec<Job>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked().values().flatten().filter(|job| corpora.contains(&job.corpus)).copied().collect()
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -11,7 +11,7 @@ use std::{
 
 use scheduling::{State, WorkerDatasets};
 use tokio::time::Instant;
-use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Name, SessionId, Tenant};
+use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Lock as _, Name, SessionId, Tenant};
 
 use super::progress::JobProgress;
 
@@ -70,7 +70,7 @@ impl Sessions {
     }
 
     fn record_at(&self, now: Instant, session: SessionId, files: u64, bytes: u64) {
-        let mut sessions = self.lock();
+        let mut sessions = self.totals.locked();
         let totals = sessions.entry(session).or_insert_with(|| Totals {
             since: now,
             files: 0,
@@ -84,33 +84,29 @@ impl Sessions {
     }
 
     pub(crate) fn remove(&self, session: SessionId) {
-        self.lock().remove(&session);
+        self.totals.locked().remove(&session);
         self.progress.remove(session);
         self.set_tenant(session, None);
         self.set_datasets(session, None);
-        self.outdated().retain(|(other, _)| *other != session);
+        self.outdated.locked().retain(|(other, _)| *other != session);
     }
 
     pub(crate) fn set_tenant(&self, session: SessionId, tenant: Option<Tenant>) {
         match tenant {
-            Some(tenant) => self.tenants().insert(session, tenant),
-            None => self.tenants().remove(&session),
+            Some(tenant) => self.tenants.locked().insert(session, tenant),
+            None => self.tenants.locked().remove(&session),
         };
     }
 
     pub(crate) fn tenant(&self, session: SessionId) -> Option<Tenant> {
-        self.tenants().get(&session).cloned()
-    }
-
-    fn tenants(&self) -> MutexGuard<'_, BTreeMap<SessionId, Tenant>> {
-        self.tenants.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tenants.locked().get(&session).cloned()
     }
 
     pub(crate) fn set_feature(&self, session: SessionId, feature: WorkerFeature, is_supported: bool) {
         if is_supported {
-            self.outdated().remove(&(session, feature));
+            self.outdated.locked().remove(&(session, feature));
         } else {
-            self.outdated().insert((session, feature));
+            self.outdated.locked().insert((session, feature));
         }
     }
 
@@ -122,7 +118,7 @@ impl Sessions {
 
     /// Returns whether any session's worker lacks a feature.
     pub(crate) fn any_lacks(&self, feature: WorkerFeature) -> bool {
-        self.outdated().iter().any(|(_, lacked)| *lacked == feature)
+        self.outdated.locked().iter().any(|(_, lacked)| *lacked == feature)
     }
 
     /// Returns `true` if the tenant is served by at least one session, and none of those sessions supports `feature`.
@@ -132,21 +128,17 @@ impl Sessions {
         sessions: impl Iterator<Item = SessionId>,
         tenant: &Tenant,
     ) -> bool {
-        let (tenants, outdated) = (self.tenants(), self.outdated());
+        let (tenants, outdated) = (self.tenants.locked(), self.outdated.locked());
         let mut serving = sessions.filter(|session| tenants.get(session).is_none_or(|own| own == tenant)).peekable();
         !outdated.is_empty()
             && serving.peek().is_some()
             && serving.all(|session| outdated.contains(&(session, feature)))
     }
 
-    fn outdated(&self) -> MutexGuard<'_, BTreeSet<(SessionId, WorkerFeature)>> {
-        self.outdated.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn set_datasets(&self, session: SessionId, datasets: Option<WorkerDatasets>) {
         let old = match datasets.clone() {
-            Some(datasets) => self.datasets().insert(session, datasets),
-            None => self.datasets().remove(&session),
+            Some(datasets) => self.datasets.locked().insert(session, datasets),
+            None => self.datasets.locked().remove(&session),
         };
         if old != datasets {
             self.datasets_revision.fetch_add(1, Ordering::Relaxed);
@@ -162,7 +154,7 @@ impl Sessions {
     /// it.
     pub(crate) fn awaited_datasets(&self, state: &State, id: CorpusId) -> Vec<Name> {
         let Some(corpus) = state.corpus(id).filter(|it| !it.spec.datasets.is_empty()) else { return Vec::new() };
-        let (tenants, datasets) = (self.tenants(), self.datasets());
+        let (tenants, datasets) = (self.tenants.locked(), self.datasets.locked());
         let serving = state.sessions().filter(|(it, _)| tenants.get(it).is_none_or(|own| *own == corpus.key.tenant));
         // A worker that reports no datasets never waits.
         let distinct: Option<BTreeSet<_>> = serving.map(|(session, _)| datasets.get(&session)).collect();
@@ -174,16 +166,12 @@ impl Sessions {
         corpus.spec.datasets.iter().filter(is_starting).cloned().collect()
     }
 
-    fn datasets(&self) -> MutexGuard<'_, BTreeMap<SessionId, WorkerDatasets>> {
-        self.datasets.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Resets all sessions after a change of leadership.
     pub(crate) fn clear(&self) {
-        self.lock().clear();
-        self.tenants().clear();
-        self.outdated().clear();
-        self.datasets().clear();
+        self.totals.locked().clear();
+        self.tenants.locked().clear();
+        self.outdated.locked().clear();
+        self.datasets.locked().clear();
         self.progress.clear();
     }
 
@@ -192,7 +180,7 @@ impl Sessions {
     }
 
     fn throughput_at(&self, now: Instant, session: SessionId) -> Throughput {
-        let mut sessions = self.lock();
+        let mut sessions = self.totals.locked();
         let Some(totals) = sessions.get_mut(&session) else {
             return Throughput::default();
         };
@@ -200,10 +188,6 @@ impl Sessions {
         let files: u64 = totals.recent.iter().map(|(_, files)| files).sum();
         let window = now.duration_since(totals.since).clamp(MIN_WINDOW, WINDOW);
         Throughput { files: totals.files, bytes: totals.bytes, files_per_second: files as f64 / window.as_secs_f64() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionId, Totals>> {
-        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures::future::BoxFuture;
@@ -10,6 +10,7 @@ use protocol::{
     Channel,
     v1::{self, cluster_client::ClusterClient},
 };
+use types::Lock as _;
 
 use crate::{
     cluster::{Replica, monitor::Remote},
@@ -28,23 +29,19 @@ impl GrpcRemote {
     pub(super) fn new(replica: Arc<Replica>, storage: Arc<Storage>) -> Self {
         Self { replica, storage, channels: Mutex::default() }
     }
-
-    fn channels(&self) -> MutexGuard<'_, BTreeMap<u64, Channel>> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Remote for GrpcRemote {
     fn status(&self, member: u64) -> BoxFuture<'_, Option<v1::StatusResponse>> {
         Box::pin(async move {
-            let known = self.channels().remove(&member);
+            let known = self.channels.locked().remove(&member);
             let channel = known.or_else(|| self.replica.dialer.channel(&self.replica.member(member)?.address).ok())?;
             let request = v1::StatusRequest { brief: true, ..Default::default() };
             let status = ClusterClient::new(channel.clone()).status(request).await.ok()?.into_inner();
             if (status.node_id, &status.cluster_id) != (member, &self.replica.identity.cluster_id) {
                 return None; // another node has taken over the address
             }
-            let mut channels = self.channels();
+            let mut channels = self.channels.locked();
             channels.retain(|member, _| self.replica.member(*member).is_some());
             channels.insert(member, channel);
             Some(status)

@@ -10,10 +10,10 @@ use std::{
 };
 
 use tokio::time::Instant;
-use types::Name;
+use types::{Lock as _, Name};
 
 use super::Peer;
-use crate::{ApiError, ErrorCode, lock, login::Authenticated};
+use crate::{ApiError, ErrorCode, login::Authenticated};
 
 /// Burst size of the request rate limit. A user may send this many seconds' worth of requests at once.
 const BURST: Duration = Duration::from_secs(10);
@@ -48,10 +48,10 @@ impl RateLimits {
     /// Admits a request, which counts as in progress until the returned value is dropped.
     pub(super) fn start_request(&self, user: &Authenticated) -> Result<Arc<()>, ApiError> {
         let client = (user.name.clone(), user.token_id().map(str::to_owned));
-        if !lock(&self.requests).admit(client.clone(), Instant::now()) {
+        if !self.requests.locked().admit(client.clone(), Instant::now()) {
             return Err(ApiError::new(ErrorCode::RateLimited, "too many requests; slow down and try again"));
         }
-        let mut in_progress = lock(&self.in_progress);
+        let mut in_progress = self.in_progress.locked();
         in_progress.retain(|_, requests| Arc::strong_count(requests) > 1);
         let requests = in_progress.entry(client).or_default();
         if Arc::strong_count(requests) > MAX_CONCURRENT_REQUESTS {
@@ -63,7 +63,7 @@ impl RateLimits {
 
     /// Counts a failed login attempt against the client address's rate limit.
     pub(crate) fn count_attempt(&self, peer: Peer) -> Result<(), ApiError> {
-        if lock(&self.failures).admit(host_of(peer), Instant::now()) {
+        if self.failures.locked().admit(host_of(peer), Instant::now()) {
             return Ok(());
         }
         Err(ApiError::new(ErrorCode::RateLimited, "too many login attempts from this address; try again later"))
@@ -71,7 +71,7 @@ impl RateLimits {
 
     /// Returns whether the client address is within its limit on failed attempts. Counts nothing.
     pub(crate) fn has_failures_left(&self, peer: Peer) -> bool {
-        lock(&self.failures).would_admit(&host_of(peer), Instant::now())
+        self.failures.locked().would_admit(&host_of(peer), Instant::now())
     }
 }
 

@@ -16,10 +16,10 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout},
 };
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use super::{Authenticated, Grant, LoginMethod, single_flight::SingleFlight, user::Credential};
-use crate::{ApiError, AppState, ErrorCode, Time, UserRole, http::Peer, lock, refusals::Check};
+use crate::{ApiError, AppState, ErrorCode, Time, UserRole, http::Peer, refusals::Check};
 
 /// How long a token lookup is cached. A revoked token keeps working for at most this long.
 const CACHE_TTL: Duration = Duration::from_secs(2);
@@ -86,7 +86,7 @@ impl ApiTokens {
     /// Returns the token if it is valid. `peer` is `None` for a token that was valid when its request began.
     pub(super) async fn look_up(&self, state: &AppState, secret: &TokenSecret, peer: Option<Peer>) -> LookUp {
         let digest = secret.digest();
-        let cached = lock(&self.cache).get(&digest, Instant::now());
+        let cached = self.cache.locked().get(&digest, Instant::now());
         match cached {
             Some(token) => Ok(token),
             None => self.calls.run(digest, Box::pin(self.ask_cluster(state, secret, peer))).await,
@@ -95,13 +95,13 @@ impl ApiTokens {
 
     /// Returns the role that a token had, if its last look-up found that it has expired.
     pub(super) fn expired_role(&self, secret: &TokenSecret) -> Option<Role> {
-        lock(&self.cache).rejected.get(&secret.digest()).and_then(|(_, role)| *role)
+        self.cache.locked().rejected.get(&secret.digest()).and_then(|(_, role)| *role)
     }
 
     async fn ask_cluster(&self, state: &AppState, secret: &TokenSecret, peer: Option<Peer>) -> LookUp {
         let digest = secret.digest();
-        let was_valid = lock(&self.cache).valid.contains_key(&digest);
-        let was_rejected = lock(&self.cache).rejected.contains_key(&digest);
+        let was_valid = self.cache.locked().valid.contains_key(&digest);
+        let was_rejected = self.cache.locked().rejected.contains_key(&digest);
         let _permit = match peer.filter(|_| !was_valid) {
             Some(peer) => match self.wait_for_permit(state, peer).await {
                 // A sender with a dead token needs status 401: SNS sends its password only after that challenge.
@@ -112,7 +112,7 @@ impl ApiTokens {
         };
         let started = Instant::now();
         let status = state.clusters.own().token_status(secret).await?;
-        let token = lock(&self.cache).insert(digest, status, started);
+        let token = self.cache.locked().insert(digest, status, started);
         if let Some(peer) = peer.filter(|_| token.is_none() && !was_rejected) {
             _ = state.rate_limits.count_attempt(peer);
         }

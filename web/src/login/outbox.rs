@@ -7,10 +7,10 @@ use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 use jiff::Timestamp;
 use protocol::v1;
 use scheduling::user_key;
-use types::Name;
+use types::{Lock as _, Name};
 
 use super::{Grant, key::SealId};
-use crate::{AppState, Time, lock};
+use crate::{AppState, Time};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of facts in one request.
@@ -70,7 +70,7 @@ pub(super) async fn send(state: &AppState, facts: Vec<v1::AccessFact>) -> bool {
 impl Outbox {
     /// Queues facts. Each replaces a waiting fact about the same subject.
     pub(super) fn push(&self, facts: impl IntoIterator<Item = v1::AccessFact>) {
-        let mut waiting = lock(&self.0);
+        let mut waiting = self.0.locked();
         for fact in facts {
             if waiting.len() >= MAX_FACTS {
                 tracing::warn!("too many logouts and roles are waiting for the cluster; dropping the newest");
@@ -96,14 +96,14 @@ impl Outbox {
 
     /// Drops the expired facts, and returns the next ones to send.
     fn batch(&self, kind: &str, now_ms: u64) -> Vec<v1::AccessFact> {
-        let mut waiting = lock(&self.0);
+        let mut waiting = self.0.locked();
         waiting.retain(|_, fact| fact.expires_at_ms > now_ms);
         waiting.values().filter(|fact| fact.kind == kind).take(MAX_BATCH).cloned().collect()
     }
 
     /// Removes the facts that were sent, unless they have been replaced since.
     fn confirm(&self, batch: Vec<v1::AccessFact>) {
-        let mut waiting = lock(&self.0);
+        let mut waiting = self.0.locked();
         for fact in batch {
             let key = (fact.kind.clone(), fact.tenant.clone(), fact.subject.clone());
             if waiting.get(&key) == Some(&fact) {

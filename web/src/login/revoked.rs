@@ -8,10 +8,11 @@ use std::{
     fs::{self, File},
     io,
     path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use jiff::Timestamp;
+use types::Lock as _;
 
 use super::key::SealId;
 
@@ -33,12 +34,13 @@ impl Revoked {
     }
 
     pub(super) fn contains(&self, id: SealId, expires_at: Timestamp) -> bool {
-        self.entries().contains(&(expires_at.as_second(), id))
+        self.entries.locked().contains(&(expires_at.as_second(), id))
     }
 
     /// Returns the ID and the expiry of every entry.
     pub(super) fn all(&self) -> Vec<(SealId, Timestamp)> {
-        self.entries()
+        self.entries
+            .locked()
             .iter()
             .map(|(expiry, id)| (*id, Timestamp::from_second(*expiry).unwrap_or(Timestamp::MAX)))
             .collect()
@@ -46,7 +48,7 @@ impl Revoked {
 
     /// Revokes the login link or session `id`, and removes expired entries. Returns false if `id` was already revoked.
     pub(super) fn insert(&self, id: SealId, expires_at: Timestamp, now: Timestamp) -> bool {
-        let (entry, mut entries) = ((expires_at.as_second(), id), self.entries());
+        let (entry, mut entries) = ((expires_at.as_second(), id), self.entries.locked());
         if !entries.insert(entry) {
             return false;
         }
@@ -61,10 +63,6 @@ impl Revoked {
             _ = fs::remove_file(self.path(entry));
         }
         true
-    }
-
-    fn entries(&self) -> MutexGuard<'_, BTreeSet<Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn path(&self, (expiry, id): Entry) -> PathBuf {

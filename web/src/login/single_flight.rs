@@ -7,8 +7,7 @@ use std::{
 };
 
 use tokio::sync::OnceCell;
-
-use crate::lock;
+use types::Lock as _;
 
 /// The calls in progress. There is at most one for each open connection.
 pub(super) struct SingleFlight<K, V>(Mutex<HashMap<K, Weak<OnceCell<V>>>>);
@@ -27,7 +26,7 @@ impl<K: Eq + Hash, V: Clone> SingleFlight<K, V> {
     }
 
     fn join(&self, key: K) -> Arc<OnceCell<V>> {
-        let mut calls = lock(&self.0);
+        let mut calls = self.0.locked();
         if let Some(result) = calls.get(&key).and_then(Weak::upgrade).filter(|result| !result.initialized()) {
             return result;
         }
@@ -51,6 +50,6 @@ mod tests {
         };
         assert_eq!(tokio::join!(calls.run("a", call(1)), calls.run("a", call(2)), calls.run("b", call(3))), (1, 1, 3));
         assert_eq!(calls.run("a", call(4)).await, 4);
-        assert_eq!(lock(&calls.0).len(), 1);
+        assert_eq!(calls.0.locked().len(), 1);
     }
 }

@@ -4,10 +4,10 @@ use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use protocol::v1;
 use tokio::time::Instant;
-use types::Name;
+use types::{Lock as _, Name};
 
 use super::{Grant, key::SealId, single_flight::SingleFlight};
-use crate::{ApiError, AppState, lock};
+use crate::{ApiError, AppState};
 
 /// How long an answer is cached. An ended session keeps working for at most this long.
 const CACHE_TTL: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ impl Standings {
         id: SealId,
         started_at_ms: u64,
     ) -> Result<Standing, ApiError> {
-        let cached = lock(&self.cache).get(&id).cloned();
+        let cached = self.cache.locked().get(&id).cloned();
         // An ended session never resumes.
         if let Some((_, standing)) = cached.filter(|(at, standing)| standing.has_ended || at.elapsed() < CACHE_TTL) {
             return Ok(standing);
@@ -55,7 +55,7 @@ impl Standings {
 
     /// Returns the last answer about a session, however old it is.
     pub(super) fn last_known(&self, id: SealId) -> Standing {
-        lock(&self.cache).get(&id).map(|(_, standing)| standing.clone()).unwrap_or_default()
+        self.cache.locked().get(&id).map(|(_, standing)| standing.clone()).unwrap_or_default()
     }
 
     async fn ask_cluster(
@@ -68,7 +68,7 @@ impl Standings {
         // A cluster without a ledger cannot have removed anyone.
         let response = state.clusters.own().check_login(request).await?.unwrap_or_default();
         let standing = Standing { has_ended: response.ended, removed_tenants: response.removed_tenants };
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.locked();
         if cache.len() >= MAX_CACHED {
             cache.clear();
         }

@@ -7,13 +7,11 @@
 //! Worker pools and datasets use the simpler [`crate::runtime::upgrade_limit`]. Its slots expire, and are not recorded
 //! in a resource's status.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use crd::{RollStatus, reason};
 use jiff::{SignedDuration, Timestamp};
+use types::Lock as _;
 
 use super::{
     observed::Observed,
@@ -58,7 +56,7 @@ impl UpgradeLimiter {
     /// maximum number of concurrent updates.
     pub(crate) fn plan(&self, key: &Key, observed: &mut Observed, limit: usize) -> Plan {
         let mut planned = plan(observed);
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         if observed.resource.spec.paused || is_update_complete(&planned) || only_annotation_remains(&planned, observed)
         {
             // A pause may last for weeks and must not block others. A started update continues after the pause.
@@ -86,7 +84,7 @@ impl UpgradeLimiter {
     /// Stops tracking the updates of deleted clusters. A deleted cluster is never reconciled again, so its update would
     /// otherwise count as running forever.
     pub(crate) fn retain(&self, exists: impl Fn(&Key) -> bool) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         state.updating.retain(|key, _| exists(key));
         state.unhealthy.retain(|key, _| exists(key));
     }

@@ -5,10 +5,7 @@
 //! the operator sends a dry-run patch that would give an existing resource invalid rules. If the patch succeeds, the
 //! webhook was not called.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use crd::YaraRuleset;
 use kube::{
@@ -18,6 +15,7 @@ use kube::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use tracing::{debug, warn};
+use types::Lock as _;
 
 use crate::runtime::Context;
 
@@ -44,21 +42,21 @@ struct State {
 impl WebhookProbe {
     /// Returns whether the webhook is known not to be called.
     pub(crate) fn is_bypassed(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_called == Some(false)
+        self.0.locked().is_called == Some(false)
     }
 
     /// Checks whether the API server calls the webhook, by sending a dry-run patch for `ruleset`. Does nothing if no
     /// check is due. Returns whether the result differs from the previous check.
     pub(crate) async fn probe(&self, ruleset: &YaraRuleset, ctx: &Context) -> bool {
         {
-            let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.0.locked();
             if !ctx.settings.webhook || state.last_probe.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
                 return false;
             }
             state.last_probe = Some(Instant::now());
         }
         let found = is_webhook_called(ruleset, ctx).await;
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.locked();
         let changed = found.is_some() && state.is_called != found;
         if changed && found == Some(false) {
             warn!(

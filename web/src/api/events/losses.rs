@@ -11,13 +11,12 @@ use std::{
 
 use axum::http::{Method, StatusCode, request::Parts};
 use client::{Cluster, ErrorKind, tokens::TokenSecret};
-use types::{CorpusKey, Digest, Name, Tenant};
+use types::{CorpusKey, Digest, Lock as _, Name, Tenant};
 
 use super::credentials;
 use crate::{
     ApiError, AppState, UserRole,
     api::PREFIX,
-    lock,
     login::{self, Authenticated, Grant},
 };
 
@@ -64,7 +63,7 @@ impl Delivery {
             return;
         }
         let losses = &state.event_losses;
-        let is_known = || lock(&losses.senders).get(&self.token.digest()) == Some(&self.corpus.tenant);
+        let is_known = || losses.senders.locked().get(&self.token.digest()) == Some(&self.corpus.tenant);
         if status == StatusCode::UNAUTHORIZED
             && *self.token.tenant() == self.corpus.tenant
             && login::expired_role(state, &self.token).and_then(UserRole::from_role) >= Some(UserRole::Analyst)
@@ -84,7 +83,7 @@ impl Delivery {
     }
 
     fn remember(&self, losses: &Losses) {
-        let mut senders = lock(&losses.senders);
+        let mut senders = losses.senders.locked();
         if senders.len() >= MAX_ENTRIES {
             senders.clear();
         }
@@ -94,7 +93,7 @@ impl Delivery {
 
 impl Losses {
     fn add(&self, corpus: CorpusKey, refusal: String) {
-        let mut unreported = lock(&self.unreported);
+        let mut unreported = self.unreported.locked();
         if unreported.len() < MAX_ENTRIES {
             unreported.entry(corpus).or_insert(refusal);
         }
@@ -107,7 +106,7 @@ pub(crate) async fn report_loop(state: &AppState) {
     let mut has_started = false;
     loop {
         has_started = has_started || Box::pin(add_all(state)).await.is_ok();
-        let unreported = std::mem::take(&mut *lock(&state.event_losses.unreported));
+        let unreported = std::mem::take(&mut *state.event_losses.unreported.locked());
         for (corpus, refusal) in unreported {
             let should_retry = match Box::pin(client(state, Some(&corpus.tenant), UserRole::Analyst)).await {
                 Ok(cluster) => {

@@ -13,8 +13,9 @@ use ::types::{Tenant, parse};
 use futures::TryStreamExt as _;
 use store::Store;
 use tokio::{task::JoinSet, time::Instant};
+use types::Lock as _;
 
-use crate::{ApiError, lock};
+use crate::ApiError;
 
 /// Minimum size that a file counts as, so that a quota also limits the number of files.
 const MIN_FILE_BYTES: u64 = 64 << 10;
@@ -107,7 +108,7 @@ impl Quotas {
 
     /// Returns the number of bytes that count against the tenant's quota.
     pub(super) async fn used(&self, tenant: &Tenant) -> Result<u64, ApiError> {
-        Ok(lock(&self.listed_account(tenant).await?.usage).total())
+        Ok(self.listed_account(tenant).await?.usage.locked().total())
     }
 
     /// Reserves space for a file of `size` bytes, unless the tenant's usage would exceed `limit`.
@@ -132,7 +133,7 @@ impl Quotas {
     async fn listed_account(&self, tenant: &Tenant) -> Result<Arc<Account>, ApiError> {
         let account = self.account(tenant);
         self.refresh(tenant, &account, REFRESH_AGE);
-        let is_listed = || lock(&account.usage).last_listing.is_some();
+        let is_listed = || account.usage.locked().last_listing.is_some();
         if !is_listed() {
             drop(account.listing.lock().await);
         }
@@ -145,7 +146,7 @@ impl Quotas {
     }
 
     fn account(&self, tenant: &Tenant) -> Arc<Account> {
-        let mut accounts = lock(&self.accounts);
+        let mut accounts = self.accounts.locked();
         if accounts.len() >= MAX_TENANTS {
             accounts.retain(|_, account| Arc::strong_count(account) > 1);
         }
@@ -155,10 +156,10 @@ impl Quotas {
     /// Returns whether the last listing is older than `max_age`. If so, starts another unless one is running.
     fn refresh(&self, tenant: &Tenant, account: &Arc<Account>, max_age: Duration) -> bool {
         let is_old = |last: &Listing| last.ended_at.elapsed() >= max_age.max(last.duration * MIN_AGE_FACTOR);
-        let is_stale = lock(&account.usage).last_listing.as_ref().is_none_or(is_old);
+        let is_stale = account.usage.locked().last_listing.as_ref().is_none_or(is_old);
         if is_stale && let Ok(guard) = Arc::clone(&account.listing).try_lock_owned() {
             let (store, tenant, account) = (self.store.clone(), tenant.clone(), Arc::clone(account));
-            let mut listings = lock(&self.listings);
+            let mut listings = self.listings.locked();
             while listings.try_join_next().is_some() {}
             listings.spawn(async move {
                 if let Err(error) = account.list(&store, &tenant).await {
@@ -173,19 +174,19 @@ impl Quotas {
 
 impl Account {
     async fn list(&self, store: &Store, tenant: &Tenant) -> Result<(), store::Error> {
-        let (started_at, stored_before) = (Instant::now(), lock(&self.usage).stored);
+        let (started_at, stored_before) = (Instant::now(), self.usage.locked().stored);
         let (mut objects, mut bytes) = (store.list_with_times(tenant.0.as_str()), 0_u64);
         while let Some(object) = objects.try_next().await? {
             bytes = bytes.saturating_add(object.bytes.max(MIN_FILE_BYTES));
         }
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.locked();
         usage.last_listing = Some(Listing { bytes, ended_at: Instant::now(), duration: started_at.elapsed() });
         usage.stored -= stored_before;
         Ok(())
     }
 
     fn reserve(self: &Arc<Self>, bytes: u64, limit: u64) -> Result<Reservation, Exceeded> {
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.locked();
         let used = usage.total();
         if used.saturating_add(bytes) > limit {
             return Err(Exceeded { used });
@@ -205,7 +206,7 @@ impl Reservation {
     /// Counts the file as stored.
     pub(super) fn commit(mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        let mut usage = lock(&self.account.usage);
+        let mut usage = self.account.usage.locked();
         usage.reserved -= bytes;
         usage.stored += bytes;
     }
@@ -213,7 +214,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        lock(&self.account.usage).reserved -= self.bytes;
+        self.account.usage.locked().reserved -= self.bytes;
     }
 }
 
@@ -265,7 +266,7 @@ mod tests {
 
         // An old listing is renewed before a refusal.
         fs::remove_file(file).unwrap();
-        if let Some(last) = &mut lock(&quotas.account(&red).usage).last_listing {
+        if let Some(last) = &mut quotas.account(&red).usage.locked().last_listing {
             (last.ended_at, last.duration) = (last.ended_at - REFUSAL_AGE, Duration::ZERO);
         }
         assert!(quotas.reserve(&red, 2 * MIN_FILE_BYTES, LIMIT).await.unwrap().is_ok());

@@ -8,7 +8,7 @@ use std::{
     fs::{self, File},
     io,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use ::types::Digest;
 use axum::body::Body;
 use sha2::{Digest as _, Sha256};
 use tokio::{io::AsyncWriteExt as _, task::spawn_blocking, time::Instant};
+use types::Lock as _;
 
 use crate::{ApiError, ErrorCode, LimitedBody, Scope};
 
@@ -113,7 +114,7 @@ pub(super) fn disk_error(error: io::Error) -> ApiError {
 
 impl Users {
     fn admit(&self, client: Client, now: Instant) -> Result<Permit, ApiError> {
-        let mut users = self.lock();
+        let mut users = self.0.locked();
         users.retain(|_, usage| usage.active > 0 || now < usage.window_start + RATE_WINDOW);
         if users.values().map(|usage| usage.active).sum::<usize>() >= MAX_TRANSFERS {
             return Err(ApiError::unavailable("the web server is busy with other transfers; try again"));
@@ -140,15 +141,11 @@ impl Users {
         usage.starts += 1;
         Ok(Permit { users: self.clone(), client })
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Client, Usage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if let Some(usage) = self.users.lock().get_mut(&self.client) {
+        if let Some(usage) = self.users.0.locked().get_mut(&self.client) {
             usage.active -= 1;
         }
     }

@@ -1,16 +1,13 @@
 //! Measures the throughput and remaining time of running hunts by comparing their progress between API requests.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use client::{
     progress::{Estimator, Rate, Sample},
     receipt::Receipt,
 };
 use tokio::time::Instant;
+use types::Lock as _;
 
 /// Maximum age of a hunt's latest progress sample. Beyond this age, the hunt's samples no longer reflect the current
 /// rate and are discarded.
@@ -38,7 +35,7 @@ struct History {
 impl Rates {
     /// Records a hunt's progress, and returns what can be derived from it and the earlier samples.
     pub(super) fn measure(&self, receipt: &Receipt<'_>, sample: Sample, now: Instant) -> Measurement {
-        let mut hunts = self.lock();
+        let mut hunts = self.0.locked();
         if hunts.len() >= MAX_HUNTS {
             hunts.clear();
         }
@@ -48,11 +45,7 @@ impl Rates {
     /// Discards the progress samples of a hunt that is not running. Otherwise, the idle time would lower the rate
     /// measured after the hunt resumes.
     pub(super) fn forget(&self, receipt: &Receipt<'_>) {
-        self.lock().remove(&key(receipt));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<[String; 3], History>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked().remove(&key(receipt));
     }
 }
 

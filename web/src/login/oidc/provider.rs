@@ -1,9 +1,6 @@
 //! The requests to an OpenID Connect provider.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use openidconnect::{
@@ -16,7 +13,7 @@ use outbound::Proxy;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::Instant;
-use types::Name;
+use types::{Lock as _, Name};
 use url::Url;
 
 use super::{
@@ -162,7 +159,7 @@ impl Provider {
     /// Returns an OpenID Connect client. Fetches the provider's metadata and signing keys again if the cached copy is
     /// older than `max_age`.
     async fn client(&self, max_age: Duration) -> Result<Client, Failure> {
-        let cache = || self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.metadata.locked();
         let cached = cache().clone().filter(|(fetched_at, _)| fetched_at.elapsed() < max_age);
         let metadata = match cached {
             Some((_, metadata)) => metadata,

@@ -100,7 +100,7 @@ impl Requests<'_, '_> {
         while self.wait_for_request(requests)? {
             self.input.get_mut().allow(self.server.config.client_timeout);
             let (command, terminator) = read_command(self.input)?;
-            match (command, is_session) {
+            match (&command, is_session) {
                 (Command::StartSession, false) => is_session = true,
                 (Command::EndSession, true) => break,
                 _ => {
@@ -148,10 +148,9 @@ impl Requests<'_, '_> {
                 reply.send(&format!("Dragnet {}/{rules}", env!("CARGO_PKG_VERSION")));
             }
             Command::Stream => return self.receive_stream(reply),
-            Command::StartSession | Command::EndSession | Command::Unknown => {
-                reply.send("UNKNOWN COMMAND");
-                return false;
-            }
+            Command::StartSession => return self.refuse(&Verdict::UnknownCommand("IDSESSION".to_owned()), reply),
+            Command::EndSession => return self.refuse(&Verdict::UnknownCommand("END".to_owned()), reply),
+            Command::Unknown(text) => return self.refuse(&Verdict::UnknownCommand(text), reply),
         }
         true
     }
@@ -169,7 +168,12 @@ impl Requests<'_, '_> {
             Err(StreamError::Incomplete) => Verdict::incomplete("The stream ended early or timed out", ""),
             Err(StreamError::Write(error)) => Verdict::incomplete("Failed to write a temporary file", error),
         };
-        (config.report)(&verdict);
+        self.refuse(&verdict, reply)
+    }
+
+    /// Logs and sends a refusal. Returns `false`, because the rest of the request is unread.
+    fn refuse(&self, verdict: &Verdict, reply: Reply) -> bool {
+        (self.server.config.report)(verdict);
         reply.send(&verdict.reply());
         false
     }

@@ -49,7 +49,7 @@ pub struct Config {
     pub max_connections: usize,
     /// The time in which a client must send a whole request, or accept a reply.
     pub client_timeout: Duration,
-    /// Receives the verdict of each stream that is not clean.
+    /// Receives the verdict of each stream that is not clean, and of each refused request.
     pub report: fn(&Verdict),
     /// Receives the name of a rule that the prefilter wrongly skipped; see [`scanner::driver::ScannedFile`].
     pub report_false_negative: fn(&str),

@@ -6,16 +6,17 @@
 use std::io::{self, BufRead, ErrorKind, Read as _, Write};
 
 /// More than the length of any supported command.
-const MAX_COMMAND_BYTES: u64 = 32;
+const MAX_COMMAND_BYTES: usize = 32;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Command {
     Ping,
     Version,
     Stream,
     StartSession,
     EndSession,
-    Unknown,
+    /// The start of an unsupported or unfinished command.
+    Unknown(String),
 }
 
 #[derive(Debug)]
@@ -35,14 +36,20 @@ pub(crate) fn read_command(input: &mut impl BufRead) -> io::Result<(Command, u8)
         // Health checks still use the old form, which has no prefix and may have no terminator.
         _ => {
             let command = Some(parse(received)).filter(|command| matches!(command, Command::Ping | Command::Version));
-            let length = received.len();
+            let (command, length) = (command.unwrap_or_else(|| unknown(received)), received.len());
             input.consume(length);
-            return Ok((command.unwrap_or(Command::Unknown), b'\n'));
+            return Ok((command, b'\n'));
         }
     };
     let mut line = Vec::new();
-    input.take(MAX_COMMAND_BYTES).read_until(terminator, &mut line)?;
-    Ok((line[1..].strip_suffix(&[terminator]).map_or(Command::Unknown, parse), terminator))
+    // A command that times out gets a reply too, because some clients take silence for OK.
+    let read = input.take(MAX_COMMAND_BYTES as u64).read_until(terminator, &mut line);
+    let name = read.ok().and(line[1..].strip_suffix(&[terminator]));
+    Ok((name.map_or_else(|| unknown(&line[1..]), parse), terminator))
+}
+
+fn unknown(text: &[u8]) -> Command {
+    Command::Unknown(String::from_utf8_lossy(text[..text.len().min(MAX_COMMAND_BYTES)].trim_ascii_end()).into_owned())
 }
 
 fn parse(name: &[u8]) -> Command {
@@ -52,7 +59,7 @@ fn parse(name: &[u8]) -> Command {
         b"INSTREAM" => Command::Stream,
         b"IDSESSION" => Command::StartSession,
         b"END" => Command::EndSession,
-        _ => Command::Unknown,
+        _ => unknown(name),
     }
 }
 
@@ -92,9 +99,9 @@ mod tests {
             ("zINSTREAM\0", (Command::Stream, 0)),
             ("nIDSESSION\r\n", (Command::StartSession, b'\n')),
             ("PING", (Command::Ping, b'\n')),
-            ("INSTREAM\n", (Command::Unknown, b'\n')),
-            ("zPING\n", (Command::Unknown, 0)),
-            ("nSCAN /etc/passwd\n", (Command::Unknown, b'\n')),
+            ("INSTREAM\n", (Command::Unknown("INSTREAM".to_owned()), b'\n')),
+            ("zPING\n", (Command::Unknown("PING".to_owned()), 0)),
+            ("nSCAN /etc/passwd\n", (Command::Unknown("SCAN /etc/passwd".to_owned()), b'\n')),
         ] {
             assert_eq!(read_command(&mut text.as_bytes()).unwrap(), expected, "{text:?}");
         }

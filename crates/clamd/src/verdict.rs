@@ -28,7 +28,7 @@ pub struct Rules {
     pub policy_read_at: Option<(Timestamp, Instant)>,
 }
 
-/// The answer for one stream.
+/// The answer for one request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every rule ran on all of the stream, and no match remains.
@@ -40,6 +40,7 @@ pub enum Verdict {
         sha256: Digest,
     },
     TooLong,
+    UnknownCommand(String),
     /// Only `reason` is sent. `details` may contain text from the stream, which must not shape a reply.
     Incomplete {
         reason: &'static str,
@@ -96,11 +97,14 @@ impl Verdict {
     }
 
     /// Returns the reply in clamd's format. Rules are named as ClamAV names those of YARA.
+    ///
+    /// Clients count a reply as clean unless it ends in `FOUND` or `ERROR`.
     pub(crate) fn reply(&self) -> String {
         match self {
             Self::Clean => "stream: OK".to_owned(),
             Self::Matched { rule, .. } => format!("stream: YARA.{rule}.UNOFFICIAL FOUND"),
             Self::TooLong => "INSTREAM size limit exceeded. ERROR".to_owned(),
+            Self::UnknownCommand(_) => "UNKNOWN COMMAND: Send files with INSTREAM ERROR".to_owned(),
             Self::Incomplete { reason, .. } => format!("stream: {reason} ERROR"),
         }
     }

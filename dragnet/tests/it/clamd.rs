@@ -87,10 +87,22 @@ fn answers_single_requests() {
     let server = Server::with_rules(NEEDLE, &["--max-stream-size=1MiB"]);
     assert_eq!([server.send(b"zPING\0"), server.send(b"PING\n")], ["PONG\0", "PONG\n"]);
     assert_eq!(server.send(b"nVERSION\n"), format!("Dragnet {}/rules@1\n", env!("CARGO_PKG_VERSION")));
-    assert_eq!([server.send(b"nSHUTDOWN\n"), server.send(b"nSCAN /\n")], ["UNKNOWN COMMAND\n"; 2]);
     let largest = "-".repeat((1 << 20) - 6) + "needle";
     assert_eq!([server.scan(""), server.scan("hay"), server.scan(&largest)], [OK, OK, FOUND]);
     assert_eq!(server.scan(largest.repeat(3)), "INSTREAM size limit exceeded. ERROR\n");
+}
+
+#[test]
+fn every_refusal_ends_in_error_and_is_logged() {
+    let mut server = Server::with_rules(NEEDLE, &["--client-timeout=3s"]);
+    let refusal = "UNKNOWN COMMAND: Send files with INSTREAM ERROR";
+    for command in ["FILDES", "SCAN /", "MULTISCAN /", "SHUTDOWN"] {
+        assert_eq!(server.send(format!("n{command}\n").as_bytes()), format!("{refusal}\n"));
+        assert_eq!(server.send(format!("{command}\n").as_bytes()), format!("{refusal}\n"));
+        assert_eq!(server.send(format!("zIDSESSION\0z{command}\0").as_bytes()), format!("1: {refusal}\0"));
+        server.process.wait_for_log(&format!("unsupported command {command:?}"));
+    }
+    assert_eq!(server.send(b"nINSTR"), format!("{refusal}\n"), "an unfinished command times out");
 }
 
 #[test]
@@ -246,6 +258,11 @@ fn real_clients_understand_the_replies() {
     assert_eq!(["files/0", "files/77", "large"].map(|file| clamdscan(&[file]).status.code().unwrap()), [0, 1, 2]);
     let all = stdout(&clamdscan(&["--multiscan", "files"]));
     assert!(all.contains("files/77: YARA.needle.UNOFFICIAL FOUND") && all.contains("Infected files: 1\n"), "{all}");
+    for mode in [&["--multiscan", "--fdpass"][..], &["--fdpass"], &["--multiscan"], &["--allmatch"], &[]] {
+        let mut client = Command::new("clamdscan");
+        let output = client.args(["--config-file=clamd.conf", "files/77"]).args(mode).current_dir(&server.dir).output();
+        assert_eq!(output.unwrap().status.code(), Some(2), "{mode:?}");
+    }
 
     let script = format!(
         "import pyclamd; c = pyclamd.ClamdNetworkSocket('127.0.0.1', {port}); \

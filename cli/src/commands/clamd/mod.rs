@@ -164,6 +164,9 @@ fn log_verdict(verdict: &Verdict) {
         Verdict::Clean => {}
         Verdict::Matched { ruleset, rule, sha256 } => notify(format!("found: {ruleset}/{rule} in {sha256}")),
         Verdict::TooLong => notify("not scanned: The stream exceeds --max-stream-size"),
+        Verdict::UnknownCommand(text) => {
+            notify(format!("not scanned: unsupported command {text:?}; configure the client to stream files"));
+        }
         Verdict::Incomplete { reason, details } => {
             let separator = if details.is_empty() { "" } else { ": " };
             notify(format!("not scanned: {reason}{separator}{}", corpus::display_key(details.as_bytes())));

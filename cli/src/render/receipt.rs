@@ -92,6 +92,9 @@ fn times(receipt: &Receipt<'_>) -> String {
         (Some(time), Some(caught_up)) => {
             format!("started {from}, last caught up {} ({} later)", utc(caught_up), elapsed(time))
         }
+        _ if receipt.state == "paused" && receipt.outcomes.total() == 0 => {
+            format!("not started; to start it: dragnet rules resume {}", receipt.ruleset)
+        }
         _ => format!("started {from}, not caught up yet"),
     }
 }

@@ -7,7 +7,9 @@ use types::{
     SegmentOrdinal, Skipped, Tenant, Timestamp,
 };
 
-use crate::{BucketReads, Corpus, ReadPlan, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
+use crate::{
+    BucketReads, Corpus, Coverage, Hunt, ReadPlan, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog,
+};
 
 /// The status of a hunt. A hunt never ends by itself: once caught up, it scans new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,58 +214,92 @@ impl State {
         self.hunts_where(|_| true)
     }
 
-    /// Like [`Self::hunts_where`], but leaves out the hunts of inactive reports, as lists for users do.
+    /// Like [`Self::hunts_where`], but as users see them: without inactive reports, and with unstarted hunts.
     pub fn listed_hunts(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
-        self.hunts_where(is_wanted).filter(|it| !self.ruleset(it.ruleset_id).is_some_and(Ruleset::is_inactive_report))
+        let mut hunts: Vec<_> = self.hunts_where(&is_wanted).collect();
+        for (id, ruleset) in
+            self.rulesets().filter(|(_, it)| it.state == RulesetState::Paused && is_wanted(&it.key.tenant))
+        {
+            hunts.extend(self.corpora().filter_map(|corpus| self.unstarted_hunt(corpus, id, ruleset)));
+        }
+        hunts.sort_by_key(|it| (it.corpus_id, it.ruleset_id));
+        hunts.into_iter().filter(|it| !self.ruleset(it.ruleset_id).is_some_and(Ruleset::is_inactive_report))
+    }
+
+    /// Returns the hunt that a paused ruleset will start in a corpus when it is resumed.
+    fn unstarted_hunt(
+        &self,
+        (id, corpus): (CorpusId, &Corpus),
+        ruleset_id: RulesetId,
+        ruleset: &Ruleset,
+    ) -> Option<HuntView> {
+        let current = ruleset.current();
+        let is_selected = ruleset.key.tenant == corpus.key.tenant && ruleset.corpora.contains(&corpus.key.name);
+        if !is_selected || self.coverage(id, ruleset_id).is_some_and(|it| it.hunt(current.number).is_some()) {
+            return None;
+        }
+        let archives = ArchiveTotals::new(corpus.spec.archives.is_some());
+        let hunt = Hunt { started_at: current.put_at, archives, ..Hunt::default() };
+        let view = self.hunt_view((id, corpus), ruleset_id, &Coverage::default(), (current.number, &hunt))?;
+        Some(HuntView {
+            results_since: self.coverage(id, ruleset_id).map_or(self.now(), Coverage::results_since),
+            ..view
+        })
     }
 
     /// Like [`Self::hunts`], but includes a tenant's hunts only if `is_wanted` returns `true` for the tenant.
     pub fn hunts_where(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
-        self.corpora().filter(move |(_, corpus)| is_wanted(&corpus.key.tenant)).flat_map(move |(corpus_id, corpus)| {
-            self.coverage_of(corpus_id).flat_map(move |(ruleset_id, coverage)| {
-                let ruleset = self.ruleset(ruleset_id);
-                ruleset.into_iter().flat_map(move |ruleset| {
-                    coverage.hunts().filter_map(move |(version, hunt)| {
-                        let version = ruleset.version(version)?.clone();
-                        let is_current = version.number == ruleset.current().number;
-                        let missing = coverage.missing_at(version.number).map(|(_, files)| files);
-                        let missing_files = if is_current { missing.sum::<u64>() } else { 0 };
-                        let caught_up_at = hunt.caught_up_at.filter(|_| missing_files == 0 && hunt.held_files == 0);
-                        let state = self.hunt_state(corpus, ruleset, version.number, caught_up_at);
-                        Some(HuntView {
-                            ruleset: ruleset.key.clone(),
-                            version,
-                            corpus: corpus.key.clone(),
-                            corpus_id,
-                            ruleset_id,
-                            state,
-                            stored_files: hunt.stored_files(corpus),
-                            stored_bytes: hunt.stored_bytes(corpus),
-                            outcomes: hunt.outcomes,
-                            partly_scanned: hunt.partly_scanned,
-                            index_excluded: hunt.index_excluded,
-                            pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
-                            missing_files,
-                            held_files: hunt.held_files,
-                            read_plan: hunt.read_plan.clone(),
-                            done_bytes: hunt.bytes,
-                            scanned_bytes: hunt.scanned_bytes,
-                            bucket_reads: hunt.bucket_reads,
-                            findings: hunt.findings,
-                            rule_failures: hunt.rule_failures.clone(),
-                            archives: hunt.archives.clone(),
-                            archive_formats: coverage.archive_formats(),
-                            rescans_formats: is_current && !coverage.outdated().is_empty(),
-                            listed_once: corpus.listing.last_done_at.is_some(),
-                            skipped: corpus.listing.skipped,
-                            listing_error: corpus.listing.last_error.clone(),
-                            started_at: hunt.started_at,
-                            caught_up_at,
-                            results_since: coverage.results_since(),
-                        })
-                    })
-                })
+        self.corpora().filter(move |(_, corpus)| is_wanted(&corpus.key.tenant)).flat_map(move |corpus| {
+            self.coverage_of(corpus.0).flat_map(move |(ruleset, coverage)| {
+                coverage.hunts().filter_map(move |hunt| self.hunt_view(corpus, ruleset, coverage, hunt))
             })
+        })
+    }
+
+    fn hunt_view(
+        &self,
+        (corpus_id, corpus): (CorpusId, &Corpus),
+        ruleset_id: RulesetId,
+        coverage: &Coverage,
+        (version, hunt): (RulesetVersion, &Hunt),
+    ) -> Option<HuntView> {
+        let ruleset = self.ruleset(ruleset_id)?;
+        let version = ruleset.version(version)?.clone();
+        let is_current = version.number == ruleset.current().number;
+        let missing = coverage.missing_at(version.number).map(|(_, files)| files);
+        let missing_files = if is_current { missing.sum::<u64>() } else { 0 };
+        let caught_up_at = hunt.caught_up_at.filter(|_| missing_files == 0 && hunt.held_files == 0);
+        let state = self.hunt_state(corpus, ruleset, version.number, caught_up_at);
+        Some(HuntView {
+            ruleset: ruleset.key.clone(),
+            version,
+            corpus: corpus.key.clone(),
+            corpus_id,
+            ruleset_id,
+            state,
+            stored_files: hunt.stored_files(corpus),
+            stored_bytes: hunt.stored_bytes(corpus),
+            outcomes: hunt.outcomes,
+            partly_scanned: hunt.partly_scanned,
+            index_excluded: hunt.index_excluded,
+            pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
+            missing_files,
+            held_files: hunt.held_files,
+            read_plan: hunt.read_plan.clone(),
+            done_bytes: hunt.bytes,
+            scanned_bytes: hunt.scanned_bytes,
+            bucket_reads: hunt.bucket_reads,
+            findings: hunt.findings,
+            rule_failures: hunt.rule_failures.clone(),
+            archives: hunt.archives.clone(),
+            archive_formats: coverage.archive_formats(),
+            rescans_formats: is_current && !coverage.outdated().is_empty(),
+            listed_once: corpus.listing.last_done_at.is_some(),
+            skipped: corpus.listing.skipped,
+            listing_error: corpus.listing.last_error.clone(),
+            started_at: hunt.started_at,
+            caught_up_at,
+            results_since: coverage.results_since(),
         })
     }
 

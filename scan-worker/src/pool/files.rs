@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::File,
+    fs::{File, Metadata},
     os::unix::fs::MetadataExt as _,
     sync::Arc,
 };
@@ -169,16 +169,11 @@ impl SegmentFiles {
         self.source.copy_current(&entries, self.max_file_bytes)
     }
 
-    /// Returns the change time of an open file, or `None` if the segment has no recorded change times.
-    pub(super) fn ctime(&self, open: &File) -> Option<i64> {
-        let metadata = self.ctimes.as_ref().and_then(|_| open.metadata().ok())?;
-        Some(metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec()))
-    }
-
-    /// Returns whether the file's change time has moved to `ctime` since a listing verified it. The file may then have
+    /// Returns whether the file's change time has moved since a listing verified it. The file may then have
     /// been rewritten, even though its etag is unchanged.
-    pub(super) fn is_touched(&self, file: FileOrdinal, ctime: Option<i64>) -> bool {
-        self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != Some(verified))
+    pub(super) fn is_touched(&self, file: FileOrdinal, metadata: &Metadata) -> bool {
+        let ctime = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
+        self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != verified)
     }
 
     /// Returns whether the scanned content is still the content that was listed.

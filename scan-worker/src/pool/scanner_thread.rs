@@ -2,12 +2,12 @@
 //!
 //! [`scanner::driver`] talks to the process and detects crashes and hangs.
 
-use std::{collections::BTreeSet, fs::File, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use download::Usage;
 use scanner::{
     Launcher,
-    driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile},
+    driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
     wire::{self, HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
 use telemetry::chain;
@@ -212,7 +212,8 @@ impl ScannerThread {
         let (mut changed, files) = task.split_unstable(files);
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
-            match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file) {
+            let opened = downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file);
+            match opened.and_then(|it| WatchedFile::new(it).map_err(|_| OpenError::Outcome(Exception::Unreadable))) {
                 Ok(open) => inputs.push(scan_input(&batch, file, open, None)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
@@ -224,7 +225,7 @@ impl ScannerThread {
         }
         drop(open);
         for (file, copy) in changed.iter().copied().zip(task.files.copy_current(&changed)) {
-            match copy {
+            match copy.and_then(|(copy, copied)| Some((WatchedFile::new(copy).ok()?, copied))) {
                 Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied))),
                 None => results.push(excepted(file, pass_targets, Exception::Gone)),
             }
@@ -332,7 +333,7 @@ impl ScannerThread {
             }
             // Only now, because a file that changed between the two scans of a self-check can also give different results.
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
-            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _, ctime: _ } = context;
+            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _ } = context;
             let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, copied, outcome) };
             match grouped.last_mut() {
                 Some((last_task, last_pass, results)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
@@ -438,11 +439,10 @@ impl ScannerThread {
     }
 }
 
-fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copied>) -> ScanInput<InFlight> {
-    let (files, open) = (&batch.task.files, Arc::new(open));
-    let ctime = files.ctime(&open);
+fn scan_input(batch: &Batch, file: FileOrdinal, open: WatchedFile, copied: Option<Copied>) -> ScanInput<InFlight> {
+    let files = &batch.task.files;
     // The stored hash may not describe a file that has changed or was touched.
-    let is_touched = copied.is_some() || files.is_touched(file, ctime);
+    let is_touched = copied.is_some() || files.is_touched(file, &open.opened);
     if is_touched {
         batch.task.record_touched(file);
     }
@@ -452,14 +452,13 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File, copied: Option<Copie
         pass_targets: Arc::clone(&batch.pass_targets),
         program: Arc::clone(&batch.program),
         file,
-        open: Arc::clone(&open),
+        open: open.clone(),
         copied,
-        ctime,
     };
     ScanInput {
         context,
-        owner: wire::owner_of(&open),
-        file: open,
+        owner: wire::owner_in(&open.opened),
+        file: open.file,
         size: copied.map_or(files.size(file), |copied| copied.size),
         path: files.path(file),
         hash: if is_touched { HashPolicy::Always } else { files.hash_policy(file) },
@@ -483,10 +482,8 @@ fn log_send_error(result: Result<(), wire::Error>) {
 }
 
 /// Returns whether a file that was scanned in place has changed since it was listed.
-///
-/// A new change time during the scan counts too, because the hash and the matches may then describe different content.
-fn has_changed(InFlight { task, file, open, copied, ctime, .. }: &InFlight) -> bool {
-    copied.is_none() && (!task.files.is_unchanged(*file, open) || task.files.ctime(open) != *ctime)
+fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
+    copied.is_none() && (!task.files.is_unchanged(*file, &open.file) || open.has_changed())
 }
 
 /// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner

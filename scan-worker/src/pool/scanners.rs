@@ -2,13 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    fs::File,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use scanner::{
-    driver::{Driver, Limits},
+    driver::{Driver, Limits, WatchedFile},
     wire::ProgramId,
 };
 use service::memory;
@@ -55,11 +54,9 @@ pub(super) struct InFlight {
     pub(super) program: Arc<Program>,
     pub(super) file: FileOrdinal,
     /// The file handle. It stays open so that the file can be checked for changes after the scan.
-    pub(super) open: Arc<File>,
+    pub(super) open: WatchedFile,
     /// Set if `open` is a private copy of a file that has changed.
     pub(super) copied: Option<crate::origin::Copied>,
-    /// The change time of `open` before the scan. See [`SegmentFiles::ctime`](super::SegmentFiles::ctime).
-    pub(super) ctime: Option<i64>,
 }
 
 /// A thread's idle scanners, least recently used first.

@@ -9,9 +9,11 @@
 //! context to each file, and gets the context back in exactly one [`Event`] unless it stops the driver first.
 
 mod event;
+mod watched;
 
 pub use event::{Event, Exit, ScannedFile};
 pub use supervision::{ExitCause, Limits, RetryDecision};
+pub use watched::WatchedFile;
 
 use std::{collections::VecDeque, fs::File, io::IoSliceMut, mem, num::NonZeroU64, sync::Arc, time::Duration};
 

@@ -159,7 +159,7 @@ fn print_detail(detail: &HostDetail, out: &mut Out) -> Result<()> {
 }
 
 fn describe(detail: &HostDetail) -> Vec<String> {
-    let Host { name, status, corpora, files, findings, reasons } = &detail.host;
+    let Host { name, status, corpora, files, findings, reasons, causes } = &detail.host;
     let HostFiles { total, scanned, pending, unscanned } = *files;
     let severity = findings.severity_level.map_or_else(String::new, |level| format!(", up to {level}"));
     let [total, scanned, pending, unscanned] = [total, scanned, pending, unscanned].map(count);
@@ -168,11 +168,17 @@ fn describe(detail: &HostDetail) -> Vec<String> {
     rows.push(("findings", format!("{} open of {}{severity}", count(findings.open), count(findings.total))));
     rows.extend(findings.first_matched.map(|time| ("first matched", utc(time.0))));
     rows.push(("files", format!("{total}: {scanned} scanned, {pending} pending, {unscanned} unscanned")));
+    rows.extend((!causes.is_empty()).then(|| ("causes", causes.join(", "))));
     rows.extend(reasons.iter().map(|reason| ("incomplete", reason.clone())));
     rows.extend(
         detail.gaps.iter().filter(|gap| !reasons.contains(&gap.message)).map(|gap| ("note", gap.message.clone())),
     );
-    rows.extend(detail.unscanned_files.iter().map(|file| ("unscanned", format!("{}  {}", file.reason, file.path))));
+    rows.extend(
+        detail
+            .unscanned_files
+            .iter()
+            .map(|file| ("unscanned", format!("{}  {}", file.causes.first().unwrap_or(&file.reason), file.path))),
+    );
     let omitted = files.unscanned.saturating_sub(detail.unscanned_files.len() as u64);
     rows.extend((omitted > 0).then(|| ("unscanned", format!("and {} more", count(omitted)))));
     rows.into_iter().map(|(label, value)| format!("{label:<14} {value}")).collect()

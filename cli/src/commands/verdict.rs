@@ -70,8 +70,14 @@ fn print(answer: &VerdictAnswer, out: &mut Out) -> Result<()> {
     out.line(format!("{}: {}", one_line(&answer.key), answer.verdict))?;
     let rulesets: Vec<_> = answer.rulesets.iter().map(|(name, version)| format!("{name} v{version}")).collect();
     let rulesets = protocol::non_empty(rulesets.join(", "));
-    let facts =
-        [("version", &answer.version_id), ("etag", &answer.etag), ("sha256", &answer.sha256), ("rulesets", &rulesets)];
+    let causes = protocol::non_empty(answer.causes.join(", "));
+    let facts = [
+        ("causes", &causes),
+        ("version", &answer.version_id),
+        ("etag", &answer.etag),
+        ("sha256", &answer.sha256),
+        ("rulesets", &rulesets),
+    ];
     let facts = facts.into_iter().filter_map(|(label, value)| Some((label, value.as_ref()?)));
     let mut rows = facts.chain(answer.reasons.iter().map(|reason| ("reason", reason)));
     rows.try_for_each(|(label, value)| out.line(format!("  {label:<8}  {}", one_line(value))))

@@ -286,6 +286,7 @@ fn plan(args: &Args, units: EncodedUnits, settings: Settings, prefilter: bool, i
         hash: HashPolicy::Never,
         unpack: None,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
+        watches_files: false,
     }
 }
 

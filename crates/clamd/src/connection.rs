@@ -20,6 +20,7 @@ use rustix::{
     },
 };
 use tokio::time::Instant;
+use types::Cause;
 
 use crate::{
     POLL_INTERVAL, Server, Verdict, lock,
@@ -165,8 +166,12 @@ impl Requests<'_, '_> {
         let verdict = match stored {
             Ok((file, size)) => return self.queue.send(Job { file: file.into(), size, reply }).is_ok(),
             Err(StreamError::TooLong) => Verdict::TooLong,
-            Err(StreamError::Incomplete) => Verdict::incomplete("The stream ended early or timed out", ""),
-            Err(StreamError::Write(error)) => Verdict::incomplete("Failed to write a temporary file", error),
+            Err(StreamError::Incomplete) => {
+                Verdict::incomplete(Cause::Unreadable, "the stream ended early or timed out")
+            }
+            Err(StreamError::Write(error)) => {
+                Verdict::incomplete(Cause::Failed, format!("failed to write a temporary file: {error}"))
+            }
         };
         self.refuse(&verdict, reply)
     }

@@ -12,6 +12,7 @@ use scanner::{
     driver::{Driver, Event, Exit, ExitCause, Limits, ScanInput},
     wire::{HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
+use types::Cause;
 
 use crate::{POLL_INTERVAL, Rules, Ruleset, Server, Verdict, connection::Reply, lock};
 
@@ -43,7 +44,7 @@ impl<'s> Slot<'s> {
         let _ = self.server.rules().map(|rules| self.load(&rules));
         for job in std::iter::from_fn(|| lock(jobs).recv().ok()).filter(|job| !job.reply.is_abandoned()) {
             let verdict = match self.server.rules() {
-                None => Verdict::incomplete("The rules are not available", ""),
+                None => Verdict::incomplete(Cause::NoRules, "the rules are not available"),
                 // The scanner may have died for another reason than this stream, so try twice.
                 Some(rules) => match self.scan(&rules, &job).or_else(|_| self.scan(&rules, &job)) {
                     Ok(outcome) => rules.verdict(outcome),
@@ -84,7 +85,7 @@ impl<'s> Slot<'s> {
                     return Ok(file.outcome);
                 }
                 Event::Exited(Exit { cause: ExitCause::Hung, .. }) => return Ok(ScanOutcome::TimedOut),
-                Event::Exited(exit) => return Err(Verdict::incomplete("The scanner crashed", exit.status)),
+                Event::Exited(exit) => return Err(Verdict::incomplete(Cause::Crashed, exit.status)),
                 Event::Scanned { .. } | Event::Loaded { .. } => {}
             }
         }
@@ -95,7 +96,8 @@ impl<'s> Slot<'s> {
         if self.driver.is_running() && self.loaded.iter().map(Arc::as_ptr).eq(rules.rulesets.iter().map(Arc::as_ptr)) {
             return Ok(());
         }
-        let failed = |error: &dyn Display| Verdict::incomplete("Failed to start a scanner with the rules", error);
+        let failed =
+            |error: &dyn Display| Verdict::incomplete(Cause::Failed, format!("failed to start a scanner: {error}"));
         let launcher = &self.server.config.launcher;
         self.loaded.clear();
         for ruleset in &rules.rulesets {

@@ -1,12 +1,12 @@
 //! Decides a stream's verdict from its scan, and words the reply.
 
-use std::{fmt::Display, sync::Arc};
+use std::{collections::BTreeSet, fmt::Display, sync::Arc};
 
 use findings::{Location, Matcher};
 use rules::{EncodedUnits, Owners};
-use scanner::wire::{Hit, ScanOutcome};
+use scanner::wire::{Hit, RuleFailure, ScanOutcome};
 use tokio::time::Instant;
-use types::{Digest, Timestamp};
+use types::{Cause, Decision, Digest, FileVerdict, ScanFacts, Timestamp};
 
 /// One version of a ruleset, ready for scanners.
 #[derive(Debug)]
@@ -16,6 +16,8 @@ pub struct Ruleset {
     pub units: EncodedUnits,
     /// The rules whose hits count.
     pub owners: Owners,
+    /// Whether one of them is not private.
+    pub has_rules: bool,
 }
 
 /// The rulesets to scan with, and the suppressions to apply.
@@ -41,9 +43,9 @@ pub enum Verdict {
     },
     TooLong,
     UnknownCommand(String),
-    /// Only `reason` is sent. `details` may contain text from the stream, which must not shape a reply.
+    /// Only `causes` are sent. `details` may contain text from the stream, which must not shape a reply.
     Incomplete {
-        reason: &'static str,
+        causes: BTreeSet<Cause>,
         details: String,
     },
 }
@@ -59,24 +61,31 @@ impl Rules {
             ScanOutcome::Scanned { hashes, hits, rule_failures, unpacked, .. } => {
                 (hashes, hits, rule_failures, unpacked)
             }
-            ScanOutcome::TimedOut => return Verdict::incomplete("The scan timed out", ""),
-            ScanOutcome::Unreadable => return Verdict::incomplete("Failed to read a temporary file", ""),
-            ScanOutcome::Failed { message } => return Verdict::incomplete("The scan failed", message),
+            ScanOutcome::TimedOut => return Verdict::incomplete(Cause::TimedOut, "the scan timed out"),
+            ScanOutcome::Unreadable => {
+                return Verdict::incomplete(Cause::Unreadable, "failed to read a temporary file");
+            }
+            ScanOutcome::Failed { message } => return Verdict::incomplete(Cause::Crashed, message),
         };
+        let mut matched = None;
         for hit in hits {
             let (Some(ruleset), Some(sha256)) = (self.rulesets.get(hit.part), hashes.map(|it| it.sha256)) else {
-                return Verdict::incomplete("The scan failed", "invalid reply from the scanner");
+                return Verdict::incomplete(Cause::Crashed, "invalid reply from the scanner");
             };
             if ruleset.owners.get(&hit.namespace, &hit.rule).is_some() && !self.suppresses(ruleset, &hit, &sha256) {
-                return Verdict::Matched { ruleset: ruleset.name.clone(), rule: hit.rule, sha256 };
+                matched = Some(Verdict::Matched { ruleset: ruleset.name.clone(), rule: hit.rule, sha256 });
+                break;
             }
         }
-        if let Some(failure) = rule_failures.first() {
-            return Verdict::incomplete("A rule failed", format_args!("{}: {}", failure.rule, failure.reason));
-        }
-        match unpacked.as_ref().and_then(|unpacked| unpacked.report.problems.first()) {
-            Some(problem) => Verdict::incomplete("An archive was not fully scanned", problem),
-            None => Verdict::Clean,
+        let unopened = unpacked.iter().flat_map(|it| &it.report.problems).map(|it| (it.problem.into(), it.to_string()));
+        let (problems, mut details): (_, Vec<_>) =
+            unopened.chain(rule_failures.iter().map(RuleFailure::explain)).unzip();
+        let has_rules = self.rulesets.iter().any(|ruleset| ruleset.has_rules);
+        details.extend((!has_rules).then(|| Cause::NO_RULES_TEXT.to_owned()));
+        let facts = ScanFacts { has_rules, is_matched: matched.is_some(), is_pending: false, problems };
+        match facts.decide() {
+            Decision { verdict: FileVerdict::Clean, .. } => Verdict::Clean,
+            Decision { causes, .. } => matched.unwrap_or(Verdict::Incomplete { causes, details: details.join("; ") }),
         }
     }
 
@@ -92,8 +101,8 @@ impl Rules {
 }
 
 impl Verdict {
-    pub(crate) fn incomplete(reason: &'static str, details: impl Display) -> Self {
-        Self::Incomplete { reason, details: details.to_string() }
+    pub(crate) fn incomplete(cause: Cause, details: impl Display) -> Self {
+        Self::Incomplete { causes: [cause].into(), details: details.to_string() }
     }
 
     /// Returns the reply in clamd's format. Rules are named as ClamAV names those of YARA.
@@ -105,7 +114,9 @@ impl Verdict {
             Self::Matched { rule, .. } => format!("stream: YARA.{rule}.UNOFFICIAL FOUND"),
             Self::TooLong => "INSTREAM size limit exceeded. ERROR".to_owned(),
             Self::UnknownCommand(_) => "UNKNOWN COMMAND: Send files with INSTREAM ERROR".to_owned(),
-            Self::Incomplete { reason, .. } => format!("stream: {reason} ERROR"),
+            Self::Incomplete { causes, .. } => {
+                format!("stream: Not fully scanned ({}) ERROR", Cause::codes(causes).join(", "))
+            }
         }
     }
 }

@@ -52,6 +52,9 @@ pub struct Receipt<'a> {
     /// Number of disabled rule names, which the hunt does not run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disabled_rules: Option<u32>,
+    /// Whether every rule is disabled or private. The count of clean files then says nothing about them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub no_rules: bool,
     /// The rules that exceed the read budget. Files count as pending until these rules have been approved and have run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held_rules: Option<HeldRules<'a>>,
@@ -110,6 +113,7 @@ impl<'a> Receipt<'a> {
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
             index_excluded: hunt.index_excluded,
             disabled_rules: hunt.version.as_ref().map(|it| it.disabled_rules).filter(|rules| *rules > 0),
+            no_rules: hunt.no_rules,
             held_rules: hunt.read_plan.as_ref().filter(|plan| plan.held_count > 0).map(|plan| {
                 let v1::ReadEstimate { bytes, requests } = plan.held_estimate.unwrap_or_default();
                 let rules = plan.held.iter().map(|it| it.rule.as_str()).collect();
@@ -131,7 +135,7 @@ impl<'a> Receipt<'a> {
             self.outcomes;
         [
             (matched, "matched"),
-            (clean, "clean"),
+            (clean, if self.no_rules { "not scanned, because no rule ran (no_rules)" } else { "clean" }),
             (timed_out, "timed out"),
             (crashed, "crashed the scanner"),
             (too_large, "too large"),

@@ -1,4 +1,4 @@
-//! Scans single files on demand, and converts the results to findings.
+//! Scans single files on demand, and converts the results.
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
@@ -10,9 +10,9 @@ use protocol::{
     v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part},
 };
 use tonic::Status;
-use types::Digest;
+use types::{ArchiveReport, Cause, Decision, Digest, Exception, FileOrdinal, ScanFacts, Severity};
 
-use crate::{Cluster, Result};
+use crate::{Cluster, Result, names::key_name};
 
 /// The leader's size limit for uploaded files.
 pub const MAX_UPLOAD_BYTES: u64 = 512 << 20;
@@ -23,6 +23,65 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(330);
 
 /// The file to upload and its size in bytes, or `None` for a stored file.
 pub type Content = Option<(Arc<File>, u64)>;
+
+/// The result of scanning one file, on a cluster or locally.
+#[derive(Debug, Default)]
+pub struct FileScan {
+    pub bytes: u64,
+    /// Whether every rule is disabled or private.
+    pub no_rules: bool,
+    pub findings: Vec<Finding>,
+    pub archive: Option<ArchiveReport>,
+    /// The failures of the scan and of single rules, each with an unescaped explanation.
+    pub failures: Vec<(Cause, String)>,
+}
+
+impl FileScan {
+    pub fn failed(cause: Cause, reason: String) -> Self {
+        Self { failures: vec![(cause, reason)], ..Self::default() }
+    }
+
+    pub fn from_response(response: &v1::ScanFileResponse, tenant: String) -> Result<Self> {
+        let (archive, no_rules) = (response.archive.clone().map(ArchiveReport::from), response.no_rules);
+        let answers = response.answers.iter().filter(|_| !no_rules);
+        let mut failures: Vec<_> = answers.filter_map(|answer| failure(answer, archive.as_ref())).collect();
+        failures.dedup(); // every ruleset repeats errors about the file itself
+        failures
+            .extend(response.answers.is_empty().then(|| (Cause::Failed, "no ruleset returned a result".to_owned())));
+        Ok(Self { bytes: response.bytes, no_rules, findings: findings(response, tenant)?, archive, failures })
+    }
+
+    pub fn decide(&self) -> Decision {
+        let failures = self.failures.iter().map(|(cause, _)| *cause);
+        let problems = self.archive.iter().flat_map(ArchiveReport::causes).chain(failures).collect();
+        ScanFacts { has_rules: !self.no_rules, is_matched: !self.findings.is_empty(), is_pending: false, problems }
+            .decide()
+    }
+}
+
+/// Returns the reason why a ruleset's result is incomplete, unless it only repeats a problem of the `archive`.
+fn failure(answer: &v1::FileAnswer, archive: Option<&ArchiveReport>) -> Option<(Cause, String)> {
+    let v1::FileAnswer { ruleset, version: _, exception, partly_scanned, failed, unanswered, reason } = answer;
+    let name = key_name(ruleset.as_ref());
+    let excepted = v1::ExceptedFile { file: 0, exception: *exception.max(partly_scanned) };
+    // A later release may send an exception that this one does not know.
+    let exception = <(FileOrdinal, Exception)>::try_from(&excepted).map_or(Exception::Abandoned, |(_, it)| it);
+    let is_repeated = archive.is_some_and(|report| report.causes().any(|cause| cause.exception() == exception));
+    let cause = if is_repeated { Cause::Failed } else { exception.into() };
+    let text = match exception {
+        _ if !failed.is_empty() => format!("ruleset {name} failed: {failed}"),
+        _ if !unanswered.is_empty() => format!("ruleset {name}: {}", unanswered.join("; ")),
+        _ if excepted.exception == 0 || is_repeated => return None,
+        Exception::TooLarge => "it exceeds its corpus's size limit".to_owned(),
+        Exception::Gone => "it changed or vanished after it was listed".to_owned(),
+        Exception::Unreadable if reason.is_empty() => "the file could not be read to its end".to_owned(),
+        Exception::Unreadable => reason.clone(),
+        Exception::TimedOut => format!("ruleset {name}: timed out"),
+        Exception::Crashed => format!("ruleset {name}: the scanner crashed or reported an error"),
+        Exception::Abandoned => format!("ruleset {name}: the worker returned no result"),
+    };
+    Some((cause, text))
+}
 
 impl Cluster {
     /// Scans one file on a worker. Fails if the file needs the given passwords and an older release has ignored them.
@@ -76,7 +135,7 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
 }
 
 /// Converts the matches of an on-demand scan to findings of `tenant`. These findings belong to no segment.
-pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
+fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
     let sha256 = Digest::try_from(response.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
     let pattern = |found: &v1::PatternMatch| Match {
         pattern: found.pattern.clone(),
@@ -126,7 +185,7 @@ pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<F
             found_in: found.version,
             first_found: Some(findings::now()),
             id_namespace: None,
-            severity_override: None,
+            severity_override: Severity::ALL.into_iter().find(|it| found.severity_override() == (*it).into()),
             host: None,
             enrichment: found.facts.iter().map(fact).collect(),
         })
@@ -137,6 +196,25 @@ pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<F
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn complete_ruleset_does_not_hide_an_incomplete_one() {
+        let complete = v1::FileAnswer::default;
+        let causes = |answers| {
+            let response = v1::ScanFileResponse { answers, ..Default::default() };
+            Vec::from_iter(FileScan::from_response(&response, String::new()).unwrap().decide().causes)
+        };
+        assert_eq!([causes(vec![complete()]), causes(vec![])], [vec![], vec![Cause::Failed]]);
+        for (other, cause) in [
+            (v1::FileAnswer { exception: v1::FileException::TimedOut.into(), ..complete() }, Cause::TimedOut),
+            (v1::FileAnswer { partly_scanned: v1::FileException::Crashed.into(), ..complete() }, Cause::Crashed),
+            (v1::FileAnswer { failed: "it is damaged".to_owned(), ..complete() }, Cause::Failed),
+            (v1::FileAnswer { unanswered: vec!["slow: it gave up".to_owned()], ..complete() }, Cause::Failed),
+            (v1::FileAnswer { exception: 1000, ..complete() }, Cause::Failed),
+        ] {
+            assert_eq!(causes(vec![complete(), other]), [cause]);
+        }
+    }
 
     #[test]
     fn ignored_passwords_matter_only_for_encrypted_files() {

@@ -32,6 +32,8 @@ pub struct VerdictQuery {
 pub struct VerdictAnswer {
     #[schema(schema_with = verdict_schema)]
     pub verdict: FileVerdict,
+    /// The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`.
+    pub causes: Vec<String>,
     pub corpus: String,
     /// The file's path relative to the corpus's URL.
     pub key: String,
@@ -82,7 +84,7 @@ impl Cluster {
 }
 
 fn answer(corpus: &Name, response: v1::GetVerdictResponse) -> VerdictAnswer {
-    let v1::GetVerdictResponse { verdict, key, etag, version_id, sha256, rulesets, reasons } = response;
+    let v1::GetVerdictResponse { verdict, key, etag, version_id, sha256, rulesets, reasons, causes } = response;
     VerdictAnswer {
         verdict: FileVerdict::ALL.into_iter().find(|it| it.as_str() == verdict).unwrap_or(FileVerdict::Pending),
         corpus: corpus.to_string(),
@@ -92,5 +94,6 @@ fn answer(corpus: &Name, response: v1::GetVerdictResponse) -> VerdictAnswer {
         sha256: non_empty(sha256),
         rulesets: BTreeMap::from_iter(rulesets),
         reasons,
+        causes,
     }
 }

@@ -68,6 +68,8 @@ pub struct ScanPlan {
     pub unpack: Option<Unpack>,
     /// The time at which the scan stops, even if files remain.
     pub deadline: Option<Instant>,
+    /// Whether a file that changes during its scan is scanned again, or else [reported](FileReport::has_changed).
+    pub watches_files: bool,
 }
 
 /// A failure that ends the whole scan.

@@ -18,6 +18,8 @@ const MAX_QUEUED: usize = 8192;
 pub(crate) struct QueuedFile {
     pub(crate) index: u64,
     pub(crate) file: ListedFile,
+    /// Number of scans that were discarded because the file changed.
+    pub(crate) rescans: u8,
 }
 
 /// A blocking queue of files to scan.
@@ -63,7 +65,7 @@ impl Queue {
         let index = state.listed.files;
         state.listed.files += 1;
         state.listed.bytes += file.size;
-        state.files.push_back(QueuedFile { index, file });
+        state.files.push_back(QueuedFile { index, file, rescans: 0 });
         if state.waiting > 0 {
             self.changed.notify_one();
         }

@@ -46,6 +46,7 @@ mod tests {
 
     fn report(index: u64) -> FileReport {
         FileReport {
+            has_changed: false,
             index,
             path: PathBuf::new(),
             outcome: Outcome::Failed(ScanFailure::TimedOut),

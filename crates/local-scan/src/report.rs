@@ -13,6 +13,8 @@ pub struct FileReport {
     /// The path as it was listed.
     pub path: PathBuf,
     pub outcome: Outcome,
+    /// Whether the file changed during the scan that gave `outcome`.
+    pub has_changed: bool,
     /// Rules that the prefilter wrongly skipped, as detected by its self-check. Their matches are included in this
     /// file's outcome, but may have been missed in other files.
     pub false_negatives: Vec<String>,

@@ -4,7 +4,7 @@
 
 use std::{
     collections::VecDeque,
-    fs::{File, Metadata},
+    fs::File,
     io,
     os::unix::{
         ffi::OsStringExt as _,
@@ -17,8 +17,8 @@ use std::{
 
 use rustix::fs::makedev;
 use scanner::{
-    driver::{Driver, Event, Exit, Limits, RetryDecision, ScanInput, ScannedFile},
-    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId, owner_in, owner_of},
+    driver::{Driver, Event, Exit, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
+    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId, ScanOutcome, owner_in, owner_of},
 };
 use tokio::time::Instant;
 use types::Exception;
@@ -41,7 +41,13 @@ const MAX_LOAD_CRASHES: u32 = 2;
 /// Timeout for compiling the rules, longer than any ruleset needs.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
+/// Maximum number of further scans of a file that changes during each.
+const MAX_RESCANS: u8 = 2;
+
 const PROGRAM: ProgramId = ProgramId(1);
+
+/// A file that a scanner has, and its descriptor if it is watched for changes.
+type InFlight = (QueuedFile, Option<WatchedFile>);
 
 /// One scanner and the state of the thread that drives it.
 pub(crate) struct ScannerSlot<'a> {
@@ -49,13 +55,13 @@ pub(crate) struct ScannerSlot<'a> {
     queue: &'a Queue,
     /// The channel to the calling thread. An error ends the scan.
     reports: SyncSender<Result<Vec<FileReport>, Error>>,
-    driver: Driver<QueuedFile>,
+    driver: Driver<InFlight>,
     working_dir: PathBuf,
     /// Number of consecutive scanner crashes during compilation.
     load_crashes: u32,
     /// Files to resend because their scanner died on another file.
     resend: VecDeque<QueuedFile>,
-    /// Files on which a scanner crashed, to be retried in isolation.
+    /// Files that crashed a scanner or changed during their scan, to be retried in isolation.
     suspects: VecDeque<QueuedFile>,
 }
 
@@ -120,11 +126,11 @@ impl<'a> ScannerSlot<'a> {
         let mut inputs = Vec::with_capacity(batch.len());
         for queued in batch {
             match content_of(&queued.file, &self.working_dir) {
-                Ok(Opened { file, size, owner, path }) => {
+                Ok(Opened { file, size, owner, path, watched }) => {
                     let (path, hash) = (path.into_os_string().into_vec(), self.plan.hash);
                     let unpack = self.plan.unpack.clone();
                     inputs.push(ScanInput {
-                        context: queued,
+                        context: (queued, watched.filter(|_| self.plan.watches_files)),
                         file,
                         size,
                         path,
@@ -179,10 +185,8 @@ impl<'a> ScannerSlot<'a> {
                 }
                 Event::Scanned { files, costs, .. } => {
                     self.plan.programs.iter().for_each(|cache| cache.record_costs(&costs));
-                    self.report(files.into_iter().map(|ScannedFile { context, outcome, false_negatives }| {
-                        let rules = false_negatives.into_iter().map(|false_negative| false_negative.rule);
-                        report_of(context, outcome.into(), rules.collect())
-                    }))?;
+                    let reports = files.into_iter().filter_map(|file| self.report_or_rescan(file)).collect();
+                    self.report(reports)?;
                 }
                 Event::Exited(exit) => self.on_exit(exit)?,
             }
@@ -190,10 +194,28 @@ impl<'a> ScannerSlot<'a> {
         Ok(())
     }
 
+    /// Returns a file's report, unless it has changed and is scanned again. Matches are never discarded.
+    fn report_or_rescan(&mut self, scanned: ScannedFile<InFlight>) -> Option<FileReport> {
+        let ScannedFile { context: (queued, watched), outcome, false_negatives } = scanned;
+        let has_changed = watched.is_some_and(|file| file.has_changed());
+        let may_discard = match &outcome {
+            ScanOutcome::Scanned { hits, rule_failures, .. } => hits.is_empty() && rule_failures.is_empty(),
+            ScanOutcome::Unreadable => true,
+            ScanOutcome::TimedOut | ScanOutcome::Failed { .. } => false,
+        };
+        if has_changed && may_discard && queued.rescans < MAX_RESCANS {
+            self.suspects.push_back(QueuedFile { rescans: queued.rescans + 1, ..queued });
+            return None;
+        }
+        // A change between the two scans of a self-check is no false negative.
+        let false_negatives = false_negatives.into_iter().filter(|_| !has_changed).map(|it| it.rule).collect();
+        Some(FileReport { has_changed, false_negatives, ..report_of(queued, outcome.into()) })
+    }
+
     /// Retries or fails the files of a dead scanner.
-    fn on_exit(&mut self, exit: Exit<QueuedFile>) -> Result<(), Stopped> {
+    fn on_exit(&mut self, exit: Exit<InFlight>) -> Result<(), Stopped> {
         let Exit { status, was_loading, was_scanning, files, .. } = exit;
-        for (file, decision) in files {
+        for ((file, _), decision) in files {
             match decision {
                 RetryDecision::Resend => self.resend.push_back(file),
                 RetryDecision::RetryIsolated => self.suspects.push_back(file),
@@ -214,19 +236,19 @@ impl<'a> ScannerSlot<'a> {
     /// Stops the scan at its deadline. The file being scanned is reported as timed out, and the other files are not
     /// reported.
     fn on_deadline(&mut self) {
-        if let Some(file) = self.driver.current_file().cloned() {
+        if let Some((file, _)) = self.driver.current_file().cloned() {
             let _ = self.report_failure(file, ScanFailure::TimedOut);
         }
         self.queue.stop();
     }
 
     /// Sends several reports in one message, because each message wakes the calling thread.
-    fn report(&self, reports: impl IntoIterator<Item = FileReport>) -> Result<(), Stopped> {
-        self.reports.send(Ok(reports.into_iter().collect())).map_err(|_| Stopped)
+    fn report(&self, reports: Vec<FileReport>) -> Result<(), Stopped> {
+        self.reports.send(Ok(reports)).map_err(|_| Stopped)
     }
 
     fn report_failure(&self, queued: QueuedFile, failure: ScanFailure) -> Result<(), Stopped> {
-        self.report([report_of(queued, Outcome::Failed(failure), Vec::new())])
+        self.report(vec![report_of(queued, Outcome::Failed(failure))])
     }
 
     /// Ends the whole scan with `error`.
@@ -236,8 +258,8 @@ impl<'a> ScannerSlot<'a> {
     }
 }
 
-fn report_of(QueuedFile { index, file }: QueuedFile, outcome: Outcome, false_negatives: Vec<String>) -> FileReport {
-    FileReport { index, path: file.path, outcome, false_negatives }
+fn report_of(QueuedFile { index, file, .. }: QueuedFile, outcome: Outcome) -> FileReport {
+    FileReport { index, path: file.path, outcome, has_changed: false, false_negatives: Vec::new() }
 }
 
 /// A listed file's content.
@@ -247,18 +269,21 @@ struct Opened {
     owner: Option<u32>,
     /// The path that rules see.
     path: PathBuf,
+    /// `None` for a private copy, which cannot change.
+    watched: Option<WatchedFile>,
 }
 
 fn content_of(listed: &ListedFile, working_dir: &Path) -> Result<Opened, ScanFailure> {
     let ListedFile { path, size, content } = listed;
     match content {
         Content::AtPath => {
-            let (file, metadata) = open(path).map_err(ScanFailure::NotOpened)?;
+            let open = open(path).map_err(ScanFailure::NotOpened)?;
             let path = std::path::absolute(working_dir.join(path)).unwrap_or_else(|_| path.clone());
-            Ok(Opened { file: Arc::new(file), size: metadata.len(), owner: owner_in(&metadata), path })
+            let (file, size, owner) = (Arc::clone(&open.file), open.opened.len(), owner_in(&open.opened));
+            Ok(Opened { file, size, owner, path, watched: Some(open) })
         }
         Content::Open { file, guard: _ } => {
-            Ok(Opened { file: Arc::clone(file), size: *size, owner: owner_of(file), path: path.clone() })
+            Ok(Opened { file: Arc::clone(file), size: *size, owner: owner_of(file), path: path.clone(), watched: None })
         }
         Content::Unavailable(exception, reason) => Err(ScanFailure::Unavailable(*exception, reason.clone())),
     }
@@ -268,13 +293,12 @@ fn content_of(listed: &ListedFile, working_dir: &Path) -> Result<Opened, ScanFai
 ///
 /// Rejects pipes and devices, whose content is not scanned and must not be reported as clean. `/dev/null` is accepted
 /// as an empty file.
-fn open(path: &Path) -> io::Result<(File, Metadata)> {
-    let open = corpus::atime::open(path)?;
-    let metadata = open.metadata()?;
-    match metadata.file_type() {
-        kind if kind.is_file() => Ok((open, metadata)),
+fn open(path: &Path) -> io::Result<WatchedFile> {
+    let open = WatchedFile::new(corpus::atime::open(path)?)?;
+    match open.opened.file_type() {
+        kind if kind.is_file() => Ok(open),
         kind if kind.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-        kind if kind.is_char_device() && metadata.rdev() == makedev(1, 3) => Ok((open, metadata)),
+        kind if kind.is_char_device() && open.opened.rdev() == makedev(1, 3) => Ok(open),
         _ => Err(io::Error::other("it is a pipe or a device; save its content to a file and scan that")),
     }
 }

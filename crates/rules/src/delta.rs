@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::{Digest, DisabledRules, RulesetArtifact, UnitSource};
 
-use crate::{Analyzer, Units};
+use crate::{Analyzer, Units, public_rule_names};
 
 /// Maps a namespace and rule name to the unit that owns the rule's findings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -56,6 +56,13 @@ pub struct Program {
 /// Maps every rule in a ruleset version, including private rules, to the unit that reports the rule's findings.
 pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
     owners(artifact, artifact.units.iter(), &DisabledRules::default())
+}
+
+/// Returns whether some rule can report a match, because it is neither private nor disabled. Takes linear time.
+pub fn has_enabled_rules(artifact: &RulesetArtifact, disabled: &DisabledRules) -> bool {
+    artifact.sources.iter().any(|source| {
+        public_rule_names(&source.text).any(|name| !disabled.contains(&source.namespace, &source.text[name]))
+    })
 }
 
 /// Plans the incremental rescan from ruleset version `from` to version `to`: the units to scan and the findings to

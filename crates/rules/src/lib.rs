@@ -71,7 +71,7 @@ pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use dedup_includes::{recompute_units, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
-pub use delta::{Disabled, Owners, Program, all_owners, program, program_without};
+pub use delta::{Disabled, Owners, Program, all_owners, has_enabled_rules, program, program_without};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
 pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};

@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, Exception};
+use crate::{Cause, Digest, Exception};
 
 /// Separates an archive from a member in displayed paths: `a.zip!/b.tar!/c.exe`.
 pub const MEMBER_SEPARATOR: &str = "!/";
@@ -175,18 +175,8 @@ impl ArchiveProblem {
     /// Returns the outcome to record for an archive that has this problem and no findings.
     ///
     /// If an archive has several problems, the one declared first in this enum determines the outcome.
-    pub const fn exception(self) -> Exception {
-        match self {
-            Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
-            Self::DepthLimit
-            | Self::MemberLimit
-            | Self::TotalSizeLimit
-            | Self::MemberSizeLimit
-            | Self::MemoryLimit
-            | Self::FindingsLimit => Exception::TooLarge,
-            Self::TimeLimit => Exception::TimedOut,
-            Self::ScanFailed => Exception::Crashed,
-        }
+    pub fn exception(self) -> Exception {
+        Cause::from(self).exception()
     }
 }
 
@@ -224,6 +214,11 @@ impl ArchiveReport {
         if let Err(at) = self.problems.binary_search_by_key(&unopened.problem, |known| known.problem) {
             self.problems.insert(at, unopened);
         }
+    }
+
+    /// Returns the cause of each problem.
+    pub fn causes(&self) -> impl Iterator<Item = Cause> {
+        self.problems.iter().map(|part| part.problem.into())
     }
 
     /// Returns the outcome to record for a partly scanned archive, or `None` if it was fully scanned. If the archive

@@ -1,57 +1,27 @@
-//! Finds the results of ruleset versions in which every rule is disabled or private. They say nothing about a file.
+//! Finds the ruleset versions in which every rule is disabled or private. Their scans say nothing about a file.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use scheduling::GatingHunt;
+use scheduling::Version;
 use store::{Store, keys};
 use tokio::sync::OnceCell;
-use types::{Digest, DisabledRules, RulesetArtifact, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{DisabledRules, WeightedCache};
 
 use crate::{ReadError, objects};
 
-/// Maximum number of cached answers, at about 200 bytes each.
-const MAX_VERSIONS: usize = 4096;
+const ENTRY_BYTES: usize = 128;
 
-type VersionKey = (RulesetKey, RulesetVersion, Digest);
+/// The answers for at least 32,768 versions. They depend only on their keys, so all callers share them.
+static ANSWERS: LazyLock<WeightedCache<Arc<OnceCell<bool>>, { 4 << 20 }>> = LazyLock::new(WeightedCache::default);
 
-/// A cache of whether each version has an enabled rule. Only its sources have the names of its rules.
-#[derive(Default)]
-pub(crate) struct EnabledRules(Mutex<BTreeMap<VersionKey, Arc<OnceCell<bool>>>>);
-
-impl EnabledRules {
-    /// Returns whether the segment has a result for which no public rule ran.
-    pub(crate) async fn none_ran(
-        &self,
-        store: &Store,
-        hunt: &GatingHunt,
-        segment: SegmentOrdinal,
-    ) -> Result<bool, ReadError> {
-        let Some(ruleset) = &hunt.stored else { return Ok(false) };
-        let Some(version) = hunt.version_of(segment).and_then(|it| ruleset.version(it)) else { return Ok(false) };
-        let read = || async {
-            let disabled = ruleset.disabled_rules(version.number);
-            // If the sources are lost, only the number of rules is known.
-            let estimate = disabled.len() >= version.units_new.saturating_add(version.units_carried) as usize;
-            let decode = move |bytes: Bytes| Some(are_all_disabled(&serde_json::from_slice(&bytes).ok()?, &disabled));
-            Ok(objects::read(store, keys::ruleset(&version.digest), decode).await?.unwrap_or(estimate))
-        };
-        self.entry((hunt.ruleset.clone(), version.number, version.digest)).get_or_try_init(read).await.copied()
-    }
-
-    fn entry(&self, key: VersionKey) -> Arc<OnceCell<bool>> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if entries.len() >= MAX_VERSIONS {
-            entries.clear();
-        }
-        Arc::clone(entries.entry(key).or_default())
-    }
-}
-
-fn are_all_disabled(artifact: &RulesetArtifact, disabled: &DisabledRules) -> bool {
-    let mut sources = artifact.sources.iter();
-    sources.all(|source| rules::headers(&source.text).all(|rule| disabled.contains(&source.namespace, &rule.name)))
+/// Returns whether a version has a rule that is neither private nor `disabled`. Reads its sources once.
+pub async fn has_enabled_rules(store: &Store, version: &Version, disabled: DisabledRules) -> Result<bool, ReadError> {
+    // If the sources are lost, only the number of rules is known.
+    let estimate = disabled.len() < version.units_new.saturating_add(version.units_carried) as usize;
+    let answer = ANSWERS.get_or_insert(disabled.digest_with(version.digest), Arc::default(), ENTRY_BYTES);
+    let decode = move |bytes: Bytes| Some(rules::has_enabled_rules(&serde_json::from_slice(&bytes).ok()?, &disabled));
+    let read =
+        || async { objects::read(store, keys::ruleset(&version.digest), decode).await.map_err(Some)?.ok_or(None) };
+    answer.get_or_try_init(read).await.copied().or_else(|error| error.map_or(Ok(estimate), Err))
 }

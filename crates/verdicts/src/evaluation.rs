@@ -3,11 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use findings::{Finding, Matcher, RuleFailureRecord};
-use scheduling::{Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
+use scheduling::{Coverage, Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
 use store::{Store, keys};
-use types::{SegmentOrdinal, Timestamp};
+use types::{CorpusKey, RulesetKey, SegmentOrdinal, Timestamp};
 
-use crate::{ReadError, blocking, enabled_rules::EnabledRules, objects};
+use crate::{ReadError, blocking, has_enabled_rules, objects};
 
 /// The findings of all gating rulesets in one segment.
 #[derive(Default)]
@@ -33,12 +33,11 @@ impl Evaluation {
         store: &Store,
         gate: &Gate,
         matcher: &Arc<Matcher>,
-        enabled: &EnabledRules,
         segment: SegmentOrdinal,
     ) -> Result<Self, ReadError> {
         let mut all = Self::default();
         for hunt in &gate.hunts {
-            if enabled.none_ran(store, hunt, segment).await? {
+            if lacks_rules(store, gate, hunt, segment).await? {
                 all.evidence.without_rules.push(hunt.ruleset.clone());
             }
             let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
@@ -51,19 +50,48 @@ impl Evaluation {
                 all.evidence.doubtful.insert_range(0..gate.corpus.segment(segment).map_or(0, |it| it.files));
                 continue;
             };
-            // Before log format 13, only this list recorded that a rule failed on a matched file.
-            if hunt.coverage.as_ref().is_some_and(|it| it.rule_failures_of(segment) > 0) {
-                let key = keys::rule_failures(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
-                match objects::read(store, key, |bytes| RuleFailureRecord::decode(&bytes).ok()).await? {
-                    Some(failures) => all.evidence.doubtful.extend(failures.iter().map(|it| it.file)),
-                    None => all.evidence.doubtful.extend(findings.iter().map(|it| it.file)),
-                }
+            if let Some(coverage) = &hunt.coverage {
+                let failed = files_with_failed_rules(store, &hunt.ruleset, &gate.corpus.key, coverage, segment).await?;
+                all.evidence.doubtful.extend(failed.unwrap_or_else(|| findings.iter().map(|it| it.file).collect()));
             }
             all.evidence.blocking.extend(findings.iter().filter(|it| it.is_blocking).map(|it| it.file));
             all.findings.extend(findings);
         }
         Ok(all)
     }
+}
+
+/// Returns whether no rule of the segment's last scan counts. A disabled rule's findings stop blocking at once, before
+/// the next scan, so the current overrides apply too.
+async fn lacks_rules(
+    store: &Store,
+    gate: &Gate,
+    hunt: &GatingHunt,
+    segment: SegmentOrdinal,
+) -> Result<bool, ReadError> {
+    let Some(ruleset) = &hunt.stored else { return Ok(false) };
+    let Some(version) = hunt.version_of(segment).and_then(|it| ruleset.version(it)) else { return Ok(false) };
+    let now = gate.policy.as_ref().map(|policy| policy.disabled_rules(&hunt.ruleset.name)).unwrap_or_default();
+    Ok(!has_enabled_rules(store, version, ruleset.disabled_rules(version.number)).await?
+        || !has_enabled_rules(store, version, now).await?)
+}
+
+/// Returns the files on which a rule failed, if the segment has findings, or `None` if their list is lost.
+///
+/// Before log format 13, only that list recorded a failure on a matched file. [`Coverage::causes_of`] has the others.
+pub async fn files_with_failed_rules(
+    store: &Store,
+    ruleset: &RulesetKey,
+    corpus: &CorpusKey,
+    coverage: &Coverage,
+    segment: SegmentOrdinal,
+) -> Result<Option<Vec<u32>>, ReadError> {
+    let Some(object) = coverage.findings_of(segment).filter(|_| coverage.rule_failures_of(segment) > 0) else {
+        return Ok(Some(Vec::new()));
+    };
+    let key = keys::rule_failures(ruleset, object.version, corpus, segment, object.lease);
+    objects::read(store, key, |bytes| Some(RuleFailureRecord::decode(&bytes).ok()?.iter().map(|it| it.file).collect()))
+        .await
 }
 
 fn assess(findings: Vec<Finding>, matcher: &Matcher, triage: Option<&Triage>) -> Vec<Assessed> {

@@ -11,6 +11,8 @@ mod objects;
 mod query;
 mod tracker;
 
+pub use enabled_rules::has_enabled_rules;
+pub use evaluation::files_with_failed_rules;
 pub use files::{FileVersion, SegmentFiles};
 pub use objects::ReadError;
 pub use query::{Answer, Place, Queries, Wanted};

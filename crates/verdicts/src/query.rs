@@ -12,11 +12,10 @@ use futures::future::{try_join, try_join_all};
 use scheduling::{Corpus, Gate};
 use store::{Store, opaque_etag};
 use tokio::sync::Semaphore;
-use types::{Digest, Exception, FileOrdinal, FileVerdict, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
+use types::{Cause, Digest, FileOrdinal, FileVerdict, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{
     FileVersion, ReadError, SegmentFiles,
-    enabled_rules::EnabledRules,
     evaluation::{self, Evaluation},
     key_cache::KeyCache,
 };
@@ -42,6 +41,7 @@ pub struct Wanted {
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     pub verdict: FileVerdict,
+    pub causes: BTreeSet<Cause>,
     /// The version that has the verdict, if it is known.
     pub file: Option<FileVersion>,
     /// The version of each gating ruleset that last scanned the file.
@@ -54,7 +54,6 @@ pub struct Answer {
 pub struct Queries {
     store: Store,
     keys: KeyCache,
-    enabled: EnabledRules,
     matchers: Mutex<BTreeMap<Tenant, Arc<Matcher>>>,
     answers: Semaphore,
 }
@@ -87,7 +86,6 @@ impl Queries {
         Self {
             store,
             keys: KeyCache::default(),
-            enabled: EnabledRules::default(),
             matchers: Mutex::default(),
             answers: Semaphore::new(CONCURRENT_ANSWERS),
         }
@@ -120,7 +118,7 @@ impl Queries {
         for &(segment, file) in places {
             let _permit = self.answers.acquire().await;
             let files = SegmentFiles::read(&self.store, &gate.corpus, segment);
-            let evaluation = Evaluation::read(&self.store, gate, &matcher, &self.enabled, segment);
+            let evaluation = Evaluation::read(&self.store, gate, &matcher, segment);
             let (files, evaluation) = try_join(files, evaluation).await?;
             let answer = explain(gate, (segment, file), &evaluation, wanted);
             if let Some(version) = files.get(file).filter(|version| wanted.accepts(version, answer.verdict)) {
@@ -153,7 +151,9 @@ impl Queries {
 
 /// Returns a stored file's verdict and its reasons.
 fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted: &Wanted) -> Answer {
-    let mut answer = Answer { verdict: gate.verdicts(segment, &evaluation.evidence).of(file), ..Answer::default() };
+    let decision = gate.decisions(segment, &evaluation.evidence).find(|(it, _)| *it == file);
+    let (verdict, causes) = decision.map_or((FileVerdict::Clean, BTreeSet::new()), |(_, it)| (it.verdict, it.causes));
+    let mut answer = Answer { verdict, causes, ..Answer::default() };
     let findings = evaluation.findings.iter().filter(|finding| finding.file == file.0);
     let rules: BTreeSet<_> = findings.map(|it| (!it.is_blocking, &it.ruleset, &it.rule)).collect();
     for (is_ignored, ruleset, rule) in rules.into_iter().take(MAX_REASONS) {
@@ -166,15 +166,15 @@ fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted:
         let skipped = hunt.stored.as_ref().zip(hunt.version_of(segment)).map(|(it, at)| it.disabled_rules(at).len());
         let disabled = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len());
         if evaluation.evidence.without_rules.contains(&hunt.ruleset) {
-            answer.reasons.push(format!("all rules of ruleset {name} were disabled or private in its last scan"));
+            answer.reasons.push(format!("all rules of ruleset {name} were disabled or private"));
         } else if let Some(disabled @ 1..) = skipped.max(disabled) {
             answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
         }
         answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {
-            Some((_, Exception::Gone)) if !wanted.names_version() => {
+            Some((_, Cause::Changed)) if !wanted.names_version() => {
                 return Answer::pending("the file was changed or deleted after it was listed");
             }
-            Some((_, exception)) => format!("ruleset {name} did not scan all of the file: {exception}"),
+            Some((_, cause)) => format!("ruleset {name} did not scan all of the file: {cause}"),
             None if hunt.has_scanned(segment) || hunt.obstacle.is_some() => continue,
             None if hunt.holds_rules(segment) => format!("a read budget holds some rules of ruleset {name}"),
             None => format!("ruleset {name} has yet to scan the file"),

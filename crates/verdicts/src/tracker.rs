@@ -20,7 +20,6 @@ use types::{SegmentOrdinal, Timestamp};
 
 use crate::{
     blocking,
-    enabled_rules::EnabledRules,
     evaluation::{self, Evaluation, object_of},
 };
 
@@ -37,13 +36,14 @@ pub struct Tracker {
     /// The inputs of the last step.
     seen: Option<Gate>,
     matcher: Arc<Matcher>,
-    enabled: EnabledRules,
     /// The verdicts that the last step returned.
     proposed: Vec<(SegmentOrdinal, SegmentVerdicts)>,
     /// The segments to evaluate.
     stale: RoaringBitmap,
     /// The segments whose findings could not be read.
     failed: RoaringBitmap,
+    /// The segments for which a ruleset had no enabled rule.
+    without_rules: RoaringBitmap,
     retry_at: Option<Instant>,
     /// The IDs of each segment's findings, 16 bytes each. Triage names only those.
     finding_ids: BTreeMap<u32, BTreeSet<u128>>,
@@ -66,10 +66,8 @@ impl Tracker {
         let (tracker, current) = (mem::take(self), gate.clone());
         *self = blocking(move || tracker.observe(current, matcher)).await;
         let (batch, mut error) = (self.take_batch(&gate), None);
-        let reads: Vec<_> = batch
-            .iter()
-            .map(|segment| Evaluation::read(store, &gate, &self.matcher, &self.enabled, *segment))
-            .collect();
+        let reads: Vec<_> =
+            batch.iter().map(|segment| Evaluation::read(store, &gate, &self.matcher, *segment)).collect();
         let evaluations = join_all(reads).await;
         for (segment, evaluation) in batch.into_iter().zip(evaluations) {
             if !evaluation.as_ref().is_ok_and(|it| !it.has_lost_findings) {
@@ -99,6 +97,10 @@ impl Tracker {
                 self.stale.insert_range(seen.corpus.next_ordinal().0..gate.corpus.next_ordinal().0);
                 for dropped in gate.corpus.dropped() - seen.corpus.dropped() {
                     self.finding_ids.remove(&dropped);
+                }
+                // An override can decide whether a pending file has been scanned with any rule that counts.
+                if matcher.key() != self.matcher.key() {
+                    self.stale |= mem::take(&mut self.without_rules);
                 }
                 match triaged(seen.triage.as_deref(), gate.triage.as_deref()) {
                     Some(ids) if matcher.key() == self.matcher.key() => self.mark_segments_with(&ids),
@@ -139,6 +141,7 @@ impl Tracker {
             true => self.finding_ids.remove(&segment.0),
             false => self.finding_ids.insert(segment.0, evaluation.findings.iter().map(|it| it.id).collect()),
         };
+        self.without_rules.extend(evaluation.evidence.without_rules.first().map(|_| segment.0));
         let verdicts = gate.verdicts(segment, &evaluation.evidence);
         if !verdicts.changes_from(&gate.corpus.verdicts_of(segment)).is_empty() {
             self.proposed.push((segment, verdicts));

@@ -19,14 +19,14 @@ use crate::{
     faults::children_of,
 };
 
-const NEEDLE: &str = "rule needle { strings: $a = \"needle\" condition: $a }\n";
+pub(crate) const NEEDLE: &str = "rule needle { strings: $a = \"needle\" condition: $a }\n";
 const THREAD: &str = "rule thread { strings: $a = \"thread\" condition: $a }\n";
 const SLOW: &str =
     "rule slow { strings: $a = \"slow\" condition: $a and for all i in (0..0xffffffffffff) : (i + #a > 0) }";
 const OK: &str = "stream: OK\n";
 const FOUND: &str = "stream: YARA.needle.UNOFFICIAL FOUND\n";
 
-struct Server {
+pub(crate) struct Server {
     process: Process,
     dir: TempDir,
 }
@@ -39,7 +39,7 @@ impl Server {
         Self::start(dragnet(&["clamd", "--rules=rules", "--no-cache"]).args(flags), dir)
     }
 
-    fn start(command: &mut Command, dir: TempDir) -> Self {
+    pub(crate) fn start(command: &mut Command, dir: TempDir) -> Self {
         let mut process = Process::spawn(command.args(["--socket=socket", "--threads=2"]).current_dir(&dir));
         process.wait_for_log("scanning with");
         Self { process, dir }
@@ -61,7 +61,7 @@ impl Server {
         rest(self.connect(bytes))
     }
 
-    fn scan(&self, content: impl AsRef<[u8]>) -> String {
+    pub(crate) fn scan(&self, content: impl AsRef<[u8]>) -> String {
         self.send(&stream(content))
     }
 }
@@ -108,7 +108,10 @@ fn every_refusal_ends_in_error_and_is_logged() {
 #[test]
 fn incomplete_scan_is_never_ok() {
     let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=3s"]);
-    assert_eq!([server.scan("slow"), server.scan("slow needle")], ["stream: A rule failed ERROR\n", FOUND]);
+    assert_eq!(
+        [server.scan("slow"), server.scan("slow needle")],
+        ["stream: Not fully scanned (timed_out) ERROR\n", FOUND]
+    );
 
     fs::write(server.path("member"), "needle").unwrap();
     let zipped = |password: &str| {
@@ -116,11 +119,11 @@ fn incomplete_scan_is_never_ok() {
         assert!(zip.unwrap().status.success());
         server.scan(fs::read(server.path(&format!("{password}.zip"))).unwrap())
     };
-    assert_eq!([zipped("infected"), zipped("other")], [FOUND, "stream: An archive was not fully scanned ERROR\n"]);
+    assert_eq!([zipped("infected"), zipped("other")], [FOUND, "stream: Not fully scanned (encrypted) ERROR\n"]);
 
     let truncated = server.connect(b"nINSTREAM\n\0\0\0\x03hay");
     truncated.get_ref().shutdown(Shutdown::Write).unwrap();
-    assert_eq!(rest(truncated), "stream: The stream ended early or timed out ERROR\n");
+    assert_eq!(rest(truncated), "stream: Not fully scanned (unreadable) ERROR\n");
 }
 
 #[test]
@@ -139,7 +142,7 @@ fn client_beyond_the_limit_waits_until_a_stalled_one_times_out() {
     let stalled = server.connect(b"nINSTREAM\n\0\0");
     assert_eq!(server.scan("needle"), FOUND);
     stalled.get_ref().set_nonblocking(true).unwrap();
-    assert_eq!(rest(stalled), "stream: The stream ended early or timed out ERROR\n");
+    assert_eq!(rest(stalled), "stream: Not fully scanned (unreadable) ERROR\n");
 }
 
 #[test]
@@ -226,11 +229,11 @@ fn follows_the_rulesets_and_policy_of_its_tenant() {
     becomes("needle", OK);
     assert_eq!(server.scan("another needle"), FOUND);
     cluster.ok(&["rules", "pause", "one"]);
-    becomes("hay", "stream: The rules are not available ERROR\n");
+    becomes("hay", "stream: Not fully scanned (no_rules) ERROR\n");
     cluster.ok(&["rules", "resume", "one"]);
     becomes("hay", OK);
     cluster.ok(&["rules", "disable", "one", "needle", "--reason=noisy"]);
-    becomes("hay", "stream: The rules are not available ERROR\n");
+    becomes("hay", "stream: Not fully scanned (no_rules) ERROR\n");
     cluster.ok(&["rules", "enable", "one", "needle"]);
     becomes("needles", FOUND);
 

@@ -36,6 +36,7 @@ mod mounts;
 mod negative_answers;
 mod on_cluster;
 mod open_work;
+mod outcomes;
 mod package;
 mod partitioned_builds;
 mod plugin;

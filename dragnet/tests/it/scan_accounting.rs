@@ -283,6 +283,7 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
         hash: HashPolicy::Never,
         unpack: None,
         deadline: None,
+        watches_files: false,
     };
     let file = ListedFile::at_path(dir.path().join("bad"), 0);
     let list = |queue: &Queue| assert!((0..4096).all(|_| queue.put(file.clone())));
@@ -299,4 +300,53 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     .unwrap();
     let expected = format!("prefilter false negative: rule marker matches {} but", file.path.display());
     assert!(matches!(&warnings[..], [warning] if warning.starts_with(&expected)), "{warnings:?}");
+}
+
+#[test]
+fn file_that_changes_once_is_scanned_again_unless_it_matched() {
+    let dir = setup(&["plain", "bad"]);
+    // A scanner starts after its first files were opened, so this one changes them in the middle of their scans.
+    let scanner = dir.path().join("scanner");
+    let script = "cd \"$(dirname \"$0\")\"; echo tiger-beetle > new; mv new plain; echo more >> bad";
+    fs::write(dir.path().join("script"), format!("#!/bin/sh\n{script}\nexec '{PROGRAM}' \"$@\"\n")).unwrap();
+    assert!(Command::new("install").args(["script", "scanner"]).current_dir(&dir).status().unwrap().success());
+    let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: RULE.to_owned() }]);
+    let launcher = local_scan::launcher(Duration::from_secs(60), Settings::default(), true);
+    let plan = ScanPlan {
+        units: rules::program(&artifact, None).units.encode(),
+        programs: None,
+        scanners: 1,
+        launcher: Launcher { executable: scanner, ..launcher },
+        hash: HashPolicy::Never,
+        unpack: None,
+        deadline: None,
+        watches_files: true,
+    };
+    let mut results = Vec::new();
+    for name in ["plain", "bad"] {
+        let list = |queue: &Queue| assert!(queue.put(ListedFile::at_path(dir.path().join(name), 0)));
+        let record = |report: Option<local_scan::FileReport>, _| {
+            let is_matched = |it| matches!(it, local_scan::Outcome::Scanned { hits, .. } if !hits.is_empty());
+            results.extend(report.map(|it| (is_matched(it.outcome), it.has_changed)));
+            Ok(())
+        };
+        local_scan::scan::<local_scan::Error>(&plan, list, || false, record).unwrap();
+    }
+    assert_eq!(results, [(true, false), (true, true)]);
+}
+
+#[test]
+fn file_that_keeps_growing_is_not_clean() {
+    let dir = setup(&["log"]);
+    let busy = "rule busy { condition: for any i in (0..40000000) : (i + filesize == 0) }";
+    fs::write(dir.path().join("marker.yar"), busy).unwrap();
+    let mut command = dragnet(&["scan", "--rules=marker.yar", "--no-cache", "--fail-on=any", "log"]);
+    let mut scan = testkit::Process::spawn(command.current_dir(&dir));
+    let log = File::options().write(true).open(dir.path().join("log")).unwrap();
+    let status = testkit::eventually("the scan ends", || {
+        log.set_len(log.metadata().unwrap().len() + 1).unwrap();
+        scan.try_wait()
+    });
+    assert_eq!(status.code(), Some(4));
+    assert!(scan.log().contains("failed to scan log: it changed during its scan"), "{}", scan.log());
 }

@@ -21,6 +21,7 @@ mod lookup;
 mod match_windows;
 mod on_demand;
 mod outbound;
+mod overrides;
 mod policy;
 mod raft;
 mod receipts;

@@ -15,7 +15,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{ArchiveLimits, CorpusId, Digest, Engine, RulesetId, Tenant};
 
-use super::{candidates, files::file_action, first_message, gate, search, worker::identify};
+use super::{
+    candidates, files::file_action, first_message, gate, overrides::ScanRules, search, verdicts::unavailable,
+    worker::identify,
+};
 use crate::{
     auth::admit,
     leader::{
@@ -81,6 +84,7 @@ impl on_demand_server::OnDemand for Service {
         let mut order = build_order(&state, &tenant, header, &self.0.storage.store)?;
         order.candidates = Box::pin(select_segments(&self.0, &state, &order)).await?;
         let needs_yara_x = uses_yara_x(&state, &order.targets);
+        let scan_rules = ScanRules::new(&state, &tenant, &order.targets);
         drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
         let with_archives: Vec<_> =
@@ -125,6 +129,7 @@ impl on_demand_server::OnDemand for Service {
                         assignment.worker
                     )));
                 }
+                scan_rules.apply(&self.0.storage.store, &mut response).await.map_err(unavailable)?;
                 if let Some(path) = stored_path {
                     let unread = |_| Status::failed_precondition("no ruleset could scan the file; check the rulesets");
                     let sha256 = Digest::try_from(response.sha256.as_slice()).map_err(unread)?;

@@ -220,6 +220,7 @@ impl scan_server::Scan for Service {
         let (caller, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
         let (index, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
+        super::overrides::flag_hunts_without_rules(&self.0, &state, &mut response.hunts).await;
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);

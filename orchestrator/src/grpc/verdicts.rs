@@ -6,7 +6,7 @@ use protocol::{ConvertError, v1};
 use scheduling::{Corpus, Gate, State};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
-use types::{CorpusId, CorpusKey, FileVerdict};
+use types::{Cause, CorpusId, CorpusKey, FileVerdict};
 use verdicts::{Answer, Place, Queries, ReadError, Wanted};
 
 use super::{candidates, gate};
@@ -115,7 +115,7 @@ fn wanted(request: v1::GetVerdictRequest, corpus: &Corpus) -> Result<Wanted, Sta
     Ok(Wanted { key, etag, version_id, sha256 })
 }
 
-fn response(key: Vec<u8>, Answer { verdict, file, rulesets, reasons }: Answer) -> v1::GetVerdictResponse {
+fn response(key: Vec<u8>, Answer { verdict, causes, file, rulesets, reasons }: Answer) -> v1::GetVerdictResponse {
     let (etag, version_id, sha256) = file.map(|it| (it.etag, it.version_id, it.sha256)).unwrap_or_default();
     v1::GetVerdictResponse {
         verdict: verdict.to_string(),
@@ -125,9 +125,10 @@ fn response(key: Vec<u8>, Answer { verdict, file, rulesets, reasons }: Answer) -
         sha256: sha256.map(|sha256| sha256.to_string()).unwrap_or_default(),
         rulesets: rulesets.into_iter().map(|(name, version)| (name.to_string(), version.0)).collect(),
         reasons,
+        causes: Cause::codes(&causes),
     }
 }
 
-fn unavailable(error: ReadError) -> Status {
+pub(super) fn unavailable(error: ReadError) -> Status {
     Status::unavailable(error.to_string())
 }

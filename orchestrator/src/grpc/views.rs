@@ -386,6 +386,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         archives: Some(hunt.archives.into()),
         needs_newer_workers: false,
         needs_yara_x: false,
+        no_rules: false,
         awaited_datasets: Vec::new(),
         uncommitted_files: 0,
         uncommitted_bytes: 0,

@@ -4,26 +4,15 @@ use std::collections::BTreeSet;
 
 use corpus::Contents;
 use findings::Finding;
-use types::{Digest, DisabledRules, FileOrdinal};
+use types::{Digest, FileOrdinal};
 
 use super::{Target, merge::Prior, prepare::LoadedSegment};
-
-/// Returns a digest that identifies the rules of the `artifact` without the `disabled` ones.
-pub(super) fn rules_digest(artifact: Digest, disabled: &DisabledRules) -> Digest {
-    if disabled.is_empty() {
-        return artifact;
-    }
-    let entries: Vec<_> = disabled.entries().map(|entry| entry.to_string()).collect();
-    Digest::of_parts(
-        [&b"disabled rules"[..], &artifact.as_bytes()[..]].into_iter().chain(entries.iter().map(String::as_bytes)),
-    )
-}
 
 impl Target {
     /// Identifies the rules that the old and the new version run.
     pub(super) fn rules_digests(&self) -> (Option<Digest>, Digest) {
-        let from = self.from.map(|from| rules_digest(from.digest, &self.disabled.from));
-        (from, rules_digest(self.to.digest, &self.disabled.to))
+        let from = self.from.map(|from| self.disabled.from.digest_with(from.digest));
+        (from, self.disabled.to.digest_with(self.to.digest))
     }
 
     /// Returns whether the new version does not run the finding's rule.

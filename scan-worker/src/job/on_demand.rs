@@ -93,6 +93,7 @@ impl Runner {
             archives_enabled: archives.is_some(),
             archive: archive.map(Into::into),
             passwords_tried,
+            no_rules: false, // set by the leader
         })
     }
 
@@ -141,6 +142,7 @@ fn completed(
     let reason = done.reasons.first().map(|first| first.reason.clone());
     v1::FileAnswer {
         exception: done.excepted.first().map_or(0, |excepted| excepted.exception),
+        partly_scanned: done.partly_scanned.first().map_or(0, |file| file.exception),
         reason: reason
             .or_else(|| Some(format!("archive not fully scanned: {}", unopened?.problem)))
             .unwrap_or_default(),
@@ -183,5 +185,6 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         member: finding.member.map(Into::into),
         engine: finding.engine,
         engine_version: finding.engine_version,
+        severity_override: 0, // set by the leader
     }
 }

@@ -52,8 +52,10 @@ impl<'a> ClusterRules<'a> {
                 self.loaded.insert(name, Loaded { version: version.clone(), disabled, ruleset });
             }
         }
-        if self.loaded.values().all(|it| it.ruleset.owners.is_empty()) {
-            return Err(UpdateError::Withdraw(anyhow!("all rules are disabled; see `dragnet rules overrides`")));
+        if self.loaded.values().all(|it| !it.ruleset.has_rules) {
+            return Err(UpdateError::Withdraw(anyhow!(
+                "all rules are disabled or private; see `dragnet rules overrides`"
+            )));
         }
         let rulesets = self.loaded.values().map(|it| Arc::clone(&it.ruleset)).collect();
         Ok(Rules { rulesets, policy: Arc::clone(&self.policy.matcher), policy_read_at })
@@ -62,6 +64,7 @@ impl<'a> ClusterRules<'a> {
     /// Downloads a version, and analyzes it in the sandbox.
     async fn load(&self, name: &Name, version: u32, disabled: DisabledRules) -> Result<Ruleset, UpdateError> {
         let (_, artifact) = self.cluster.read_artifact(name, Some(version)).await?;
+        let has_rules = rules::has_enabled_rules(&artifact, &disabled);
         let analyze = move || -> anyhow::Result<_> {
             artifact.validate()?;
             let disabled = Disabled { to: disabled, ..Disabled::default() };
@@ -69,7 +72,13 @@ impl<'a> ClusterRules<'a> {
         };
         let program = spawn_blocking(analyze).await.unwrap_or_else(|error| Err(error.into()));
         let program = program.map_err(|error| UpdateError::Keep(error.context(format!("failed to analyze {name}"))))?;
-        Ok(Ruleset { name: name.to_string(), version, units: program.units.encode(), owners: program.owners })
+        Ok(Ruleset {
+            name: name.to_string(),
+            version,
+            units: program.units.encode(),
+            owners: program.owners,
+            has_rules,
+        })
     }
 }
 

@@ -67,7 +67,8 @@ impl<'a> FileRules<'a> {
         let (units, old) = (compiled.program, self.rules.rulesets.first());
         if old.is_none_or(|old| old.units.bytes() != units.bytes()) {
             let (version, owners) = (old.map_or(0, |old| old.version) + 1, rules::all_owners(&compiled.artifact));
-            self.rules.rulesets = vec![Ruleset { name: "rules".to_owned(), version, units, owners }.into()];
+            let has_rules = rules::has_enabled_rules(&compiled.artifact, &types::DisabledRules::default());
+            self.rules.rulesets = vec![Ruleset { name: "rules".to_owned(), version, units, owners, has_rules }.into()];
         }
         Ok(())
     }

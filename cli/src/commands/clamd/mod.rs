@@ -10,7 +10,7 @@ use clamd::{Config, Listener, Rules, Server, Verdict};
 use clap::ArgGroup;
 use scanner::{Launcher, Sandbox, wire::Settings};
 use tokio::{task::spawn_blocking, time::sleep};
-use types::Name;
+use types::{Cause, Name};
 
 use self::{from_cluster::ClusterRules, from_files::FileRules};
 use super::{Context, rules::Options, scan::ArchiveArgs};
@@ -163,13 +163,13 @@ fn log_verdict(verdict: &Verdict) {
     match verdict {
         Verdict::Clean => {}
         Verdict::Matched { ruleset, rule, sha256 } => notify(format!("found: {ruleset}/{rule} in {sha256}")),
-        Verdict::TooLong => notify("not scanned: The stream exceeds --max-stream-size"),
+        Verdict::TooLong => notify("not scanned: too_large: the stream exceeds --max-stream-size"),
         Verdict::UnknownCommand(text) => {
             notify(format!("not scanned: unsupported command {text:?}; configure the client to stream files"));
         }
-        Verdict::Incomplete { reason, details } => {
-            let separator = if details.is_empty() { "" } else { ": " };
-            notify(format!("not scanned: {reason}{separator}{}", corpus::display_key(details.as_bytes())));
+        Verdict::Incomplete { causes, details } => {
+            let causes = Cause::codes(causes).join(", ");
+            notify(format!("not scanned: {causes}: {}", corpus::display_key(details.as_bytes())));
         }
     }
 }

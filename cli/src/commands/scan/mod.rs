@@ -21,16 +21,17 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use authoring::Compiled;
+use client::scan::FileScan;
 use findings::{Finding, Match};
-use local_scan::{FileReport, Outcome, Queue, ScanPlan};
+use local_scan::{FileReport, Outcome, Queue, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
-use types::{ArchiveReport, Digest, Engine, Name, Skipped};
+use types::{Cause, Digest, DisabledRules, Engine, Name, Skipped};
 
 pub(super) use self::archives::ArchiveArgs;
 use self::{
     buckets::{Buckets, ObjectUrl},
     fail_on::FailOn,
-    receipt::{Receipt, Unscanned},
+    receipt::Receipt,
     reporter::Reporter,
     selection::Selection,
 };
@@ -45,6 +46,7 @@ use crate::{
     signals::Interrupt,
 };
 
+const CHANGED: &str = "it changed during its scan; scan it again once it is complete";
 const UNREADABLE: &str = "the file could not be read to its end, or was truncated";
 
 #[derive(Debug, clap::Args)]
@@ -156,6 +158,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     };
     let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
     let owners = rules::all_owners(&artifact);
+    let no_rules = !rules::has_enabled_rules(&artifact, &DisabledRules::default());
     drop(artifact);
     let plan = ScanPlan {
         programs: crate::dirs::program_cache(&units, options.no_cache || *no_prefilter),
@@ -169,6 +172,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         hash: HashPolicy::IfMatched,
         unpack,
         deadline: None,
+        watches_files: true,
     };
     let corpus_url = buckets.as_ref().map_or(Ok(None), Buckets::wait_until_open)?;
     let interrupt = Interrupt::listen()?;
@@ -196,43 +200,20 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             reporter.receipt.prefilter_false_negatives += 1;
             reporter.warn("prefilter_false_negative", Some(&report.path), &warning);
         }
-        let FileReport { index, path, outcome, false_negatives: _ } = report;
-        if let Outcome::Scanned { archive: Some(report), hits, .. } = &outcome {
-            reporter.archive(&path, report, !hits.is_empty());
-        }
-        match outcome {
-            // Some rules have no result, so the file cannot be counted as clean.
-            Outcome::Scanned { hits, rule_failures, .. } if hits.is_empty() && !rule_failures.is_empty() => {
-                let reason = rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason));
-                reporter.unscanned(&path, rule_failures[0].exception.into(), &reason.collect::<Vec<_>>().join("; "));
-            }
+        let FileReport { index, path, outcome, has_changed, false_negatives: _ } = report;
+        let mut scan = match outcome {
             Outcome::Scanned { size, sha256, hits, rule_failures, archive, output: _ } => {
-                for RuleFailure { rule, reason, .. } in &rule_failures {
-                    reporter.warn(
-                        "rule_failed",
-                        Some(&path),
-                        &format!("rule {rule} failed on {}: {reason}", escaped(&path)),
-                    );
-                }
-                let file = ScannedFile {
-                    index,
-                    path: &path,
-                    size,
-                    sha256: sha256.map_or(Digest::of(b""), Digest::from_bytes),
-                };
-                let unit = |hit: &Hit| owners.get(&hit.namespace, &hit.rule);
-                let rows = hits.into_iter().filter_map(|hit| Some((unit(&hit)?, hit)));
-                let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
-                match archive.as_ref().and_then(ArchiveReport::exception) {
-                    Some(exception) if rows.is_empty() => reporter.receipt.count(exception.into()),
-                    exception => {
-                        reporter.receipt.partly_scanned += u64::from(exception.is_some() || !rule_failures.is_empty());
-                        reporter.scanned(size, &rows)?;
-                    }
-                }
+                let sha256 = sha256.map_or(Digest::of(b""), Digest::from_bytes);
+                let file = ScannedFile { index, path: &path, size, sha256 };
+                let rows = hits.into_iter().filter_map(|hit| Some((owners.get(&hit.namespace, &hit.rule)?, hit)));
+                let findings = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
+                let failures = rule_failures.iter().map(RuleFailure::explain).collect();
+                FileScan { bytes: size, no_rules, findings, archive, failures }
             }
-            Outcome::Failed(failure) => reporter.scan_failed(&path, &failure),
-        }
+            Outcome::Failed(failure) => failed(failure),
+        };
+        scan.failures.extend(has_changed.then(|| (Cause::Changed, CHANGED.to_owned())));
+        reporter.file(&path, &scan)?;
         reporter.tick(listed)
     })?;
     reporter.unreadable_dirs(&dir_errors);
@@ -246,6 +227,17 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         next.insert_str(0, "to see example findings: dragnet scan /usr/bin\n");
     }
     reporter.finish(&next, interrupted)
+}
+
+fn failed(failure: ScanFailure) -> FileScan {
+    match failure {
+        ScanFailure::TimedOut => FileScan::failed(Cause::TimedOut, "timed out".to_owned()),
+        ScanFailure::Crashed(status) => FileScan::failed(Cause::Crashed, format!("the scanner crashed ({status})")),
+        ScanFailure::Engine(reason) => FileScan::failed(Cause::Crashed, reason),
+        ScanFailure::Unreadable => FileScan::failed(Cause::Unreadable, UNREADABLE.to_owned()),
+        ScanFailure::NotOpened(error) => FileScan::failed(Cause::Unreadable, error.to_string()),
+        ScanFailure::Unavailable(exception, reason) => FileScan::failed(exception.into(), reason),
+    }
 }
 
 struct ScannedFile<'a> {

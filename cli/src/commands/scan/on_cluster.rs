@@ -9,7 +9,7 @@ use std::{
 
 use ::client::{
     names,
-    scan::{Content, MAX_UPLOAD_BYTES, findings},
+    scan::{FileScan, MAX_UPLOAD_BYTES},
 };
 use anyhow::{Context as _, Result, bail};
 use local_scan::ListingTotals;
@@ -18,11 +18,11 @@ use protocol::{
     v1::{self, scan_file_wish::File as Named},
 };
 use rustix::fs::{MemfdFlags, memfd_create};
-use scanner::content;
+use scanner::{content, driver::WatchedFile};
 use tonic::Code;
-use types::{ArchiveReport, Digest, Exception, FileOrdinal};
+use types::{Cause, Digest};
 
-use super::{Args, Context, Reporter, UNREADABLE, Unscanned, buckets::ObjectUrl, escaped};
+use super::{Args, CHANGED, Context, Reporter, buckets::ObjectUrl, escaped};
 use crate::{render::plural, report::UsageError, signals::Interrupt};
 
 const FILE_SCHEME: &[u8] = b"file://";
@@ -55,15 +55,16 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (mut archives_on, mut archives_off) = (0, 0);
     for (path, name) in targets.iter().zip(names) {
         listed.files += 1;
-        let (file, content) = match name.map_or_else(|| open_upload(path), |name| Ok((name, None))) {
+        let (file, upload) = match name.map_or_else(|| open_upload(path), |name| Ok((name, None))) {
             Ok(opened) => opened,
             Err(error) => {
                 rejected += 1;
-                reporter.unscanned(path, Unscanned::Unreadable, &error.to_string());
+                reporter.file(path, &FileScan::failed(Cause::Unreadable, error.to_string()))?;
                 reporter.tick(listed)?;
                 continue;
             }
         };
+        let content = upload.as_ref().map(|it| (Arc::clone(&it.file), it.opened.len()));
         let upload_bytes = content.as_ref().map(|(_, bytes)| *bytes);
         let parameters = v1::ScanFileWish {
             tenant: ctx.cluster.tenant().to_string(),
@@ -85,14 +86,19 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             Ok(response) => {
                 listed.bytes += response.bytes;
                 *(if response.archives_enabled { &mut archives_on } else { &mut archives_off }) += 1;
-                report_response(&mut reporter, path, response, ctx.cluster.tenant().to_string())?;
+                let mut scan = FileScan::from_response(&response, ctx.cluster.tenant().to_string())?;
+                // The response is ordered by ruleset, but a member's findings are printed together.
+                scan.findings.sort_by(|a, b| a.member.cmp(&b.member));
+                scan.failures
+                    .extend(upload.filter(WatchedFile::has_changed).map(|_| (Cause::Changed, CHANGED.to_owned())));
+                reporter.file(path, &scan)?;
             }
             Err(error) => {
                 let Some(outcome) = rejection_outcome(&error, upload_bytes) else {
                     return Err(error).with_context(|| format!("failed to scan {} on the cluster", path.display()));
                 };
                 rejected += 1;
-                reporter.unscanned(path, outcome, &error.to_string());
+                reporter.file(path, &FileScan::failed(outcome, error.to_string()))?;
             }
         }
         reporter.tick(listed)?;
@@ -113,14 +119,14 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 /// Returns the outcome for a file that the cluster rejected, or `None` if the error affects all files.
 ///
 /// `upload_bytes` is the upload's size, or `None` if the file was already in a corpus.
-fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option<Unscanned> {
+fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option<Cause> {
     let client::Error::Rejected(status) = error else { return None };
     match (status.code(), upload_bytes) {
         // The ruleset names were validated before the first scan, so `NotFound` must refer to the file.
-        (Code::NotFound, None) => Some(Unscanned::NotFound),
-        (Code::InvalidArgument, Some(bytes)) if bytes > MAX_UPLOAD_BYTES => Some(Unscanned::TooLarge),
+        (Code::NotFound, None) => Some(Cause::NotFound),
+        (Code::InvalidArgument, Some(bytes)) if bytes > MAX_UPLOAD_BYTES => Some(Cause::TooLarge),
         // The upload ended early.
-        (Code::InvalidArgument, Some(_)) => Some(Unscanned::Unreadable),
+        (Code::InvalidArgument, Some(_)) => Some(Cause::Unreadable),
         _ => None,
     }
 }
@@ -141,21 +147,21 @@ fn check_uploadable(path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn open_upload(path: &Path) -> io::Result<(Named, Content)> {
+fn open_upload(path: &Path) -> io::Result<(Named, Option<WatchedFile>)> {
     let mut file = corpus::atime::open(path)?;
-    let mut bytes = file.metadata()?.len();
+    let bytes = file.metadata()?.len();
     // The size is sent before the content, so it must be exact.
     if content::has_wrong_size(&file, bytes)? {
         let mut buffer = Vec::new();
         let all = content::read_to_end(&file, bytes, &mut buffer)?;
         file = memfd_create("dragnet-content", MemfdFlags::CLOEXEC)?.into();
         file.write_all_at(all, 0)?;
-        bytes = all.len() as u64;
     }
+    let upload = WatchedFile::new(file)?;
     // Do not resolve links, so that rules see the name that the user typed, as in a local scan.
     let absolute = std::path::absolute(path)?;
-    let sent = v1::SentFile { path: absolute.as_os_str().as_bytes().to_vec(), bytes };
-    Ok((Named::Sent(sent), Some((Arc::new(file), bytes))))
+    let sent = v1::SentFile { path: absolute.as_os_str().as_bytes().to_vec(), bytes: upload.opened.len() };
+    Ok((Named::Sent(sent), Some(upload)))
 }
 
 fn stored_file(name: &Path) -> Result<Named> {
@@ -182,113 +188,9 @@ fn stored_file(name: &Path) -> Result<Named> {
     Ok(Named::StoredPath(bytes.to_vec()))
 }
 
-fn report_response(
-    reporter: &mut Reporter<'_>,
-    path: &Path,
-    mut response: v1::ScanFileResponse,
-    tenant: String,
-) -> Result<()> {
-    let mut findings = findings(&response, tenant)?;
-    // The response is ordered by ruleset, but a member's findings are printed together.
-    findings.sort_by(|a, b| a.member.cmp(&b.member));
-    let archive = response.archive.take().map(ArchiveReport::from);
-    if let Some(report) = &archive {
-        reporter.archive(path, report, !findings.is_empty());
-        clear_archive_exceptions(&mut response.answers, report);
-    }
-    let incomplete = incomplete_outcome(&response.answers);
-    if let Some(exception) = archive.and_then(|report| report.exception()).filter(|_| findings.is_empty()) {
-        if let Some((_, reason)) = incomplete {
-            reporter.warn("rule_failed", Some(path), &format!("some rules failed on {}: {reason}", escaped(path)));
-        }
-        reporter.receipt.count(exception.into());
-        return Ok(());
-    }
-    if let Some((outcome, reason)) = incomplete {
-        // A finding is valid even if other rules have no result. A file is clean only if every rule has a result.
-        if findings.is_empty() {
-            reporter.unscanned(path, outcome, &reason);
-            return Ok(());
-        }
-        reporter.receipt.partly_scanned += 1;
-        reporter.warn("rule_failed", Some(path), &format!("some rules failed on {}: {reason}", escaped(path)));
-    }
-    reporter.scanned(response.bytes, &findings)
-}
-
-/// Clears the exceptions in `answers` that only repeat an archive problem in `report`, which the caller reports itself.
-///
-/// Each ruleset has one answer, and only answers without findings carry such an exception.
-fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
-    for unopened in &report.problems {
-        let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();
-        answers.iter_mut().filter(|answer| answer.exception == exception).for_each(|answer| answer.exception = 0);
-    }
-}
-
-/// Returns the outcome for a file that was not fully scanned, with a message that lists all reasons. Returns `None` if
-/// every rule produced a result.
-fn incomplete_outcome(results: &[v1::FileAnswer]) -> Option<(Unscanned, String)> {
-    if results.is_empty() {
-        return Some((Unscanned::RulesetFailed, "no ruleset returned a result".to_owned()));
-    }
-    let mut incomplete: Vec<_> = results.iter().filter_map(incomplete_reason).collect();
-    incomplete.sort();
-    incomplete.dedup(); // every ruleset repeats errors about the file itself
-    let outcome = incomplete.first()?.0;
-    let reasons: Vec<_> = incomplete.into_iter().map(|(_, reason)| reason).collect();
-    Some((outcome, reasons.join("; ")))
-}
-
-/// Returns the reason why a ruleset's result is incomplete, or `None` if it is complete.
-fn incomplete_reason(response: &v1::FileAnswer) -> Option<(Unscanned, String)> {
-    let v1::FileAnswer { ruleset, version: _, exception, failed, unanswered, reason } = response;
-    let name = names::key_name(ruleset.as_ref());
-    if !failed.is_empty() {
-        return Some((Unscanned::RulesetFailed, format!("ruleset {name} failed: {failed}")));
-    }
-    let describe = |otherwise: &str| {
-        let details = if unanswered.is_empty() { otherwise.to_owned() } else { unanswered.join("; ") };
-        format!("ruleset {name}: {details}")
-    };
-    let excepted = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: *exception });
-    Some(match excepted.ok().map(|(_, exception)| exception) {
-        None if *exception == 0 && unanswered.is_empty() => return None,
-        Some(Exception::TooLarge) => (Unscanned::TooLarge, "it exceeds its corpus's size limit".to_owned()),
-        Some(Exception::Gone) => (Unscanned::Gone, "it changed or vanished after it was listed".to_owned()),
-        Some(Exception::Unreadable) if !reason.is_empty() => (Unscanned::Unreadable, crate::render::one_line(reason)),
-        Some(Exception::Unreadable) => (Unscanned::Unreadable, UNREADABLE.to_owned()),
-        Some(Exception::TimedOut) => (Unscanned::TimedOut, describe("timed out")),
-        Some(Exception::Crashed) => (Unscanned::Crashed, describe("the scanner crashed or reported an error")),
-        // A later release may send an exception that this one does not know.
-        Some(Exception::Abandoned) | None => (Unscanned::RulesetFailed, describe("the worker returned no result")),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn excepted(exception: Exception) -> v1::FileAnswer {
-        let excepted: v1::ExceptedFile = (FileOrdinal(0), exception).into();
-        v1::FileAnswer { exception: excepted.exception, ..v1::FileAnswer::default() }
-    }
-
-    #[test]
-    fn complete_ruleset_does_not_hide_incomplete_one() {
-        let complete = v1::FileAnswer::default;
-        let outcome = |other: v1::FileAnswer| incomplete_outcome(&[complete(), other]).map(|(outcome, _)| outcome);
-        assert_eq!(outcome(complete()), None);
-        assert_eq!(outcome(excepted(Exception::TimedOut)), Some(Unscanned::TimedOut));
-        assert_eq!(outcome(excepted(Exception::Crashed)), Some(Unscanned::Crashed));
-        let failed = v1::FileAnswer { failed: "it is damaged".to_owned(), ..complete() };
-        let one_rule = v1::FileAnswer { unanswered: vec!["slow: it gave up".to_owned()], ..complete() };
-        let unknown = v1::FileAnswer { exception: 1000, ..complete() };
-        for other in [failed, one_rule, unknown] {
-            assert_eq!(outcome(other), Some(Unscanned::RulesetFailed));
-        }
-        assert!(incomplete_outcome(&[]).is_some());
-    }
 
     #[test]
     fn missing_worker_is_not_the_outcome_of_a_file() {

@@ -1,9 +1,9 @@
 //! The receipt of `dragnet scan`, which counts every listed file under one outcome.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use serde::Serialize;
-use types::{ArchiveTotals, Exception, Skipped};
+use types::{ArchiveTotals, Cause, Exception, Skipped};
 
 use crate::render::receipt::bucket_reads;
 
@@ -28,6 +28,8 @@ pub(super) struct Receipt {
     /// Number of files that have findings but were not fully scanned. Either some rules failed on such a file, or some
     /// of its archive members were not scanned.
     pub(super) partly_scanned: u64,
+    /// Number of files with each cause, including matched files. A file can have several.
+    pub(super) causes: BTreeMap<Cause, u64>,
     /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
     pub(super) prefilter_false_negatives: u64,
     pub(super) archives: ArchiveTotals,
@@ -55,62 +57,20 @@ impl fmt::Display for Downloads {
     }
 }
 
-/// The reason why a file is neither matched nor clean. If several reasons apply, the file is counted under the variant
-/// that is declared first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Unscanned {
-    /// No corpus has the file.
-    NotFound,
-    TooLarge,
-    /// A stored file changed or vanished after it was listed.
-    Gone,
-    Unreadable,
-    TimedOut,
-    Crashed,
-    /// A worker could not read or run a ruleset.
-    RulesetFailed,
-}
-
-impl Unscanned {
-    /// Returns the name of the outcome's field in the receipt.
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::NotFound => "not_found",
-            Self::TooLarge => "too_large",
-            Self::Gone => "gone",
-            Self::Unreadable => "unreadable",
-            Self::TimedOut => "timed_out",
-            Self::Crashed => "crashed",
-            Self::RulesetFailed => "ruleset_failed",
-        }
-    }
-}
-
-impl From<Exception> for Unscanned {
-    fn from(exception: Exception) -> Self {
-        match exception {
-            Exception::TimedOut => Self::TimedOut,
-            Exception::Crashed => Self::Crashed,
-            Exception::TooLarge => Self::TooLarge,
-            Exception::Unreadable => Self::Unreadable,
-            Exception::Gone => Self::Gone,
-            Exception::Abandoned => Self::RulesetFailed,
-        }
-    }
-}
-
 impl Receipt {
-    pub(super) fn count(&mut self, outcome: Unscanned) {
-        let counter = match outcome {
-            Unscanned::NotFound => &mut self.not_found,
-            Unscanned::TooLarge => &mut self.too_large,
-            Unscanned::Gone => &mut self.gone,
-            Unscanned::Unreadable => &mut self.unreadable,
-            Unscanned::TimedOut => &mut self.timed_out,
-            Unscanned::Crashed => &mut self.crashed,
-            Unscanned::RulesetFailed => &mut self.ruleset_failed,
+    /// Counts a file that is neither matched nor clean. Returns the name of the field that counts it.
+    pub(super) fn count(&mut self, cause: Cause) -> &'static str {
+        let (counter, name) = match cause.exception() {
+            _ if cause == Cause::NotFound => (&mut self.not_found, "not_found"),
+            Exception::TooLarge => (&mut self.too_large, "too_large"),
+            Exception::Gone => (&mut self.gone, "gone"),
+            Exception::Unreadable => (&mut self.unreadable, "unreadable"),
+            Exception::TimedOut => (&mut self.timed_out, "timed_out"),
+            Exception::Crashed => (&mut self.crashed, "crashed"),
+            Exception::Abandoned => (&mut self.ruleset_failed, "ruleset_failed"),
         };
         *counter += 1;
+        name
     }
 
     /// Returns the number of files with each outcome, and the outcome's label. Omits a rare outcome if its count is 0.
@@ -124,9 +84,9 @@ impl Receipt {
         ];
         let rare = [
             (self.too_large, "too large"),
-            (self.gone, "gone before the scan"),
+            (self.gone, "changed or deleted"),
             (self.not_found, "not found"),
-            (self.ruleset_failed, "not scanned because a ruleset failed"),
+            (self.ruleset_failed, "not scanned because a ruleset failed or no rule ran"),
         ];
         always.into_iter().chain(rare.into_iter().filter(|(files, _)| *files > 0))
     }

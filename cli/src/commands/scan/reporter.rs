@@ -8,15 +8,17 @@ use std::{
 };
 
 use anyhow::Result;
+use client::scan::FileScan;
 use findings::Finding;
-use local_scan::{ListingTotals, ScanFailure};
+use local_scan::ListingTotals;
 use tokio::time::Instant;
-use types::{ArchiveReport, ArchiveTotals, Exception};
+use types::{ArchiveTotals, Cause, Decision, FileVerdict};
 
-use super::{Args, FailOn, Receipt, UNREADABLE, Unscanned, escaped};
+use super::{Args, FailOn, Receipt, escaped};
 use crate::{
     render::{
-        Out, Progress, ScanBar, StdoutClosed, bytes, count, elapsed, export::Export, findings as shown, plural, rate,
+        Out, Progress, ScanBar, StdoutClosed, bytes, count, elapsed, export::Export, findings as shown, one_line,
+        plural, rate,
     },
     report::notify,
     signals::Interrupted,
@@ -61,9 +63,39 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    pub(super) fn scanned(&mut self, size: u64, rows: &[Finding]) -> Result<()> {
-        self.receipt.bytes += size;
-        *(if rows.is_empty() { &mut self.receipt.clean } else { &mut self.receipt.matched }) += 1;
+    /// Counts a file, warns about the parts that were not scanned, and prints its findings.
+    pub(super) fn file(&mut self, path: &Path, scan: &FileScan) -> Result<()> {
+        let Decision { verdict, causes } = scan.decide();
+        let is_matched = verdict == FileVerdict::Matched;
+        let outcome = causes.first().filter(|_| !is_matched).map(|cause| self.receipt.count(*cause));
+        self.receipt.clean += u64::from(verdict == FileVerdict::Clean);
+        self.receipt.matched += u64::from(is_matched);
+        self.receipt.partly_scanned += u64::from(is_matched && !causes.is_empty());
+        self.receipt.bytes += if outcome.is_none() { scan.bytes } else { 0 };
+        causes.iter().for_each(|cause| *self.receipt.causes.entry(*cause).or_default() += 1);
+        scan.archive.iter().for_each(|report| self.receipt.archives.add(report));
+        if scan.no_rules && self.receipt.causes[&Cause::NoRules] == 1 {
+            self.warn("no_rules", None, Cause::NO_RULES_TEXT);
+        }
+        let effect = if is_matched { ", so it may have more findings" } else { "" };
+        if let Some(report) = scan.archive.as_ref().filter(|report| !report.problems.is_empty()) {
+            let problems: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
+            let problems = corpus::display_key(problems.join("; ").as_bytes());
+            let message = format!("the archive {} was not fully scanned{effect}: {problems}", escaped(path));
+            self.warn(outcome.unwrap_or("partly_scanned"), Some(path), &message);
+        }
+        for (cause, reason) in &scan.failures {
+            let (kind, action) = match outcome {
+                Some(outcome) => (outcome, "failed to scan"),
+                None if *cause == Cause::Changed => ("partly_scanned", "failed to scan all of"),
+                None => ("rule_failed", "some rules failed on"),
+            };
+            self.warn(kind, Some(path), &format!("{action} {}: {}", escaped(path), one_line(reason)));
+        }
+        self.print_findings(&scan.findings)
+    }
+
+    fn print_findings(&mut self, rows: &[Finding]) -> Result<()> {
         self.receipt.findings += rows.len() as u64;
         if let Some(export) = &mut self.export {
             return rows.iter().try_for_each(|row| export.finding(row, None, self.out));
@@ -80,41 +112,10 @@ impl<'a> Reporter<'a> {
         if self.bar.is_some() { self.out.flush() } else { Ok(()) }
     }
 
-    /// Adds an archive to the receipt's archive totals, and warns about the parts that were not scanned. The file's
-    /// outcome is counted separately.
-    pub(super) fn archive(&mut self, path: &Path, report: &ArchiveReport, has_findings: bool) {
-        self.receipt.archives.add(report);
-        if !report.problems.is_empty() {
-            let problems: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
-            let (name, problems) = (escaped(path), corpus::display_key(problems.join("; ").as_bytes()));
-            let effect = if has_findings { ", so it may have more findings" } else { "" };
-            let outcome = report.exception().filter(|_| !has_findings);
-            let message = format!("the archive {name} was not fully scanned{effect}: {problems}");
-            self.warn(outcome.map_or("partly_scanned", Exception::as_str), Some(path), &message);
-        }
-    }
-
     fn clear_bar(&self) {
         if let Some(bar) = &self.bar {
             bar.hide();
         }
-    }
-
-    pub(super) fn scan_failed(&mut self, path: &Path, failure: &ScanFailure) {
-        let (outcome, reason) = match failure {
-            ScanFailure::TimedOut => (Unscanned::TimedOut, "timed out".to_owned()),
-            ScanFailure::Crashed(status) => (Unscanned::Crashed, format!("the scanner crashed ({status})")),
-            ScanFailure::Engine(reason) => (Unscanned::Crashed, reason.clone()),
-            ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
-            ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
-            ScanFailure::Unavailable(exception, reason) => ((*exception).into(), reason.clone()),
-        };
-        self.unscanned(path, outcome, &reason);
-    }
-
-    pub(super) fn unscanned(&mut self, path: &Path, outcome: Unscanned, reason: &str) {
-        self.receipt.count(outcome);
-        self.warn(outcome.as_str(), Some(path), &format!("failed to scan {}: {reason}", escaped(path)));
     }
 
     /// Counts and reports the directories that could not be listed completely.
@@ -216,6 +217,9 @@ impl<'a> Reporter<'a> {
             self.out.line(self.by_rule.table())?;
             let rules = plural(self.by_rule.rules(), "rule");
             self.out.line(format!("\n{} by {rules}{so_far}", plural(findings, "finding")))?;
+        } else if self.receipt.clean < self.receipt.done() {
+            let files = plural(self.receipt.done() - self.receipt.clean, "file");
+            self.out.line(format!("nothing was found{so_far}, but {files} could not be fully scanned"))?;
         } else {
             self.out.line(format!("nothing was found{so_far}"))?;
         }
@@ -229,6 +233,11 @@ impl<'a> Reporter<'a> {
         }
         for line in crate::render::receipt::sum(&terms, files, "listed") {
             self.out.line(line)?;
+        }
+        if !self.receipt.causes.is_empty() {
+            let causes: Vec<_> =
+                self.receipt.causes.iter().map(|(it, files)| format!("{} {it}", count(*files))).collect();
+            self.out.line(format!("  causes    {}", causes.join(", ")))?;
         }
         if let Some(line) = crate::render::archives::line(&self.receipt.archives, "omit --no-archives") {
             self.out.line(line)?;

@@ -43,6 +43,9 @@ pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     }
     let corpora: BTreeMap<&str, &v1::Hunt> = hunts.iter().map(|hunt| (key_name(hunt.corpus.as_ref()), hunt)).collect();
     for (corpus, hunt) in corpora {
+        if hunt.no_rules && hunts.iter().all(|other| other.no_rules || other.corpus != hunt.corpus) {
+            reasons.push(format!("in corpus {corpus}, {}", types::Cause::NO_RULES_TEXT));
+        }
         if !hunt.listing_error.is_empty() {
             reasons.push(format!("listing corpus {corpus} failed: {}", hunt.listing_error));
         } else if !hunt.listed_once {

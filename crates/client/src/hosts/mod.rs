@@ -21,6 +21,7 @@ use protocol::{
     v1::{self, CoverageGapKind, search_client::SearchClient},
 };
 use tokio::time::{Instant, timeout_at};
+use types::Cause;
 
 pub use self::report::{
     FindingsByHost, Host, HostDetail, HostFiles, HostFindings, HostList, HostStatus, HostUnscannedFile,
@@ -48,8 +49,9 @@ pub struct Survey {
     hosts: BTreeMap<String, (HostFiles, BTreeSet<String>)>,
     /// The segments that have files of `host`, by corpus.
     segments: BTreeMap<String, BTreeSet<u32>>,
-    /// The hosts that have files in a segment in which a rule failed.
+    /// The hosts that have files in a segment in which a rule failed on an unknown file.
     rule_failures: BTreeSet<String>,
+    causes: BTreeMap<String, BTreeSet<Cause>>,
     unscanned: Vec<HostUnscannedFile>,
     gaps: v1::AnswerCoverage,
 }
@@ -59,10 +61,14 @@ impl Survey {
         self.corpora.extend(message.corpora);
         self.gaps.include(message.gaps.unwrap_or_default());
         self.unscanned.extend(message.unscanned.into_iter().map(HostUnscannedFile::from));
-        for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures } in
+        for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures, causes } in
             message.counts
         {
             self.rule_failures.extend(has_rule_failures.then(|| display_key(&host)));
+            for cause in causes.iter().map(|it| Cause::from_code(it)).chain(has_rule_failures.then_some(Cause::Failed))
+            {
+                self.causes.entry(display_key(&host)).or_default().insert(cause);
+            }
             if self.host.is_some() {
                 self.segments.entry(corpus.clone()).or_default().insert(segment);
             }

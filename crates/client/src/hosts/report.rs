@@ -7,7 +7,7 @@ use std::{
 
 use protocol::v1;
 use serde::Serialize;
-use types::{Severity, Timestamp};
+use types::{Cause, Decision, FileVerdict, ScanFacts, Severity, Timestamp};
 use utoipa::ToSchema;
 
 use super::Survey;
@@ -81,6 +81,8 @@ pub struct Host {
     pub findings: HostFindings,
     /// The reasons why the host may have further findings. Empty if its coverage is complete.
     pub reasons: Vec<String>,
+    /// The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`.
+    pub causes: Vec<String>,
 }
 
 /// The hosts that have existing files or findings.
@@ -126,6 +128,8 @@ pub struct HostUnscannedFile {
     pub path: String,
     /// `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` or `abandoned`.
     pub reason: String,
+    /// The cause codes, which are more precise, such as `encrypted`.
+    pub causes: Vec<String>,
 }
 
 impl HostStatus {
@@ -163,7 +167,7 @@ impl HostFindings {
 impl From<v1::HostUnscannedFile> for HostUnscannedFile {
     fn from(file: v1::HostUnscannedFile) -> Self {
         let reason = file.exception().as_str_name().trim_start_matches("FILE_EXCEPTION_").to_ascii_lowercase();
-        Self { corpus: file.corpus, path: corpus::display_key(&file.path), reason }
+        Self { corpus: file.corpus, path: corpus::display_key(&file.path), reason, causes: file.causes }
     }
 }
 
@@ -209,21 +213,24 @@ impl Survey {
     fn describe(&self, name: &str, all: &FindingsByHost, gaps: &Coverage) -> Host {
         let (files, corpora) = self.hosts.get(name).cloned().unwrap_or_default();
         let findings = all.hosts.get(name).copied().unwrap_or_default();
+        let mut problems = self.causes.get(name).cloned().unwrap_or_default();
+        let has_rules = !problems.remove(&Cause::NoRules);
+        let is_hunted = self.corpora.iter().any(|corpus| corpus.is_hunted && corpora.contains(&corpus.name));
         let mut reasons = self.reasons(files, &corpora, gaps);
+        reasons.extend((!has_rules && is_hunted).then(|| Cause::NO_RULES_TEXT.to_owned()));
         reasons.extend(self.rule_failures.contains(name).then(|| RULE_FAILED.to_owned()));
         reasons.extend(all.missing.iter().cloned());
-        let status = if findings.open > 0 {
-            HostStatus::OpenFindings
-        } else if files.total == 0 {
-            HostStatus::Unknown
-        } else if !reasons.is_empty() {
-            HostStatus::Incomplete
-        } else if findings.total > 0 {
-            HostStatus::NoOpenFindings
-        } else {
-            HostStatus::Clean
+        let facts = ScanFacts { has_rules, is_matched: findings.open > 0, is_pending: !reasons.is_empty(), problems };
+        let Decision { verdict, causes } = facts.decide();
+        let status = match verdict {
+            FileVerdict::Matched => HostStatus::OpenFindings,
+            _ if files.total == 0 => HostStatus::Unknown,
+            FileVerdict::Pending | FileVerdict::Incomplete => HostStatus::Incomplete,
+            FileVerdict::Clean if findings.total > 0 => HostStatus::NoOpenFindings,
+            FileVerdict::Clean => HostStatus::Clean,
         };
-        Host { name: name.to_owned(), status, corpora: corpora.into_iter().collect(), files, findings, reasons }
+        let (corpora, causes) = (corpora.into_iter().collect(), Cause::codes(&causes));
+        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes }
     }
 
     /// Returns the reasons why a host that has these files in these corpora may have further findings.

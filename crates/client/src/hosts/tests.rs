@@ -20,7 +20,7 @@ fn survey(hosts: &[(&str, [u32; 3])], gaps: &[v1::CoverageGap], only: Option<&st
         scanned,
         pending,
         unscanned,
-        has_rule_failures: false,
+        ..Default::default()
     });
     let mut survey = Survey { host: only.map(str::to_owned), ..Survey::default() };
     let (corpora, gaps) =

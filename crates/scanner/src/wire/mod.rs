@@ -28,7 +28,7 @@ use std::{
 use engine::{Preload, SavedProgram, ScanError};
 use rules::EncodedUnits;
 use serde::{Deserialize, Serialize};
-use types::{ContentHashes, Digest, Exception};
+use types::{Cause, ContentHashes, Digest, Exception};
 
 use crate::Passwords;
 
@@ -280,6 +280,13 @@ pub struct RuleFailure {
     pub reason: String,
     /// The outcome to record for the file if no other rule matches.
     pub exception: Exception,
+}
+
+impl RuleFailure {
+    /// Returns the cause, and a text that names the rule.
+    pub fn explain(&self) -> (Cause, String) {
+        (self.exception.into(), format!("{}: {}", self.rule, self.reason))
+    }
 }
 
 impl From<engine::RuleFailure> for RuleFailure {

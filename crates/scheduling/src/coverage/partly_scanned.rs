@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
-use types::{Exception, FileOrdinal, SegmentOrdinal};
+use types::{Cause, Exception, FileOrdinal, SegmentOrdinal};
 
 use super::Coverage;
 
@@ -19,6 +19,19 @@ impl Coverage {
     /// Returns a segment's exceptions, followed by its [partly scanned](Self::partly_scanned_of) files.
     pub(crate) fn unscanned_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
         self.excepted_of(segment).chain(self.partly_scanned_of(segment))
+    }
+
+    /// Returns each file that a segment's latest result does not cover in full, once for each cause.
+    pub fn causes_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Cause)> {
+        let archives = self.archives_of(segment);
+        let problems_of =
+            move |file| archives.and_then(|it| it.listed.get(&file)).into_iter().flat_map(|it| &it.problems);
+        // An archive's problem is more precise than the exception that stands for it.
+        let others =
+            self.unscanned_of(segment).filter(move |(file, own)| problems_of(*file).all(|it| it.exception() != *own));
+        let listed = archives.into_iter().flat_map(|it| it.listed.keys().copied());
+        let problems = listed.flat_map(move |file| problems_of(file).map(move |it| (file, Cause::from(*it))));
+        problems.chain(others.map(|(file, exception)| (file, exception.into())))
     }
 
     /// Returns the segments that have [unscanned](Self::unscanned_of) files, in ascending order.

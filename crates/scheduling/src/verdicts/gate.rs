@@ -1,9 +1,14 @@
 //! Derives verdicts from the results of a corpus's gating rulesets.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use roaring::RoaringBitmap;
-use types::{Exception, FileOrdinal, FindingPolicy, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{
+    Cause, Decision, FileOrdinal, FileVerdict, FindingPolicy, RulesetKey, RulesetVersion, ScanFacts, SegmentOrdinal,
+};
 
 use super::SegmentVerdicts;
 use crate::{Corpus, Coverage, Ruleset, Triage};
@@ -38,7 +43,7 @@ pub struct Evidence {
     pub blocking: RoaringBitmap,
     /// The files on which a rule failed, or whose findings may be lost.
     pub doubtful: RoaringBitmap,
-    /// The rulesets whose results come from a version in which every rule is disabled or private.
+    /// The rulesets whose rules are all disabled or private, or were so in their last scan.
     pub without_rules: Vec<RulesetKey>,
 }
 
@@ -59,52 +64,65 @@ impl GatingHunt {
     }
 
     /// Returns the files that the segment's latest result does not cover in full. A file may appear twice.
-    pub fn unscanned(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Exception)> {
-        self.coverage.iter().flat_map(move |coverage| {
-            // Before log format 13, a matched archive was not recorded as partly scanned.
-            let archives = coverage.archives_of(segment).into_iter().flat_map(|it| it.incomplete());
-            let archives = archives.filter_map(|(file, it)| Some((file, it.problems.first()?.exception())));
-            coverage.unscanned_of(segment).chain(archives)
-        })
+    pub fn unscanned(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Cause)> {
+        self.coverage.iter().flat_map(move |coverage| coverage.causes_of(segment))
     }
 }
 
 impl Gate {
     /// Returns the verdicts that a live segment's files have now.
-    ///
-    /// While a ruleset lacks a result, files keep their recorded verdicts unless another result is worse. Files that
-    /// are gone, or that a scan did not find, always keep theirs.
     pub fn verdicts(&self, segment: SegmentOrdinal, evidence: &Evidence) -> SegmentVerdicts {
-        let before = self.corpus.verdicts_of(segment);
-        let mut absent = self.corpus.gone_bitmap(segment).cloned().unwrap_or_default();
-        let mut incomplete = evidence.doubtful.clone();
-        for (file, exception) in self.hunts.iter().flat_map(|hunt| hunt.unscanned(segment)) {
-            let files = if exception == Exception::Gone { &mut absent } else { &mut incomplete };
-            files.insert(file.0);
+        let [mut pending, mut matched, mut incomplete] = <[RoaringBitmap; 3]>::default();
+        for (FileOrdinal(file), decision) in self.decisions(segment, evidence) {
+            match decision.verdict {
+                FileVerdict::Pending => pending.insert(file),
+                FileVerdict::Matched => matched.insert(file),
+                FileVerdict::Incomplete => incomplete.insert(file),
+                FileVerdict::Clean => continue,
+            };
         }
+        for files in [&mut pending, &mut matched, &mut incomplete] {
+            files.optimize();
+        }
+        SegmentVerdicts { pending, matched, incomplete }
+    }
+
+    /// Decides on each file of a live segment, except those that were clean and still have no finding or problem.
+    ///
+    /// While a ruleset lacks a result or has no rule to run, files keep their recorded verdicts unless another result
+    /// is worse. Files that are gone, or that a scan did not find, always keep theirs.
+    pub fn decisions(
+        &self,
+        segment: SegmentOrdinal,
+        evidence: &Evidence,
+    ) -> impl Iterator<Item = (FileOrdinal, Decision)> {
+        let before = self.corpus.verdicts_of(segment);
         // A paused hunt keeps the results from before the corpus opened archives.
         let mut coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
         let lacks_members = self.corpus.spec.archives.is_some() && !coverages.all(|it| it.opens_archives());
-        let lacks_rules = !evidence.without_rules.is_empty();
-        let pending = if lacks_members || lacks_rules || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment)) {
-            incomplete |= &before.incomplete;
-            &before.pending | &before.matched
-        } else if self.hunts.iter().any(|hunt| hunt.obstacle.is_some()) {
-            before.pending.clone()
-        } else {
-            RoaringBitmap::new()
-        };
-        let present = self.corpus.files_of(segment) - &absent;
-        let combine = |now: RoaringBitmap, before: &RoaringBitmap| {
-            let mut files = (now & &present) | (before & &absent);
-            files.optimize();
-            files
-        };
-        SegmentVerdicts {
-            pending: combine(pending - &incomplete - &evidence.blocking, &before.pending),
-            incomplete: combine(incomplete - &evidence.blocking, &before.incomplete),
-            matched: combine(evidence.blocking.clone(), &before.matched),
+        let has_rules = evidence.without_rules.is_empty();
+        let lacks_result = lacks_members || !has_rules || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment));
+        let is_hindered = self.hunts.iter().any(|hunt| hunt.obstacle.is_some());
+        let mut problems = BTreeMap::<u32, BTreeSet<Cause>>::new();
+        for (file, cause) in self.hunts.iter().flat_map(|hunt| hunt.unscanned(segment)) {
+            problems.entry(file.0).or_default().insert(cause);
         }
+        for file in evidence.doubtful.iter().chain(before.incomplete.iter().filter(|_| lacks_result)) {
+            problems.entry(file).or_insert_with(|| [Cause::Failed].into());
+        }
+        let files = before.not_clean() | &evidence.blocking | RoaringBitmap::from_iter(problems.keys());
+        (files & self.corpus.files_of(segment)).into_iter().map(FileOrdinal).map(move |file| {
+            let (recorded, problems) = (before.of(file), problems.remove(&file.0).unwrap_or_default());
+            if self.corpus.is_gone(segment, file) || problems.contains(&Cause::Changed) {
+                let causes = if recorded == FileVerdict::Clean { BTreeSet::new() } else { problems };
+                return (file, Decision { verdict: recorded, causes });
+            }
+            let is_pending = lacks_result || (is_hindered && recorded == FileVerdict::Pending);
+            (
+                file,
+                ScanFacts { has_rules, is_matched: evidence.blocking.contains(file.0), is_pending, problems }.decide(),
+            )
+        })
     }
 
     /// Returns whether nothing can have changed since `earlier`. Compares only addresses.

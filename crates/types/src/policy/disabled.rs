@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{FindingPolicy, RuleRef};
-use crate::Name;
+use crate::{Digest, Name};
 
 /// A set of disabled rules. The rules need not exist.
 ///
@@ -66,6 +66,16 @@ impl DisabledRules {
                 (other.all || !own.all) && named.all(|namespace| other.contains(namespace) || !own.contains(namespace))
             })
         })
+    }
+
+    /// Returns a digest that identifies the rules of the `artifact` without these.
+    pub fn digest_with(&self, artifact: Digest) -> Digest {
+        if self.is_empty() {
+            return artifact;
+        }
+        let entries: Vec<_> = self.entries().map(|entry| entry.to_string()).collect();
+        let prefix = [&b"disabled rules"[..], &artifact.as_bytes()[..]];
+        Digest::of_parts(prefix.into_iter().chain(entries.iter().map(String::as_bytes)))
     }
 
     /// Returns the set's entries in ascending order.

@@ -9,17 +9,22 @@ use std::{
 };
 
 use corpus::Manifest;
-use futures::{Stream, future::try_join_all, stream};
+use futures::{
+    Stream,
+    future::{try_join, try_join_all},
+    stream,
+};
 use protocol::v1::{self, CoverageGapKind};
 use scheduling::{Corpus, Coverage, Ruleset, RulesetState, State};
 use store::{Store, keys};
 use tonic::Status;
-use types::{CorpusId, Digest, Exception, FileOrdinal, HostPattern, RulesetVersion, SegmentOrdinal, Tenant};
+use types::{Cause, CorpusId, Digest, FileOrdinal, HostPattern, SegmentOrdinal, Tenant};
+use verdicts::{ReadError, files_with_failed_rules, has_enabled_rules};
 
 use super::cache::{Cache, SegmentHosts};
 use crate::{
     cell::path_of,
-    grpc::{candidates, findings::with_timeout},
+    grpc::{candidates, findings::with_timeout, verdicts::unavailable},
     leader::job,
 };
 
@@ -51,6 +56,16 @@ struct Part {
     segments: VecDeque<u32>,
     /// The segments that wait for a ruleset.
     pending: BTreeSet<u32>,
+    /// Whether any of the corpus's rulesets has a rule that is neither disabled nor private.
+    has_rules: bool,
+}
+
+/// The files of a segment that some ruleset did not scan in full.
+#[derive(Default)]
+struct Problems {
+    files: BTreeMap<FileOrdinal, BTreeSet<Cause>>,
+    /// Whether a list of rule failures is lost, so that any file may have one.
+    has_lost_list: bool,
 }
 
 impl Survey {
@@ -102,19 +117,23 @@ impl Survey {
         let mut message = v1::ListHostsResponse::default();
         let Some(mut part) = self.current.take().filter(|part| !part.segments.is_empty()) else {
             match self.remaining.pop_front() {
-                Some(id) => self.current = self.start(id).await,
+                Some(id) => {
+                    let has_rules = self.has_rules(id).await.map_err(unavailable)?;
+                    self.current = self.start(id, has_rules).await;
+                }
                 None => message.is_last = true,
             }
             return Ok(message);
         };
         let batch: Vec<_> =
             part.segments.drain(..BATCH_SEGMENTS.min(part.segments.len())).map(SegmentOrdinal).collect();
-        let reads: Vec<_> = batch.iter().map(|segment| self.hosts_of(&part, *segment)).collect();
+        let reads: Vec<_> =
+            batch.iter().map(|it| try_join(self.hosts_of(&part, *it), self.problems_of(&part, *it))).collect();
         let hosts = try_join_all(reads).await?;
-        for (segment, hosts) in batch.into_iter().zip(hosts) {
+        for (segment, (hosts, problems)) in batch.into_iter().zip(hosts) {
             match hosts {
                 Ok(hosts) => {
-                    let unscanned = self.count(&part, segment, &hosts, &mut message.counts);
+                    let unscanned = self.count(&part, segment, &hosts, &problems, &mut message.counts);
                     self.name_unscanned(&part, segment, unscanned, &mut message.unscanned).await?;
                 }
                 Err(reason) => {
@@ -128,8 +147,40 @@ impl Survey {
         Ok(message)
     }
 
+    async fn has_rules(&self, id: CorpusId) -> Result<bool, ReadError> {
+        let Some(corpus) = self.state.corpus(id) else { return Ok(false) };
+        let rulesets: Vec<_> = self.state.rulesets().filter(|(_, ruleset)| applies_to(ruleset, corpus)).collect();
+        for (_, ruleset) in rulesets {
+            let (version, now) = (ruleset.current(), self.state.disabled_rules(&ruleset.key));
+            // A paused ruleset gets no new version when its overrides change.
+            if has_enabled_rules(&self.store, version, ruleset.disabled_rules(version.number)).await?
+                && has_enabled_rules(&self.store, version, now).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn problems_of(&self, part: &Part, segment: SegmentOrdinal) -> Result<Problems, Status> {
+        let mut problems = Problems::default();
+        for (ruleset, hunt) in hunts(&self.state, part.id, &part.corpus) {
+            if hunt.done_version(segment) != Some(ruleset.current().number) {
+                continue;
+            }
+            hunt.causes_of(segment).for_each(|(file, cause)| _ = problems.files.entry(file).or_default().insert(cause));
+            let failed = files_with_failed_rules(&self.store, &ruleset.key, &part.corpus.key, hunt, segment);
+            let failed = failed.await.map_err(unavailable)?;
+            problems.has_lost_list |= failed.is_none();
+            for file in failed.into_iter().flatten() {
+                problems.files.entry(FileOrdinal(file)).or_insert_with(|| [Cause::Failed].into());
+            }
+        }
+        Ok(problems)
+    }
+
     /// Selects the segments of a corpus. Returns `None` if it is suspended, which the gaps of its listing report.
-    async fn start(&self, id: CorpusId) -> Option<Part> {
+    async fn start(&self, id: CorpusId, has_rules: bool) -> Option<Part> {
         job::corpus_ref(&self.state, id)?;
         let corpus = self.state.shared_corpus(id)?;
         let pattern = corpus.spec.host_pattern.clone()?;
@@ -140,8 +191,9 @@ impl Survey {
         let mut segments = candidates.map_or_else(|| corpus.live().into_iter().collect(), VecDeque::from_iter);
         segments.retain(|segment| !corpus.is_all_gone(SegmentOrdinal(*segment)));
         let hunts = hunts(&self.state, id, &corpus);
-        let waiting: Vec<_> = hunts.iter().map(|(version, hunt)| (hunt.pending(*version, &corpus), *hunt)).collect();
-        let is_all_pending = waiting.is_empty() || awaits_full_scan(&self.state, id, &corpus);
+        let waiting: Vec<_> =
+            hunts.iter().map(|(it, hunt)| (hunt.pending(it.current().number, &corpus), *hunt)).collect();
+        let is_all_pending = !has_rules || awaits_full_scan(&self.state, id, &corpus);
         let is_pending = |segment: &u32| {
             is_all_pending
                 || waiting
@@ -149,7 +201,7 @@ impl Survey {
                     .any(|(all, hunt)| all.contains(*segment) || hunt.lacks_rules(SegmentOrdinal(*segment)))
         };
         let pending = segments.iter().copied().filter(is_pending).collect();
-        Some(Part { id, corpus, pattern, segments, pending })
+        Some(Part { id, corpus, pattern, segments, pending, has_rules })
     }
 
     /// Returns the hosts of a segment's files. The inner error says that its manifest is missing or corrupt.
@@ -173,31 +225,38 @@ impl Survey {
         part: &Part,
         segment: SegmentOrdinal,
         hosts: &SegmentHosts,
+        problems: &Problems,
         counts: &mut Vec<v1::HostFileCounts>,
-    ) -> Vec<(FileOrdinal, Exception)> {
-        let (mut exceptions, mut has_rule_failures) = (BTreeMap::new(), false);
-        for (version, hunt) in hunts(&self.state, part.id, &part.corpus) {
-            if hunt.done_version(segment) == Some(version) {
-                exceptions.extend(hunt.excepted_of(segment).chain(hunt.partly_scanned_of(segment)));
-                has_rule_failures |= hunt.rule_failures_of(segment) > 0;
-            }
-        }
-        let (mut by_host, mut unscanned) = (BTreeMap::<&[u8], (usize, usize)>::new(), Vec::new());
+    ) -> Vec<(FileOrdinal, BTreeSet<Cause>)> {
+        let (mut by_host, mut unscanned) = (BTreeMap::<&[u8], (usize, usize, BTreeSet<Cause>)>::new(), Vec::new());
         let gone: Vec<_> = part.corpus.gone_of(segment).collect();
         for (host, files) in hosts.0.iter().filter(|(host, _)| self.host.as_ref().is_none_or(|only| only == host)) {
             let [first, end] = [files.start, files.end].map(|file| gone.partition_point(|gone| gone.0 < file));
-            let own = exceptions.range(FileOrdinal(files.start)..FileOrdinal(files.end));
-            let before = unscanned.len();
-            unscanned.extend(own.filter(|(file, _)| gone.binary_search(*file).is_err()).map(|(file, it)| (*file, *it)));
-            let (existing, failed) = by_host.entry(host.as_slice()).or_default();
+            let (existing, failed, causes) = by_host.entry(host.as_slice()).or_default();
             *existing += files.len() - (end - first);
-            *failed += unscanned.len() - before;
+            causes.extend((!part.has_rules).then_some(Cause::NoRules));
+            let own = problems.files.range(FileOrdinal(files.start)..FileOrdinal(files.end));
+            for (file, own) in own.filter(|(file, _)| gone.binary_search(*file).is_err()) {
+                *failed += 1;
+                causes.extend(own);
+                unscanned.push((*file, own.clone()));
+            }
         }
-        for (host, (existing, failed)) in by_host.into_iter().filter(|(_, (existing, _))| *existing > 0) {
+        for (host, (existing, failed, causes)) in by_host.into_iter().filter(|(_, (existing, ..))| *existing > 0) {
+            let (causes, has_rule_failures) = (Cause::codes(&causes), problems.has_lost_list);
             let [others, unscanned] = [existing - failed, failed].map(|files| u32::try_from(files).unwrap_or(u32::MAX));
             let (scanned, pending) = if part.pending.contains(&segment.0) { (0, others) } else { (others, 0) };
             let (corpus, segment, host) = (part.corpus.key.name.to_string(), segment.0, host.to_vec());
-            counts.push(v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures });
+            counts.push(v1::HostFileCounts {
+                corpus,
+                segment,
+                host,
+                scanned,
+                pending,
+                unscanned,
+                has_rule_failures,
+                causes,
+            });
         }
         unscanned
     }
@@ -207,7 +266,7 @@ impl Survey {
         &mut self,
         part: &Part,
         segment: SegmentOrdinal,
-        mut files: Vec<(FileOrdinal, Exception)>,
+        mut files: Vec<(FileOrdinal, BTreeSet<Cause>)>,
         named: &mut Vec<v1::HostUnscannedFile>,
     ) -> Result<(), Status> {
         files.truncate(self.unscanned_left);
@@ -219,22 +278,23 @@ impl Survey {
         let Ok(entries) = read_manifest(&self.store, manifest_of(part, segment)?, |it| it.files).await? else {
             return Ok(());
         };
-        named.extend(files.into_iter().filter_map(|(file, exception)| {
+        named.extend(files.into_iter().filter_map(|(file, causes)| {
             Some(v1::HostUnscannedFile {
                 corpus: part.corpus.key.name.to_string(),
                 path: path_of(&part.corpus.spec.url, &entries.get(file.0 as usize)?.key),
-                exception: v1::FileException::from(exception).into(),
+                exception: v1::FileException::from(causes.first()?.exception()).into(),
+                causes: Cause::codes(&causes),
             })
         }));
         Ok(())
     }
 }
 
-/// Returns the hunts on which a corpus's findings depend, each with its current version. Includes paused hunts.
-fn hunts<'s>(state: &'s State, id: CorpusId, corpus: &Corpus) -> Vec<(RulesetVersion, &'s Coverage)> {
+/// Returns the hunts on which a corpus's findings depend, each with its ruleset. Includes paused hunts.
+fn hunts<'s>(state: &'s State, id: CorpusId, corpus: &Corpus) -> Vec<(&'s Ruleset, &'s Coverage)> {
     let all = state.coverage_of(id).filter_map(|(ruleset, coverage)| {
         let ruleset = state.ruleset(ruleset)?;
-        applies_to(ruleset, corpus).then(|| (ruleset.current().number, coverage))
+        applies_to(ruleset, corpus).then_some((ruleset, coverage))
     });
     all.collect()
 }

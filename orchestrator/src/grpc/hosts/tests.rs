@@ -125,13 +125,22 @@ async fn existing_files_are_counted_by_host_and_outcome() {
 }
 
 #[tokio::test]
-async fn rule_failure_is_reported_for_the_hosts_of_its_segment() {
+async fn failed_rule_affects_only_the_host_of_its_file() {
     let mut fleet = Fleet::new();
-    fleet.list(&[&["a/1"], &["b/1"]], &[]).await;
+    fleet.list(&[&["a/1", "b/1"], &["c/1", "d/1"]], &[]).await;
     let rule_failures = types::RuleFailures { files: 1, rules: [("moth".to_owned(), "too slow".to_owned())].into() };
-    fleet.settle(0, ScanDone { rule_failures, ..ScanDone::default() });
-    fleet.scan(1, &[]);
-    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0", "a rule failed", "b 1: 1 0 0"]);
+    let failed = ScanDone { rule_failures, ..ScanDone::default() };
+    fleet.settle(0, ScanDone { excepted: vec![(FileOrdinal(0), Exception::TimedOut)], ..failed.clone() });
+    // Before log format 13, only the stored list named a matched file.
+    fleet.settle(1, ScanDone { matched: 1, findings: 1, ..failed });
+    assert_eq!(fleet.survey("c").await, ["c 1: 1 0 0", "a rule failed"], "the list is lost");
+
+    let (ruleset, corpus) = (&fleet.state.ruleset(RulesetId(1)).unwrap().key, &fleet.state.corpus(CORPUS).unwrap().key);
+    let object = fleet.state.coverage(CORPUS, RulesetId(1)).unwrap().findings_of(SegmentOrdinal(1)).unwrap();
+    let key = keys::rule_failures(ruleset, object.version, corpus, SegmentOrdinal(1), object.lease);
+    let list = format!(r#"{{"file":1,"path":"d/1","rule":"moth","unit":"{}","why":"slow"}}"#, Digest::of(b"unit"));
+    fleet.bucket.store().put(&key, bytes::Bytes::from(list)).await.unwrap();
+    assert_eq!(fleet.survey("").await, ["a 0: 0 0 1", "b 0: 1 0 0", "c 1: 1 0 0", "d 1: 0 0 1"]);
 }
 
 #[tokio::test]

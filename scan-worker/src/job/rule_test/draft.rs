@@ -6,7 +6,7 @@ use protocol::v1;
 use types::{Digest, DisabledRules, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
 
 use crate::{
-    job::{Target, analysis, disabled::rules_digest, merge::Prior, prepare::PreparedTarget, request::Version},
+    job::{Target, analysis, merge::Prior, prepare::PreparedTarget, request::Version},
     pool::{AnalyzedRules, DraftCosts, TargetRules},
 };
 
@@ -22,7 +22,7 @@ impl Draft {
     /// Analyzes an untrusted, encoded ruleset in the sandbox. The analysis can take seconds. The scanner process
     /// compiles the rules later.
     pub(super) fn analyze(tenant: Tenant, artifact: &[u8], disabled: DisabledRules) -> Result<Self, analysis::Error> {
-        let digest = rules_digest(Digest::of(artifact), &disabled);
+        let digest = disabled.digest_with(Digest::of(artifact));
         let disabled = rules::Disabled { from: DisabledRules::default(), to: disabled };
         let program = analysis::program(&analysis::split(artifact)?, None, &disabled)?;
         Ok(Self::new(tenant, digest, program))

@@ -7,7 +7,7 @@ use std::{
 
 use content_index::Signature;
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, RuleFailure};
-use types::{ArchiveProblem, ContentHashes, Digest, Exception, FileOrdinal};
+use types::{ArchiveProblem, ContentHashes, Decision, Digest, Exception, FileOrdinal, FileVerdict, ScanFacts};
 
 use super::{PassTarget, State, Task};
 use crate::{
@@ -110,11 +110,15 @@ impl FileOutcome {
 impl From<&FileOutcome> for Outcome {
     fn from(outcome: &FileOutcome) -> Self {
         match outcome {
-            FileOutcome::Scanned { hits, rule_failures, archive, .. } if hits.is_empty() => {
-                let unopened = archive.as_ref().and_then(|archive| archive.report.exception());
-                unopened.or(rule_failures.first().map(|failure| failure.exception)).map_or(Self::Clean, Self::Excepted)
+            FileOutcome::Scanned { hits, rule_failures, archive, .. } => {
+                let failures = rule_failures.iter().map(|failure| failure.exception.into());
+                let problems = archive.iter().flat_map(|archive| archive.report.causes()).chain(failures).collect();
+                let facts = ScanFacts { has_rules: true, is_matched: !hits.is_empty(), is_pending: false, problems };
+                match facts.decide() {
+                    Decision { verdict: FileVerdict::Matched, .. } => Self::Matched,
+                    Decision { causes, .. } => causes.first().map_or(Self::Clean, |it| Self::Excepted(it.exception())),
+                }
             }
-            FileOutcome::Scanned { .. } => Self::Matched,
             FileOutcome::Excepted(exception) => Self::Excepted(*exception),
         }
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use ::findings::Finding;
-use ::types::{ArchiveReport, Exception, FileOrdinal, Name};
+use ::types::{Cause, Decision, FileVerdict, Name};
 use axum::body::Body;
-use client::names::key_name;
+use client::{names::key_name, scan::FileScan};
 use protocol::v1::{self, scan_file_wish::File};
 use serde_json::Value;
 
@@ -83,9 +83,11 @@ pub(super) fn result(
     received: &Received,
     response: v1::ScanFileResponse,
 ) -> client::Result<ScanResult> {
-    let findings = client::scan::findings(&response, scope.tenant().to_string())?;
-    let archive = response.archive.map(ArchiveReport::from).unwrap_or_default();
-    let problems = problems(&response.answers, &archive);
+    let scan = FileScan::from_response(&response, scope.tenant().to_string())?;
+    let (Decision { verdict, causes }, archive) = (scan.decide(), scan.archive.unwrap_or_default());
+    let unopened = archive.problems.iter().map(|part| format!("archive not fully scanned: {part}"));
+    let mut problems: Vec<_> = unopened.chain(scan.failures.into_iter().map(|it| it.1)).map(|it| escape(&it)).collect();
+    problems.extend(scan.no_rules.then(|| Cause::NO_RULES_TEXT.to_owned()));
     let ruleset = |answer: &v1::FileAnswer| ScanRuleset {
         name: key_name(answer.ruleset.as_ref()).to_owned(),
         version: answer.version.as_ref().map_or(0, |version| version.number),
@@ -94,44 +96,17 @@ pub(super) fn result(
         name: escape(name),
         size: received.size,
         sha256: received.sha256.to_string(),
-        verdict: match (findings.is_empty(), problems.is_empty()) {
-            (false, _) => ScanVerdict::Matched,
-            (true, true) => ScanVerdict::Clean,
-            (true, false) => ScanVerdict::Incomplete,
+        verdict: match verdict {
+            FileVerdict::Matched => ScanVerdict::Matched,
+            FileVerdict::Clean => ScanVerdict::Clean,
+            FileVerdict::Incomplete | FileVerdict::Pending => ScanVerdict::Incomplete,
         },
-        findings: findings.into_iter().map(finding).collect(),
+        causes: Cause::codes(&causes),
+        findings: scan.findings.into_iter().map(finding).collect(),
         rulesets: response.answers.iter().map(ruleset).collect(),
         members: archive.members,
         problems,
     })
-}
-
-/// Returns a message for each problem that left the scan incomplete, such as a scanner crash or a partly scanned
-/// archive.
-fn problems(answers: &[v1::FileAnswer], archive: &ArchiveReport) -> Vec<String> {
-    let mut problems: Vec<_> =
-        archive.problems.iter().map(|part| format!("archive not fully scanned: {part}")).collect();
-    for answer in answers {
-        let mut reasons = answer.unanswered.clone();
-        reasons.extend(Some(answer.failed.clone()).filter(|failed| !failed.is_empty()));
-        if reasons.is_empty() && answer.exception != 0 {
-            let excepted = v1::ExceptedFile { file: 0, exception: answer.exception };
-            reasons.extend(
-                match <(FileOrdinal, Exception)>::try_from(&excepted).ok().map(|(_, exception)| exception) {
-                    exception if exception.is_some() && exception == archive.exception() => None,
-                    Some(Exception::TimedOut) => Some("timed out".to_owned()),
-                    Some(Exception::Crashed) => Some("the scanner crashed or reported an error".to_owned()),
-                    Some(_) | None => Some("the worker returned no result".to_owned()),
-                },
-            );
-        }
-        let ruleset = key_name(answer.ruleset.as_ref());
-        problems.extend(reasons.iter().map(|reason| format!("ruleset {ruleset}: {reason}")));
-    }
-    if answers.is_empty() {
-        problems.push("no ruleset returned a result".to_owned());
-    }
-    problems.iter().map(|problem| escape(problem)).collect()
 }
 
 fn finding(finding: Finding) -> ScanFinding {
@@ -152,25 +127,5 @@ fn finding(finding: Finding) -> ScanFinding {
         member: finding.member.map(Into::into),
         matches: finding.matches.iter().map(stored_window).collect(),
         matches_truncated: finding.matches_truncated,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_missing_result_is_a_problem() {
-        let complete = v1::FileAnswer::default;
-        let count = |answers: &[v1::FileAnswer]| problems(answers, &ArchiveReport::default()).len();
-        assert_eq!((count(&[complete()]), count(&[])), (0, 1));
-        for incomplete in [
-            v1::FileAnswer { failed: "it is damaged".to_owned(), ..complete() },
-            v1::FileAnswer { unanswered: vec!["slow: timed out".to_owned()], ..complete() },
-            v1::FileAnswer { exception: v1::FileException::TimedOut.into(), ..complete() },
-            v1::FileAnswer { exception: 1000, ..complete() },
-        ] {
-            assert_eq!(count(&[complete(), incomplete]), 1);
-        }
     }
 }

@@ -153,6 +153,8 @@ pub(crate) struct ScanResult {
     pub(crate) size: u64,
     pub(crate) sha256: String,
     pub(crate) verdict: ScanVerdict,
+    /// The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`.
+    pub(crate) causes: Vec<String>,
     /// The rules that matched, ordered by ruleset.
     pub(crate) findings: Vec<ScanFinding>,
     /// The rulesets that ran.
@@ -171,7 +173,7 @@ pub(crate) enum ScanVerdict {
     Matched,
     /// Every rule ran on the whole file, and none matched.
     Clean,
-    /// No rule matched, but the scan had problems.
+    /// No rule matched, but the scan had problems, or no rule ran.
     Incomplete,
 }
 
@@ -193,7 +195,7 @@ pub(crate) struct ScanFinding {
     /// The severity that the rule's metadata states.
     #[schema(required = true)]
     pub(crate) severity: Option<String>,
-    /// The level of `severity`, or else of a tag such as `critical`.
+    /// The level of an override, or else of `severity`, or else of a tag such as `critical`.
     #[schema(required = true)]
     pub(crate) severity_level: Option<SeverityLevel>,
     /// The rule's metadata, in source order. Names may repeat.

@@ -131,6 +131,7 @@ fn warnings(hunt: &v1::Hunt, receipt: &Receipt<'_>) -> Vec<String> {
         (!receipt.adds_up()).then(|| "the receipt does not add up; this is a bug in Dragnet".to_owned()),
         receipt.listing_error.map(|error| format!("the last listing failed, so files may be missing: {error}")),
         (unreadable > 0).then(|| format!("the listing could not read {}", plural(unreadable, "path"))),
+        hunt.no_rules.then(|| types::Cause::NO_RULES_TEXT.to_owned()),
         hunt.retries.as_ref().map(retries),
         client::reads::describe_hold(hunt),
         receipt.without_some_rules.as_ref().map(client::RuleFailures::text),

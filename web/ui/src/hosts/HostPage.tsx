@@ -137,7 +137,8 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
               </th>
               <td className="muted">{file.corpus}</td>
               <td>
-                <Badge tone="warning">{outcomeLabel(file.reason)}</Badge>
+                <Badge tone="warning">{outcomeLabel(file.reason)}</Badge>{" "}
+<span className="muted">{file.causes.filter((cause) => cause !== file.reason).join(", ")}</span>
               </td>
             </tr>
           ))}

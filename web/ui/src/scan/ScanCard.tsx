@@ -42,7 +42,7 @@ export function ScanCard({ scan, onRetry }: { scan: Scan; onRetry: () => void })
   );
 }
 
-function Verdict({ result: { verdict, findings } }: { result: Schemas["ScanResult"] }) {
+function Verdict({ result: { verdict, causes, findings } }: { result: Schemas["ScanResult"] }) {
   if (verdict === "matched")
     return (
       <Badge tone="danger" dot>
@@ -55,7 +55,7 @@ function Verdict({ result: { verdict, findings } }: { result: Schemas["ScanResul
     </Badge>
   ) : (
     <Badge tone="warning" dot>
-      Incomplete
+      Incomplete: {causes.join(", ").replaceAll("_", " ")}
     </Badge>
   );
 }

@@ -117,7 +117,7 @@ fn partly_applied_update_ends_no_finding_until_the_rest_has_run_or_is_rejected()
         Vec::from_iter(files.iter().flat_map(|it| it["rules"].as_array().unwrap()).map(|it| it["identifier"].clone()))
     };
     let expensive =
-        |name: &str| format!("rule {name} {{ condition: uint8(filesize - 1) + uint8(filesize - 2) == 209 }}");
+        |name: &str| format!("rule {name} {{ condition: for any i in (0..filesize) : (uint8(i) == 0x64) }}");
 
     // The held rule takes over from one that is first narrowed, and then removed.
     for old in [CHEAP.replace("needle", "thread"), String::new()] {

@@ -7,7 +7,7 @@
 //! A member that is frozen or cut off may never respond. While a call waits, the client therefore checks whether
 //! another member has become the leader.
 
-use std::{collections::BTreeMap, error::Error as _, future::Future, io, time::Duration};
+use std::{collections::BTreeMap, error::Error as _, fmt, future::Future, io, time::Duration};
 
 use futures::future::{BoxFuture, select_ok};
 use tokio::{
@@ -29,6 +29,12 @@ const BUSY_BACKOFF: Duration = Duration::from_secs(1);
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after which a call reports that it is retrying, if the leader is overloaded or failing.
+const BUSY_NOTICE_DELAY: Duration = Duration::from_secs(1);
+/// The same if there is no leader. By then an election has ended, and a call with a short deadline has failed.
+const LEADERLESS_NOTICE_DELAY: Duration = Duration::from_secs(6);
+/// Minimum interval between the reports of all calls of one client.
+const NOTICE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -140,6 +146,14 @@ impl Search {
     }
 }
 
+struct RetryHandler(Box<dyn Fn(&Status) + Send + Sync>);
+
+impl fmt::Debug for RetryHandler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RetryHandler")
+    }
+}
+
 /// A client that sends calls to the current leader.
 #[derive(Debug)]
 pub struct LeaderClient {
@@ -148,6 +162,7 @@ pub struct LeaderClient {
     members: Option<Vec<String>>,
     dialer: Dialer,
     limits: Option<SearchLimits>,
+    on_retry: Option<RetryHandler>,
     inner: Mutex<Inner>,
 }
 
@@ -157,12 +172,20 @@ struct Inner {
     /// Addresses of members that the client was not created with.
     learned: Vec<String>,
     channels: BTreeMap<String, Channel>,
+    last_notice: Option<Instant>,
 }
 
 impl LeaderClient {
     /// Creates a client from the `HOST:PORT` addresses of members. One reachable member is enough.
     pub fn new(addresses: Vec<String>) -> Self {
-        Self { addresses, members: None, dialer: Dialer::default(), limits: None, inner: Mutex::default() }
+        Self {
+            addresses,
+            members: None,
+            dialer: Dialer::default(),
+            limits: None,
+            on_retry: None,
+            inner: Mutex::default(),
+        }
     }
 
     /// Uses `dialer` to open connections.
@@ -179,6 +202,11 @@ impl LeaderClient {
     /// Gives up on a call before its deadline when one of `limits` is reached.
     pub fn with_search_limits(self, limits: SearchLimits) -> Self {
         Self { limits: Some(limits), ..self }
+    }
+
+    /// Passes the cause to `handler` when a call keeps retrying: after a few seconds, and then every 30 s.
+    pub fn with_retry_handler(self, handler: impl Fn(&Status) + Send + Sync + 'static) -> Self {
+        Self { on_retry: Some(RetryHandler(Box::new(handler))), ..self }
     }
 
     /// Returns the leader's last known address, from a response or a redirect.
@@ -296,7 +324,19 @@ impl LeaderClient {
                     None => Error::NoLeader { waited, addresses: self.addresses.join(", "), source },
                 });
             }
+            if started.elapsed() >= if busy.is_some() { BUSY_NOTICE_DELAY } else { LEADERLESS_NOTICE_DELAY } {
+                self.report_retry(&last).await;
+            }
             sleep(backoff).await;
+        }
+    }
+
+    async fn report_retry(&self, cause: &Status) {
+        let Some(RetryHandler(handler)) = &self.on_retry else { return };
+        let mut inner = self.inner.lock().await;
+        if inner.last_notice.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+            inner.last_notice = Some(Instant::now());
+            handler(cause);
         }
     }
 
@@ -427,7 +467,8 @@ fn is_busy(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted
 }
 
-fn is_failing(status: &Status) -> bool {
+/// Returns true if the leader reported the failure of one of its dependencies.
+pub fn is_failing(status: &Status) -> bool {
     status.metadata().contains_key(FAILING_METADATA)
 }
 

@@ -198,6 +198,24 @@ tests:
           - exp_labels: {severity: warning, namespace: red}
             exp_annotations: {summary: "5% of the files in red could not be scanned"}
 
+  - name: one job fails under two leaders, one briefly, and one because the storage is down
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_background_job_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",job_name="audit_archive"}', values: 1x8 stale}
+      - {series: 'dragnet_orchestrator_background_job_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",job_name="audit_archive"}', values: _x9 0 1x10 0x20}
+      - {series: 'dragnet_orchestrator_background_job_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",job_name="scrub"}', values: 1x8 stale}
+      - {series: 'dragnet_orchestrator_background_job_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",job_name="scrub"}', values: _x9 0x30}
+      - {series: 'dragnet_orchestrator_background_job_failing{namespace="blue",app_kubernetes_io_instance="main",pod="main-orchestrator-0",job_name="audit_archive"}', values: 1x40}
+      - {series: 'dragnet_orchestrator_storage_unavailable{namespace="blue",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 1x40}
+    alert_rule_test:
+      - {alertname: DragnetBackgroundJobFailing, eval_time: 14m, exp_alerts: []}
+      - alertname: DragnetBackgroundJobFailing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, job_name: audit_archive}
+            exp_annotations: {summary: "The background job audit_archive of red/main is failing"}
+      - {alertname: DragnetBackgroundJobFailing, eval_time: 25m, exp_alerts: []}
+
   - name: the storage is unavailable for ten minutes, and an object stays damaged
     interval: 1m
     input_series:

@@ -28,6 +28,7 @@ mod cluster;
 pub mod config;
 mod feeds;
 mod grpc;
+mod jobs;
 pub mod leader;
 mod low_priority;
 mod maintenance;

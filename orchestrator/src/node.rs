@@ -23,6 +23,7 @@ use crate::{
     },
     config::Config,
     feeds::Feeds,
+    jobs::{Jobs, LoopHealth},
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
     maintenance::{BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
     metrics::Metrics,
@@ -76,6 +77,8 @@ pub(crate) struct Node {
     pub(crate) rescans: Arc<Rescans>,
     pub(crate) retention: Retention,
 
+    pub(crate) jobs: Jobs,
+    pub(crate) verdict_health: LoopHealth,
     pub(crate) metrics: Arc<Metrics>,
     /// Cancelled on shutdown to end every stream and task.
     pub(crate) stop: CancellationToken,
@@ -180,11 +183,24 @@ impl Node {
             cell,
             pins,
             rescans,
+            jobs: Jobs::default(),
+            verdict_health: LoopHealth::default(),
             metrics,
             stop,
             tasks,
         };
         (node, driver)
+    }
+
+    /// Returns the health of this member's background jobs, as a caller that is limited to `tenant` may see it.
+    pub(crate) fn job_health(&self, tenant: Option<&Tenant>) -> Vec<protocol::v1::BackgroundJob> {
+        // An isolated leader may have a successor without knowing it.
+        let mut jobs = if self.replica.is_isolated() { Vec::new() } else { self.jobs.health(&*self.replica) };
+        // An error can name the objects of any tenant.
+        for error in jobs.iter_mut().filter(|_| tenant.is_some()).filter_map(|job| job.error.as_mut()) {
+            "ask an administrator of the cluster for the cause".clone_into(error);
+        }
+        jobs
     }
 
     /// Returns [`State::pending_work`], at a cost that depends on what has changed since the last call.

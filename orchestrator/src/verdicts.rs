@@ -6,28 +6,39 @@ use ::verdicts::Tracker;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use scheduling::{Command, Gate, State};
 use store::Store;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use types::CorpusId;
 
-use crate::{cluster::Replica, proposer::Proposer};
+use crate::{
+    cluster::Replica,
+    jobs::{Failure, LoopHealth},
+    proposer::Proposer,
+};
 
 /// Minimum interval between checks of the replicated state, which can change thousands of times per second.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum interval between checks. A suppression expires without a log entry.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Time after which a corpus's running step is reported as a failure.
+const STUCK_AFTER: Duration = Duration::from_secs(300);
 /// Maximum number of corpora that are evaluated at once. It bounds memory use.
 const MAX_CONCURRENT_STEPS: usize = 16;
 
 /// Keeps the verdicts of all gated corpora current while this node is the leader. Never returns.
-pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store) {
+pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, health: &LoopHealth) {
     let (mut applied, mut steps) = (replica.view.watch_applied(), FuturesUnordered::<BoxFuture<'_, _>>::new());
     // A tracker is absent from its slot during a step.
     let (mut trackers, mut last) = (BTreeMap::<CorpusId, Option<Tracker>>::new(), CorpusId::default());
+    let (mut failures, mut started) =
+        (BTreeMap::<CorpusId, Option<Failure>>::new(), BTreeMap::<CorpusId, Instant>::new());
     loop {
         applied.mark_unchanged();
         let mut gates = if replica.raft.is_leader() { replica.view.read(gates) } else { BTreeMap::new() };
         trackers.retain(|id, tracker| tracker.is_none() || gates.contains_key(id));
+        failures.retain(|id, _| gates.contains_key(id));
+        let stuck = started.values().any(|at| at.elapsed() >= STUCK_AFTER).then(|| Failure::stuck(STUCK_AFTER));
+        health.report(stuck.iter().chain(failures.values().flatten()).next());
         // Start after the last corpus that had a step, so that busy ones cannot starve the others.
         for (id, gate) in gates.split_off(&CorpusId(last.0.saturating_add(1))).into_iter().chain(gates) {
             let slot = trackers.entry(id).or_insert_with(|| Some(Tracker::default()));
@@ -37,15 +48,18 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store) {
                 continue;
             };
             last = id;
+            started.insert(id, Instant::now());
             steps.push(Box::pin(async move {
-                if let Some(command) = tracker.step(store, gate, now).await
+                let command = tracker.step(store, gate, now).await;
+                let mut failure = tracker.error().map(|error| Failure::from(error.to_owned()));
+                if let Some(command) = command
                     && let Err(status) = proposer.propose(Command::Verdicts { corpus: id, command }, None).await
                 {
-                    tracing::debug!(corpus = %id, error = status.message(), "failed to record verdicts; will retry");
+                    failure.get_or_insert(status.into());
                     sleep(RETRY_DELAY).await;
                 }
                 sleep(MIN_CHECK_INTERVAL).await;
-                (id, tracker)
+                (id, tracker, failure)
             }));
         }
         let changed = async {
@@ -54,7 +68,11 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store) {
         };
         tokio::select! {
             biased;
-            Some((id, tracker)) = steps.next() => drop(trackers.insert(id, Some(tracker))),
+            Some((id, tracker, failure)) = steps.next() => {
+                trackers.insert(id, Some(tracker));
+                failures.insert(id, failure);
+                started.remove(&id);
+            }
             () = changed => {}
         }
     }

@@ -37,6 +37,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} has taken no snapshot for 2 hours, and its log is growing"
+      - alert: DragnetBackgroundJobFailing
+        # The range bridges the time that a new leader needs to run into the same failure.
+        expr: >-
+          max by (namespace, app_kubernetes_io_instance, job_name) (max_over_time(dragnet_orchestrator_background_job_failing[3m])) > 0
+          unless on (namespace, app_kubernetes_io_instance) dragnet_orchestrator_storage_unavailable > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background job {{ $labels.job_name }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} is failing"
       - alert: DragnetBackupsFailing
         expr: increase(dragnet_orchestrator_backups_total{outcome="failed"}[6h]) > 0
         labels: {severity: warning}

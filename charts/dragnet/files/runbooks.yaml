@@ -36,6 +36,21 @@ DragnetAlertsUndelivered: |
   7. If the receiver responded with 410 Gone, delivery has stopped. Set a new URL, or resume the destination. In an
      AlertDestination, set `spec.paused` to true and back to false.
   8. If the receiver is gone for good, remove the destination. Its pending alerts keep old findings in storage.
+DragnetBackgroundJobFailing: |
+  What to look at
+
+  The status has each job's error and last success. Orchestrators also log "background job failed".
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet status --jobs
+
+  What to do
+
+  1. Fix `audit_archive` first: records are lost once 20,000 are waiting.
+  2. If the error names an object, check that the storage has space, and that its policy allows reading, writing, listing
+     and deleting under that prefix.
+  3. If it names a member or a worker, read that pod's log, and restart or upgrade it.
+  4. If the job has been running for too long, check the storage's latency, and then restart the member that runs it.
+  5. Wait for the retry. Most jobs retry within seconds, and garbage collection within an hour.
 DragnetBacklogWithoutWorkers: |
   What to look at
 
@@ -91,7 +106,7 @@ DragnetBackupsFailing: |
 DragnetConsistencyCheckOverdue: |
   What to look at
 
-  Followers log "scheduled consistency check failed" with the cause. A manual check shows it too:
+  Followers log "background job failed" with the cause. A manual check shows it too:
 
   kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet cluster check
 

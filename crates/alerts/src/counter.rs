@@ -69,16 +69,15 @@ pub(crate) async fn run(context: &Context, shared: &Shared) {
     let mut signal = shared.signal.subscribe();
     loop {
         signal.mark_unchanged();
-        match count_more(context, shared).await {
+        let counted = count_more(context, shared).await;
+        shared.observed().count_error = counted.as_ref().err().map(ToString::to_string);
+        match counted {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 let _ = signal.changed().await; // `shared` holds the sender
                 sleep(START_DELAY).await;
             }
-            Err(error) => {
-                tracing::debug!(destination = %shared.key, %error, "failed to count pending alerts");
-                sleep(RETRY_DELAY).await;
-            }
+            Err(_) => sleep(RETRY_DELAY).await,
         }
     }
 }

@@ -140,6 +140,17 @@ impl Engine {
         })
     }
 
+    /// Fails while the pending alerts of any destination cannot be read. A receiver's failures are only in its
+    /// destination's status.
+    pub fn check(&self) -> Result<(), String> {
+        for lane in self.running().values().flat_map(|task| task.lanes.iter()) {
+            if let Some(error) = &lane.observed().count_error {
+                return Err(format!("destination {}: {error}", lane.key));
+            }
+        }
+        Ok(())
+    }
+
     /// Sends one test alert, without retries. Works even if the destination is paused. The alert is not included in the
     /// destination's delivery counts. For a destination that writes tags, [checks its bucket](Self::check_bucket).
     pub async fn test(&self, key: &DestinationKey) -> Result<TestOutcome, TestError> {

@@ -70,6 +70,8 @@ pub(crate) struct Observed {
     pub(crate) count: Option<Count>,
     /// The number of times that `count` was discarded.
     pub(crate) recounts: u64,
+    /// The error of the last attempt to count pending alerts.
+    pub(crate) count_error: Option<String>,
     pub(crate) failure: Option<Failure>,
     /// The failure of the destination's sender of verdicts, which shares the state of [`Lane::Live`].
     pub(crate) verdict_failure: Option<Failure>,

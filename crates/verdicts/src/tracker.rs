@@ -45,6 +45,7 @@ pub struct Tracker {
     /// The segments for which a ruleset had no enabled rule.
     without_rules: RoaringBitmap,
     retry_at: Option<Instant>,
+    error: Option<String>,
     /// The IDs of each segment's findings, 16 bytes each. Triage names only those.
     finding_ids: BTreeMap<u32, BTreeSet<u128>>,
 }
@@ -57,6 +58,11 @@ impl Tracker {
             || self.retry_at.is_some_and(|at| at <= Instant::now())
             || !self.seen.as_ref().is_some_and(|seen| gate.is_same_as(seen))
             || !evaluation::is_current(&self.matcher, gate, now)
+    }
+
+    /// Returns the last error, until every segment has been evaluated.
+    pub fn error(&self) -> Option<&str> {
+        self.error.as_deref()
     }
 
     /// Evaluates the newest of the segments that may have changed, and returns the command that records the changes.
@@ -79,8 +85,13 @@ impl Tracker {
                 Err(failure) => error = Some(failure),
             }
         }
-        if let Some(error) = error {
-            tracing::warn!(corpus = %gate.corpus.key, %error, "failed to derive verdicts; will retry");
+        match error {
+            Some(error) => self.error = Some(format!("corpus {}: {error}", gate.corpus.key)),
+            None if !self.failed.is_empty() => {
+                self.error.get_or_insert_with(|| format!("corpus {} has missing or corrupt findings", gate.corpus.key));
+            }
+            None if self.stale.is_empty() => self.error = None,
+            None => {}
         }
         let (after, segments) = (gate.corpus.verdicts.sequence(), self.proposed.clone());
         (!segments.is_empty()).then_some(VerdictCommand::Decide { after, segments })

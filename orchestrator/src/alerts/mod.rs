@@ -45,6 +45,11 @@ impl Alerts {
         self.engine.status(key).unwrap_or_default()
     }
 
+    /// See [`Engine::check`].
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.engine.check()
+    }
+
     /// See [`Engine::check_bucket`].
     pub(crate) fn check_bucket<'a>(
         &'a self,

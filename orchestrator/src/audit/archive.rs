@@ -3,62 +3,45 @@
 //! Objects are never changed or deleted. After a change of leader several objects may contain the same record; readers
 //! drop the duplicates.
 
-use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scheduling::{AuditEntry, State};
 use store::{Store, keys::AuditObject};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use types::Tenant;
 
-use crate::cluster::Replica;
+use super::AuditLog;
+use crate::jobs::{Failure, Pass};
 
 /// Number of pending records at which a batch is archived immediately.
 const BATCH_RECORDS: usize = 1_000;
 /// Maximum delay before a smaller batch is archived.
 const MAX_DELAY: Duration = Duration::from_secs(30);
-/// Interval between checks for new audit records.
-///
-/// Records must be archived before they drop out of the replicated state, which holds 20,000. Checking 4 times per
-/// second keeps up with 80,000 records per second.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;
 
-/// Archives new audit records while this node is the leader. Never returns.
-pub(super) async fn archive_loop(replica: &Replica, store: &Store, archived_through: &AtomicU64) {
-    let mut waiting_since = None;
-    let mut is_failing = false;
-    loop {
-        let local_cursor = archived_through.load(Ordering::Relaxed);
-        let pending =
-            replica.view.read(|state| cursor(state, local_cursor).map_or(0, |index| state.audit_after(index).len()));
-        if pending == 0 || !replica.raft.is_leader() {
-            waiting_since = None;
-        } else if waiting_since.get_or_insert_with(Instant::now).elapsed() >= MAX_DELAY || pending >= BATCH_RECORDS {
-            let Some(batch) = replica.view.read(|state| Batch::next(state, local_cursor)) else { continue };
-            match batch.write(store).await {
-                Ok(through) => {
-                    archived_through.store(through, Ordering::Relaxed);
-                    waiting_since = None;
-                    if std::mem::take(&mut is_failing) {
-                        tracing::info!("archiving of audit records has resumed");
-                    }
-                }
-                Err(error) => {
-                    if !std::mem::replace(&mut is_failing, true) {
-                        tracing::warn!(error = error.summary(), pending, "failed to archive audit records; retrying");
-                    }
-                    sleep(RETRY_INTERVAL).await;
-                }
-            }
-            continue;
+impl AuditLog {
+    /// Archives the next batch of records if it is full or has waited long enough. Leader only.
+    pub(crate) async fn archive(
+        &self,
+        store: &Store,
+        waiting_since: &mut Option<Instant>,
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
+        let (view, local_cursor) = (&self.replica.view, self.archived_through.load(Ordering::Relaxed));
+        let pending = view.read(|state| cursor(state, local_cursor).map_or(0, |index| state.audit_after(index).len()));
+        if pending == 0 {
+            *waiting_since = None;
+        } else if waiting_since.get_or_insert_with(Instant::now).elapsed() < MAX_DELAY && pending < BATCH_RECORDS {
+            pass.defer();
+        } else if let Some(batch) = view.read(|state| Batch::next(state, local_cursor)) {
+            let written = batch.write(store).await;
+            let through = written.map_err(|error| format!("{}; records waiting: {pending}", error.summary()))?;
+            self.archived_through.store(through, Ordering::Relaxed);
+            *waiting_since = None;
+            pass.next_in(Duration::ZERO);
         }
-        sleep(POLL_INTERVAL).await;
+        Ok(())
     }
 }
 

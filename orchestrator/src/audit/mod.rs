@@ -22,15 +22,15 @@ use std::{
 use futures::future::join_all;
 use protocol::v1::{RaftRequest, raft_client::RaftClient};
 use scheduling::{AuditAction, Command};
-use store::Store;
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tonic::Status;
 
 use crate::{
     cluster::{LogVersions, Replica},
+    jobs::{Failure, Pass},
     proposer::{Proposer, actions::log},
     raft::codec,
 };
@@ -42,7 +42,7 @@ pub(crate) use reads::ReadAudit;
 /// Timeout for sending the queued audit records at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between attempts to send queued audit records to the leader.
+/// Maximum time before queued audit records are sent to the leader.
 const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The audit log writer. Records actions that have no Raft command of their own, such as denied calls. Also archives
@@ -120,23 +120,20 @@ impl AuditLog {
             .map_err(|_| Status::deadline_exceeded("timed out sending the audit record to the leader"))?
     }
 
-    /// Sends the backlog to the leader, and returns whether that succeeded. Undelivered records stay in the backlog.
-    async fn deliver_backlog(&self) -> bool {
+    /// Sends the backlog to the leader. Undelivered records stay in the backlog.
+    async fn deliver_backlog(&self) -> Result<(), Status> {
         // Send one record before the rest, so that each attempt costs only one call while delivery is failing.
         for limit in [1, usize::MAX] {
             let actions = self.backlog().take(limit);
             let results = join_all(actions.iter().map(|action| self.deliver(action.clone()))).await;
-            let failed: Vec<_> = actions
-                .into_iter()
-                .zip(results)
-                .filter_map(|(action, result)| result.is_err().then_some(action))
-                .collect();
-            if !failed.is_empty() {
+            let failed = actions.into_iter().zip(results).filter_map(|(action, result)| Some((action, result.err()?)));
+            let (failed, mut errors): (Vec<_>, Vec<_>) = failed.unzip();
+            if let Some(error) = errors.pop() {
                 self.backlog().put_back(failed);
-                return false;
+                return Err(error);
             }
         }
-        true
+        Ok(())
     }
 
     /// Makes one last attempt to write the queued audit records. Also writes summaries of denied calls that have been
@@ -147,21 +144,13 @@ impl AuditLog {
         let _ = timeout(FLUSH_TIMEOUT, self.deliver_backlog()).await;
     }
 
-    /// Sends this member's queued audit records to the leader. While this member is the leader, also archives records
-    /// to `store`. Never returns.
-    pub(crate) async fn run(&self, store: &Store) {
-        tokio::join!(self.delivery_loop(), archive::archive_loop(&self.replica, store, &self.archived_through));
-    }
-
-    async fn delivery_loop(&self) {
-        loop {
-            self.backlog().close_windows(Instant::now());
-            if self.deliver_backlog().await {
-                let _ = timeout(DELIVERY_INTERVAL, self.has_backlog.notified()).await;
-            } else {
-                sleep(DELIVERY_INTERVAL).await;
-            }
-        }
+    /// Sends this member's queued audit records to the leader, and then waits briefly for more.
+    pub(crate) async fn deliver_queued(&self, pass: &mut Pass) -> Result<(), Failure> {
+        self.backlog().close_windows(Instant::now());
+        self.deliver_backlog().await?;
+        let _ = timeout(DELIVERY_INTERVAL, self.has_backlog.notified()).await;
+        pass.next_in(Duration::ZERO);
+        Ok(())
     }
 
     fn backlog(&self) -> MutexGuard<'_, Backlog> {

@@ -130,13 +130,9 @@ impl Approvals {
     }
 
     /// Records an author for each corpus that lacks one after an upgrade. Does nothing unless the cluster uses
-    /// approvals. Failures are only logged, because the caller retries periodically.
-    pub(crate) async fn migrate(&self) {
-        if self.uses_approvals()
-            && let Err(status) = self.adopt_corpora().await
-        {
-            tracing::debug!(error = status.message(), "failed to record approvals for existing corpora; will retry");
-        }
+    /// approvals.
+    pub(crate) async fn migrate(&self) -> Result<(), Status> {
+        if self.uses_approvals() { self.adopt_corpora().await } else { Ok(()) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Transfers a moving tenant's state in chunks. The source cell exports the chunks, and the target cell stores (stages)
 //! them until the tenant is activated.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use futures::{
     StreamExt as _,
@@ -15,16 +15,17 @@ use scheduling::{
     CellCommand, Chunk, Command, LARGE_MOVES_FORMAT, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, Phase, Staging, State,
     StateManifest,
 };
-use tokio::time::sleep;
 use tonic::Status;
 use types::{Digest, Tenant};
 
 use super::{Cell, MoveId, blocking, parse_digest};
-use crate::proposer::rejection_status;
+use crate::{
+    jobs::{Failure, Pass},
+    proposer::rejection_status,
+};
 
 /// Maximum number of missing chunks in a response. It is more than the next call can carry.
 const MAX_LISTED_CHUNKS: usize = 1_024;
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cell {
     /// Streams the tenant's current state: first a manifest that lists the state's chunks, then each chunk that the
@@ -97,17 +98,15 @@ impl Cell {
     }
 
     /// Decodes final copies on every member, so that followers are ready at about the same time as the leader.
-    pub(crate) async fn assemble_loop(&self) {
-        loop {
-            sleep(POLL_INTERVAL).await;
-            let tenants: Vec<Tenant> = self.replica.view.read(|state| {
-                let importing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing());
-                importing.map(|(tenant, _)| tenant.clone()).collect()
-            });
-            for tenant in tenants {
-                _ = self.assemble_final_copy(&tenant).await; // the step decodes the copy if this fails
-            }
+    pub(crate) async fn assemble_final_copies(&self, pass: &mut Pass) -> Result<(), Failure> {
+        let tenants: Vec<Tenant> = self.replica.view.read(|state| {
+            let importing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing());
+            importing.map(|(tenant, _)| tenant.clone()).collect()
+        });
+        for tenant in tenants {
+            pass.check(self.assemble_final_copy(&tenant).await);
         }
+        Ok(())
     }
 }
 

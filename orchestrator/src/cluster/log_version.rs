@@ -18,11 +18,12 @@ use scheduling::{
     ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, SCALE_FORMAT, State,
     UNCHANGED_FORMAT, YARA_X_FORMAT,
 };
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tonic::Status;
 use types::Engine;
 
 use super::{Member, Replica};
+use crate::jobs::Pass;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for querying the members' log formats when a change can fall back to an older format. It is short, so that
@@ -249,25 +250,16 @@ impl LogVersions {
         Some(format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date by polling the members. Calls `on_supported` each time they all
-    /// support `format`. Never returns.
+    /// Updates the [`NegotiatedVersion`] by polling the members, and returns it.
     ///
     /// Once the log has an entry in the newest format, members are no longer asked: any member that still runs must
     /// support it.
-    pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
-        let mut tick = interval(POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            if !self.replica.raft.is_leader() {
-                tick.reset_after(LEADERSHIP_POLL_INTERVAL);
-            }
-            let common = if self.replica.raft.is_leader() { self.common_format().await } else { 0 };
-            self.negotiated.set(common);
-            if common >= format {
-                on_supported().await;
-            }
-        }
+    pub(crate) async fn negotiate(&self, pass: &mut Pass) -> u32 {
+        let is_leader = self.replica.raft.is_leader();
+        pass.next_in(if is_leader { POLL_INTERVAL } else { LEADERSHIP_POLL_INTERVAL });
+        let common = if is_leader { self.common_format().await } else { 0 };
+        self.negotiated.set(common);
+        common
     }
 }
 

@@ -9,12 +9,13 @@ use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 use openraft::{BasicNode, ChangeMembers};
 use tokio::{
     sync::{Mutex, OwnedMutexGuard},
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Code, Status};
 
 use super::{LogVersions, Member, Replica};
+use crate::jobs::Failure;
 
 /// Timeout for a learner to catch up. If it expires, the joining node retries its request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,8 +24,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum lag, in entries, at which a learner can be promoted. On a busy cluster the lag never reaches 0.
 const MAX_PROMOTION_LAG: u64 = 1_000;
 const LAG_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Interval between checks for an unfinished joint consensus.
-const JOINT_CONSENSUS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without contact after which a voter counts as unreachable.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -199,22 +198,15 @@ impl Membership {
         self.replica.time_since_contact(id).is_some_and(|elapsed| elapsed < UNREACHABLE_AFTER)
     }
 
-    /// Completes any unfinished joint consensus while this node is the leader.
-    pub(crate) async fn finish_changes(&self) {
-        let mut tick = interval(JOINT_CONSENSUS_POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            let Ok(guard) = Arc::clone(&self.lock).try_lock_owned() else { continue };
-            if !self.replica.raft.is_leader() || !self.replica.is_joint_consensus() {
-                continue;
-            }
+    /// Completes an unfinished joint consensus, unless a change is running. Leader only.
+    pub(crate) async fn finish_change(&self) -> Result<(), Failure> {
+        if let Ok(guard) = Arc::clone(&self.lock).try_lock_owned()
+            && self.replica.is_joint_consensus()
+        {
             tracing::info!("completing an interrupted membership change");
-            let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
-            if let Err(status) = self.change(guard, no_change, false).await {
-                tracing::warn!(error = status.message(), "failed to complete the membership change; will retry");
-            }
+            self.change(guard, ChangeMembers::AddVoterIds(BTreeSet::new()), false).await?;
         }
+        Ok(())
     }
 }
 

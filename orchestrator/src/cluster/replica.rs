@@ -8,7 +8,10 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::identity::Identity;
-use crate::raft::{Raft, log_store::LogStore, machine::StateView, quorum};
+use crate::{
+    jobs::{Host, Scope},
+    raft::{Raft, log_store::LogStore, machine::StateView, quorum},
+};
 
 /// Maximum time that a call waits for a new leader to determine cluster time.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -118,5 +121,21 @@ impl Replica {
         }
         let known = timeout(CLOCK_TIMEOUT, self.view.clock().wait_until_known()).await;
         known.map_err(|_| Status::unavailable("the leader is waiting for the other members to report their clocks"))
+    }
+}
+
+impl Host for Replica {
+    fn tenure(&self, scope: Scope) -> Option<u64> {
+        match scope {
+            Scope::Leader => {
+                self.raft.as_leader().ok().filter(|_| self.raft.is_leader()).map(|leader| leader.leader_id().term)
+            }
+            Scope::Followers => (!self.raft.is_leader() || self.members().len() == 1).then_some(0),
+            Scope::Members => Some(0),
+        }
+    }
+
+    fn now(&self) -> types::Timestamp {
+        self.view.cluster_time()
     }
 }

@@ -8,19 +8,19 @@ mod tracker;
 mod update;
 mod worker;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use ::feeds::{PollOutcome, PollStatus};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use outbound::{Keyring, Proxy};
-use protocol::client::{is_worker_starting, worker_starting};
+use protocol::client::{is_failing, is_worker_starting, worker_starting};
 use scheduling::{AuditAction, Feed, Rejection, State};
 use store::Store;
 use tokio::{
     sync::Semaphore,
     time::{MissedTickBehavior, interval, timeout},
 };
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::warn;
 use types::{Digest, RulesetKey};
 
@@ -31,6 +31,7 @@ use self::{
 use crate::{
     artifacts::Artifacts,
     cluster::Replica,
+    jobs::{Failure, LoopHealth},
     leader::{demand::Pool, on_demand::Dispatcher},
     proposer::{Proposer, rejection_status},
 };
@@ -38,6 +39,7 @@ use crate::{
 const TICK: Duration = Duration::from_millis(500);
 /// Timeout for one poll of a feed, including the time spent queued behind other polls.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const TIMED_OUT: &str = "timed out polling the feed; try again later";
 /// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls. Each poll
 /// uses about 5 times the size of its rules in memory.
 const MAX_POLLS: usize = 4;
@@ -56,6 +58,7 @@ pub(crate) struct Feeds {
     proxy: Proxy,
     tracker: Tracker,
     requested_polls: Semaphore,
+    pub(crate) health: LoopHealth,
 }
 
 impl Feeds {
@@ -78,6 +81,7 @@ impl Feeds {
             proxy,
             tracker: Tracker::default(),
             requested_polls: Semaphore::new(MAX_POLLS),
+            health: LoopHealth::default(),
         }
     }
 
@@ -91,17 +95,21 @@ impl Feeds {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut polls, mut running) = (FuturesUnordered::new(), Vec::<RulesetKey>::new());
+        let mut failures = BTreeMap::<RulesetKey, Option<Failure>>::new();
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
-                Some(key) = polls.next() => {
+                Some((key, result)) = polls.next() => {
                     running.retain(|other| *other != key);
+                    failures.insert(key, own_failure(result));
                     continue; // a poll that could not start is still due, and must wait for the next tick
                 }
             }
             if !self.replica.raft.is_leader() {
                 polls.clear();
                 running.clear();
+                failures.clear();
+                self.health.report(None);
                 self.tracker.retain(&[]);
                 continue;
             }
@@ -111,9 +119,13 @@ impl Feeds {
                 let of_tenant = running.iter().filter(|other| other.tenant == key.tenant).count();
                 if running.len() < MAX_POLLS && of_tenant < MAX_POLLS_PER_TENANT && !running.contains(&key) {
                     running.push(key.clone());
-                    polls.push(self.poll_once(key.clone(), Trigger::Schedule).map(move |_| key));
+                    polls.push(self.poll_once(key.clone(), Trigger::Schedule).map(move |result| (key, result)));
                 }
             }
+            failures.retain(|key, failure| {
+                failure.is_some() && (running.contains(key) || self.status(key).error.is_some())
+            });
+            self.health.report(failures.values().flatten().next());
         }
     }
 
@@ -132,7 +144,7 @@ impl Feeds {
     }
 
     fn poll_once(&self, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
-        let timed_out = || Status::failed_precondition("timed out polling the feed; try again later");
+        let timed_out = || Status::failed_precondition(TIMED_OUT);
         let poll =
             async move { timeout(POLL_TIMEOUT, self.lock_and_poll(&key, trigger)).await.map_err(|_| timed_out())? };
         poll.boxed()
@@ -174,6 +186,14 @@ impl Feeds {
         turn.finish(self.replica.view.time(), feed.spec.interval_ms, error, cache);
         outcome
     }
+}
+
+/// Returns the failure of a poll that hung or could not use the object storage. A failure of the source or its rules
+/// concerns only the tenant, and is in the feed's status.
+fn own_failure(result: Result<PollOutcome, Status>) -> Option<Failure> {
+    let status = result.err().filter(|status| !is_worker_starting(status))?;
+    let is_own = is_failing(&status) || status.code() == Code::PermissionDenied || status.message() == TIMED_OUT;
+    is_own.then(|| status.into())
 }
 
 /// Returns the feed to poll. Fails unless the feed is approved and its tenant is writable.

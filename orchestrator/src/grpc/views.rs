@@ -78,6 +78,7 @@ pub(crate) async fn status(
         isolated: node.replica.is_isolated(),
         has_stranded_workers: node.observations.has_stranded_workers(),
         autoscaled: node.on_demand.is_autoscaled(),
+        jobs: node.job_health(tenant.as_ref()),
         ..v1::StatusResponse::default()
     };
     if !brief {

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -12,8 +12,8 @@ use jiff::Timestamp;
 use protocol::v1;
 use scheduling::{AuditAction, State};
 use telemetry::chain;
-use tokio::time::{Instant, MissedTickBehavior, interval};
-use tokio_util::sync::CancellationToken;
+use tokio::time::Instant;
+use types::Lock as _;
 
 use crate::{
     audit::AuditLog,
@@ -23,6 +23,7 @@ use crate::{
     },
     cluster::Replica,
     config::BackupSchedule,
+    jobs::{Failure, Pass},
     low_priority::spawn_low_priority,
     metrics::Metrics,
     storage::Storage,
@@ -30,7 +31,6 @@ use crate::{
 
 /// The call name that the audit log records when old backups are deleted.
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -48,6 +48,12 @@ impl LastBackup {
         };
         v1::BackupState { backup, error, ended_at_ms: self.ended_at_ms }
     }
+}
+
+/// The time and the amount of appended log bytes at which the next scheduled backup is due.
+pub(crate) struct NextBackup {
+    at: Instant,
+    log_bytes: u64,
 }
 
 /// Runs one backup at a time, and stores the result of the last backup.
@@ -93,8 +99,18 @@ impl BackupRunner {
         keep: u32,
         action: AuditAction,
     ) -> Result<(Backup, Vec<String>), Error> {
+        self.run(url, keep, action, &mut Pass::default()).await
+    }
+
+    async fn run(
+        &self,
+        url: &str,
+        keep: u32,
+        action: AuditAction,
+        pass: &mut Pass,
+    ) -> Result<(Backup, Vec<String>), Error> {
         let _running = self.running.lock().await;
-        let result = self.write_backup(url, keep, action).await;
+        let result = self.write_backup(url, keep, action, pass).await;
         match &result {
             Ok((backup, _)) => self.metrics.record_backup(backup.taken_at, backup.bytes),
             Err(_) => self.metrics.record_failed_backup(),
@@ -103,7 +119,13 @@ impl BackupRunner {
         result
     }
 
-    async fn write_backup(&self, url: &str, keep: u32, action: AuditAction) -> Result<(Backup, Vec<String>), Error> {
+    async fn write_backup(
+        &self,
+        url: &str,
+        keep: u32,
+        action: AuditAction,
+        pass: &mut Pass,
+    ) -> Result<(Backup, Vec<String>), Error> {
         if self.storage.store.prefix_of(url).is_some() {
             self.storage.check().await.map_err(|source| Error::Storage { url: url.to_owned(), source })?;
         }
@@ -125,6 +147,7 @@ impl BackupRunner {
                 let mark = store::keys::backup_mark(&self.replica.identity.cluster_id, index);
                 if let Err(error) = self.storage.store.put(&mark, Vec::new().into()).await {
                     tracing::warn!(%error, "failed to record the backup in the object storage");
+                    pass.fail(error);
                 }
                 let taken_at = self.now();
                 let header = Header {
@@ -178,56 +201,38 @@ impl BackupRunner {
     }
 
     pub(crate) fn last(&self) -> Option<LastBackup> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.locked().clone()
     }
 
     fn record(&self, outcome: Result<Backup, String>) {
         let ended_at_ms = service::clock::unix_millis();
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
+        *self.last.locked() = Some(LastBackup { outcome, ended_at_ms });
     }
 
-    /// Takes scheduled backups while this node is the leader.
+    /// Takes a scheduled backup if it is due. Leader only.
     ///
     /// A backup is due when the interval elapses or the log has grown enough. The interval counts from the newest
-    /// backup, even if a previous leader wrote that backup. Returns once `stop` is cancelled and no backup is running.
-    pub(crate) async fn backup_loop(&self, schedule: BackupSchedule, stop: &CancellationToken) {
+    /// backup, even if a previous leader wrote that backup.
+    pub(crate) async fn step(
+        &self,
+        schedule: BackupSchedule,
+        next: &mut Option<NextBackup>,
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
         let BackupSchedule { url, interval: period, log_bytes, keep } = schedule;
-        let mut tick = interval(POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut due: Option<Instant> = None;
-        let mut bytes_at_last = 0;
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = tick.tick() => {}
-            }
-            if !self.replica.raft.is_leader() {
-                due = None;
-                continue;
-            }
-            let bytes = self.replica.log.appended_bytes();
-            let when = match due {
-                Some(due) => due,
-                None => {
-                    bytes_at_last = bytes;
-                    Instant::now() + self.until_due(&url, period).await
-                }
-            };
-            let grown = bytes.saturating_sub(bytes_at_last) >= log_bytes;
-            let is_urgent = self.is_urgent.swap(false, Ordering::Relaxed);
-            if Instant::now() < when && !grown && !is_urgent {
-                due = Some(when);
-                continue;
-            }
-            bytes_at_last = bytes;
-            due = Some(match self.back_up(&url, keep, AuditAction::automatic(AUDIT_CALL)).await {
-                Ok(_) => Instant::now() + period,
-                Err(error) => {
-                    tracing::error!(error = chain(&error), "backup failed");
-                    Instant::now() + retry_delay(period, self.until_due(&url, period).await)
-                }
-            });
+        let bytes = self.replica.log.appended_bytes();
+        let after = |delay| NextBackup { at: Instant::now() + delay, log_bytes: bytes.saturating_add(log_bytes) };
+        let next = match next {
+            Some(next) => next,
+            None => next.insert(after(self.until_due(&url, period).await)),
+        };
+        if !self.is_urgent.swap(false, Ordering::Relaxed) && Instant::now() < next.at && bytes < next.log_bytes {
+            pass.defer();
+            return Ok(());
         }
+        let result = self.run(&url, keep, AuditAction::automatic(AUDIT_CALL), pass).await;
+        *next = after(if result.is_ok() { period } else { retry_delay(period, self.until_due(&url, period).await) });
+        result.map(drop).map_err(|error| chain(&error).into())
     }
 
     /// Returns the time until the next backup is due, based on the age of this cluster's newest backup.

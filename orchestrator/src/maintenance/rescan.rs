@@ -3,20 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RetryTimers, RulesetState, Stamp, State};
-use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use types::{CorpusId, CorpusKey, Exception, IdentityLevel, RulesetId, RulesetKey, SegmentOrdinal};
 
 use crate::{
     cluster::{LogVersions, Replica},
+    jobs::Failure,
     proposer::Proposer,
 };
 
-/// Maximum interval between checks for files that are due for a retry.
-const POLL_INTERVAL: Duration = Duration::from_secs(60);
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Number of checks within a short retry delay. A failure's timer starts at the next check.
-const POLLS_PER_DELAY: u32 = 4;
 /// Maximum number of segments in one command. At 5 bytes each, it takes 250 kB.
 const SEGMENTS_PER_COMMAND: usize = 50_000;
 /// Log format required by [`RescanScope::Incomplete`].
@@ -103,25 +98,14 @@ impl Rescans {
         Some(rescans)
     }
 
-    /// Retries unreadable and abandoned files while this node is the leader. Waits for `delay` before a file's first
-    /// retry. Later retries use exponential backoff.
-    pub(crate) async fn retry_failed_files(&self, delay: Duration) {
-        let mut tick = interval((delay / POLLS_PER_DELAY).clamp(MIN_POLL_INTERVAL, POLL_INTERVAL));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-        let mut timers = RetryTimers::default();
-        loop {
-            tick.tick().await;
-            if !self.replica.raft.is_leader() || self.replica.ensure_leader().await.is_err() {
-                timers = RetryTimers::default();
-                continue;
-            }
-            let (now, (_, state)) = (self.replica.view.time(), self.replica.view.clone_state());
-            let (hunts, scope) = timers.due(&state, now, delay_ms);
-            if let Err(status) = self.request(hunts, scope, None).await {
-                tracing::debug!(error = status.message(), "failed to retry files without a result; will try again");
-            }
-        }
+    /// Retries the unreadable and abandoned files that are due. Waits for `delay` before a file's first retry. Later
+    /// retries use exponential backoff.
+    pub(crate) async fn retry_failed_files(&self, delay: Duration, timers: &mut RetryTimers) -> Result<(), Failure> {
+        self.replica.ensure_leader().await?;
+        let (now, (_, state)) = (self.replica.view.time(), self.replica.view.clone_state());
+        let (hunts, scope) = timers.due(&state, now, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+        self.request(hunts, scope, None).await?;
+        Ok(())
     }
 }
 

@@ -8,16 +8,16 @@ use std::{
     time::Duration,
 };
 
-use corpus::Manifest;
 use scheduling::{Corpus, RescanScope, State};
-use store::{Store, keys};
-use tokio::time::{sleep, timeout};
+use store::Store;
 use types::{CorpusId, Exception, FileOrdinal, RulesetId, SegmentOrdinal};
 
 use super::Rescans;
-use crate::cluster::Replica;
+use crate::{
+    cluster::Replica,
+    jobs::{Failure, Pass},
+};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of manifests to read for one corpus in one poll.
 const READS_PER_POLL: usize = 64;
@@ -25,37 +25,33 @@ const READS_PER_POLL: usize = 64;
 /// The results of a corpus that were compared with `limit`. Each is compared once, so a file that is larger than its
 /// listed size is not rescanned forever.
 #[derive(Default)]
-struct Checked {
+pub(crate) struct Checked {
     limit: u64,
     results: BTreeSet<(RulesetId, SegmentOrdinal)>,
 }
 
-/// Checks the `too_large` files of all corpora while this node is the leader.
-pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescans) {
-    let mut corpora: BTreeMap<CorpusId, Checked> = BTreeMap::new();
-    loop {
-        sleep(POLL_INTERVAL).await;
-        if !replica.raft.is_leader() {
-            corpora.clear();
-            continue;
-        }
-        let (_, state) = replica.view.clone_state();
-        corpora.retain(|id, checked| state.corpus(*id).is_some_and(|it| it.spec.max_file_bytes == checked.limit));
-        for (id, corpus) in state.corpora().filter(|(id, _)| state.is_corpus_writable(*id)) {
-            let new = || Checked { limit: corpus.spec.max_file_bytes, ..Checked::default() };
-            let checked = corpora.entry(id).or_insert_with(new);
-            checked.results.retain(|(_, segment)| corpus.segment(*segment).is_some());
-            let fitting = checked.find_fitting(&state, store, id, corpus).await;
-            let hunts: BTreeSet<_> = fitting.iter().map(|(ruleset, _)| (id, *ruleset)).collect();
-            let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
-            match rescans.request(hunts.into_iter().collect(), scope, None).await {
-                Ok(_) => checked.results.extend(fitting),
-                Err(status) => {
-                    tracing::debug!(error = status.message(), "failed to rescan too_large files; will retry")
-                }
-            }
+/// Checks the `too_large` files of all corpora. Leader only.
+pub(crate) async fn step(
+    replica: &Replica,
+    store: &Store,
+    rescans: &Rescans,
+    corpora: &mut BTreeMap<CorpusId, Checked>,
+    pass: &mut Pass,
+) -> Result<(), Failure> {
+    let (_, state) = replica.view.clone_state();
+    corpora.retain(|id, checked| state.corpus(*id).is_some_and(|it| it.spec.max_file_bytes == checked.limit));
+    for (id, corpus) in state.corpora().filter(|(id, _)| state.is_corpus_writable(*id)) {
+        let new = || Checked { limit: corpus.spec.max_file_bytes, ..Checked::default() };
+        let checked = corpora.entry(id).or_insert_with(new);
+        checked.results.retain(|(_, segment)| corpus.segment(*segment).is_some());
+        let fitting = checked.find_fitting(&state, store, id, corpus, pass).await;
+        let hunts: BTreeSet<_> = fitting.iter().map(|(ruleset, _)| (id, *ruleset)).collect();
+        let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
+        if pass.check(rescans.request(hunts.into_iter().collect(), scope, None).await).is_some() {
+            checked.results.extend(fitting);
         }
     }
+    Ok(())
 }
 
 impl Checked {
@@ -66,6 +62,7 @@ impl Checked {
         store: &Store,
         id: CorpusId,
         corpus: &Corpus,
+        pass: &mut Pass,
     ) -> Vec<(RulesetId, SegmentOrdinal)> {
         let unchecked = state.too_large_files(id, |ruleset, segment| !self.results.contains(&(ruleset, segment)));
         let mut fitting = Vec::new();
@@ -74,7 +71,7 @@ impl Checked {
                 Ok(Some(size)) if size <= self.limit => fitting.push((ruleset, segment)),
                 Ok(_) => self.results.extend([(ruleset, segment)]),
                 Err(error) => {
-                    tracing::debug!(corpus = %id, %segment, error, "failed to read a manifest; will retry");
+                    pass.fail(telemetry::chain(&error));
                     break;
                 }
             }
@@ -89,10 +86,8 @@ async fn smallest_size(
     corpus: &Corpus,
     segment: SegmentOrdinal,
     files: &[FileOrdinal],
-) -> Result<Option<u64>, String> {
+) -> Result<Option<u64>, objects::ReadError> {
     let Some(digest) = corpus.segment(segment).map(|segment| segment.manifest) else { return Ok(None) };
-    let read = timeout(READ_TIMEOUT, store.get_optional(&keys::manifest(&digest))).await;
-    let bytes = read.map_err(|elapsed| elapsed.to_string())?.map_err(|error| telemetry::chain(&error))?;
-    let Some(manifest) = bytes.and_then(|bytes| Manifest::decode(&digest, &bytes).ok()) else { return Ok(None) };
+    let Ok(manifest) = objects::manifest(digest).read_within(store, READ_TIMEOUT).await? else { return Ok(None) };
     Ok(files.iter().filter_map(|file| manifest.files.get(file.0 as usize)).map(|file| file.size).min())
 }

@@ -26,6 +26,7 @@ use types::{CorpusId, ReadEstimate, RulesetId, RulesetKey, RulesetVersion, Tenan
 pub(crate) use self::order::message;
 use crate::{
     cluster::Replica,
+    jobs::{Failure, LoopHealth, Pass},
     leader::{on_demand::Dispatcher, orders},
     low_priority::run_blocking,
     proposer::Proposer,
@@ -60,6 +61,7 @@ pub(crate) struct ReadBudgets {
     /// At most one entry for each hunt of a current version.
     estimates: Mutex<BTreeMap<Hunt, Progress>>,
     wanted: Notify,
+    pub(crate) health: LoopHealth,
 }
 
 impl ReadBudgets {
@@ -69,10 +71,18 @@ impl ReadBudgets {
         dispatcher: Arc<Dispatcher>,
         store: Store,
     ) -> Self {
-        Self { replica, proposer, dispatcher, store, estimates: Mutex::default(), wanted: Notify::new() }
+        Self {
+            replica,
+            proposer,
+            dispatcher,
+            store,
+            estimates: Mutex::default(),
+            wanted: Notify::new(),
+            health: LoopHealth::default(),
+        }
     }
 
-    /// Runs estimates and starts deferred rules while this node is the leader. Never returns.
+    /// Runs estimates while this node is the leader. Never returns.
     pub(crate) async fn run(&self) {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -89,16 +99,11 @@ impl ReadBudgets {
                 jobs.clear();
                 busy.clear();
                 self.lock().clear();
+                self.health.report(None);
                 continue;
             }
-            let now = self.replica.view.time();
-            let (hunts, resumptions) = self.replica.view.read(|state| (self.due(state), state.resumptions_due(now)));
-            for command in resumptions {
-                let tenant = command.key.tenant.clone();
-                if busy.insert(tenant.clone()) {
-                    jobs.push(self.resume(command).map(move |()| tenant).boxed());
-                }
-            }
+            let (hunts, failure) = self.replica.view.read(|state| (self.due(state), self.failure(state)));
+            self.health.report(failure.as_ref());
             for (tenant, hunt) in hunts {
                 if jobs.len() < MAX_RUNNING && busy.insert(tenant.clone()) {
                     jobs.push(self.estimate(hunt).map(move |()| tenant).boxed());
@@ -261,12 +266,24 @@ impl ReadBudgets {
         }
     }
 
-    async fn resume(&self, command: BudgetCommand) {
-        let ruleset = command.key.clone();
-        if let Err(status) = self.proposer.propose(Command::Budget(command), None).await {
-            warn!(%ruleset, error = status.message(), "failed to start deferred rules");
-            sleep(RETRY_DELAY).await;
+    /// Returns the failure of an estimate for which a hunt waits although its tenant has a worker.
+    fn failure(&self, state: &State) -> Option<Failure> {
+        state.estimates_due().into_iter().find_map(|hunt| {
+            let corpus = &state.corpus(hunt.0)?.key;
+            let has_worker = self.dispatcher.supports(&corpus.tenant, OrderKind::EstimateReads);
+            let estimates = self.lock();
+            let Progress::Failed { error, .. } = estimates.get(&hunt)? else { return None };
+            has_worker.then(|| Failure::transient(format!("corpus {corpus}: {error}")))
+        })
+    }
+
+    /// Starts the deferred rules that are due. Leader only.
+    pub(crate) async fn resume(&self, pass: &mut Pass) -> Result<(), Failure> {
+        let now = self.replica.view.time();
+        for command in self.replica.view.read(|state| state.resumptions_due(now)) {
+            pass.check(self.proposer.propose(Command::Budget(command), None).await);
         }
+        Ok(())
     }
 
     /// Ignores lock poisoning, because each change is a single assignment.

@@ -2,6 +2,7 @@
 
 mod error;
 mod http;
+mod jobs;
 mod metrics;
 mod remote;
 mod startup;
@@ -62,10 +63,8 @@ impl Server {
         tasks.spawn_fallible(serving.map_err(move |source| Error::Serve { address, source }));
         tasks.spawn(driver.run(stop));
         tasks.spawn_monitor(&node, last_write);
-        tasks.spawn_cluster_jobs(&node, &config);
-        tasks.spawn_maintenance_jobs(&node, &config);
-        tasks.spawn_outbound_jobs(&node);
-        tasks.spawn_demand_job(&node);
+        tasks.spawn_snapshots(&node, &config);
+        jobs::spawn(&mut tasks, &node, &config);
         if let Some(proxy) = config.proxy.origin() {
             tracing::info!(proxy, "using a proxy for alerts and feeds");
         }

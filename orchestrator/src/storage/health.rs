@@ -6,9 +6,10 @@ use std::{
 };
 
 use store::Error;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Storage;
+use crate::jobs::{Failure, Pass};
 
 /// Interval between probes of a healthy bucket. Also used as the timeout for all probes.
 const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
@@ -36,27 +37,27 @@ impl StorageHealth {
     }
 }
 
-/// Probes the storage periodically and records its health. Never returns.
-pub(crate) async fn probe_loop(storage: &Storage) {
-    loop {
-        let error = probe(storage).await;
-        let interval = match error.as_deref() {
-            _ if storage.store.local_root().is_some() => LOCAL_INTERVAL,
-            Some("") => BUCKET_INTERVAL,
-            Some(_) | None => RETRY_INTERVAL,
-        };
-        if let Some(error) = error {
-            storage.health.record(error);
-        }
-        sleep(interval).await;
-    }
+/// Probes the storage and records its health.
+pub(crate) async fn probe(storage: &Storage, pass: &mut Pass) -> Result<(), Failure> {
+    let error = find_error(storage).await;
+    pass.next_in(match error.as_deref() {
+        _ if storage.store.local_root().is_some() => LOCAL_INTERVAL,
+        Some("") => BUCKET_INTERVAL,
+        Some(_) | None => RETRY_INTERVAL,
+    });
+    let Some(error) = error else {
+        pass.defer();
+        return Ok(());
+    };
+    storage.health.record(error.clone());
+    if error.is_empty() { Ok(()) } else { Err(error.into()) }
 }
 
 /// Probes the storage and returns the error message, which is empty on success.
 ///
 /// Returns `None` if the result is inconclusive. This happens when the cluster's marker object is missing but may still
 /// be written by a leader.
-async fn probe(storage: &Storage) -> Option<String> {
+async fn find_error(storage: &Storage) -> Option<String> {
     let is_decided = storage.adoption.has_seen_marker()
         || (storage.replica.raft.is_leader() && storage.replica.ensure_leader().await.is_ok());
     match timeout(BUCKET_INTERVAL, storage.check()).await {

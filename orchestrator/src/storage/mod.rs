@@ -27,7 +27,7 @@ use crate::cluster::Replica;
 use adoption::Adoption;
 use damage::Damage;
 use health::StorageHealth;
-pub(crate) use health::probe_loop;
+pub(crate) use health::probe;
 
 /// Maximum time that a call waits for the cluster's marker object to be written to the storage.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);

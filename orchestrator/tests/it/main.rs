@@ -26,6 +26,7 @@ mod files;
 mod findings;
 mod forwarding;
 mod health;
+mod jobs;
 mod members;
 mod not_here;
 mod policy;

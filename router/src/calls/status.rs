@@ -104,6 +104,7 @@ fn add(site: &mut v1::StatusResponse, name: &Name, cell: v1::StatusResponse) {
     site.cluster_time_ms = site.cluster_time_ms.max(cell.cluster_time_ms);
     site.log_ahead_ms = site.log_ahead_ms.max(cell.log_ahead_ms);
     site.backlog.extend(cell.backlog);
+    site.jobs.extend(cell.jobs.into_iter().map(|job| v1::BackgroundJob { cell: name.to_string(), ..job }));
     for session in cell.open_sessions {
         site.open_sessions.push(v1::SessionInfo { worker: format!("{name}/{}", session.worker), ..session });
     }
@@ -129,6 +130,17 @@ fn append(list: &mut String, cell: &Name, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn healthy_cell_does_not_hide_the_failing_job_of_another() {
+        let mut site = v1::StatusResponse::default();
+        for (cell, error) in [("a", Some("403".to_owned())), ("b", None)] {
+            let jobs = vec![v1::BackgroundJob { name: "scrub".to_owned(), error, ..Default::default() }];
+            add(&mut site, &cell.parse().unwrap(), v1::StatusResponse { jobs, ..Default::default() });
+        }
+        let jobs: Vec<_> = site.jobs.iter().map(|job| (&*job.cell, job.error())).collect();
+        assert_eq!(jobs, [("a", "403"), ("b", "")]);
+    }
 
     #[test]
     fn site_has_the_worker_demand_and_autoscalers_of_all_cells() {

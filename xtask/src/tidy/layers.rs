@@ -10,7 +10,7 @@ use crate::workspace::Workspace;
 const SOURCES: &str = "orchestrator/src";
 /// The layers, lowest first. A module may use only the modules listed before it, so a layer has no cycle either.
 const LAYERS: &[&[&str]] = &[
-    &["config", "metrics", "low_priority"],
+    &["config", "metrics", "low_priority", "jobs"],
     &["raft"],
     &["cluster", "storage", "backup"],
     &["leader", "proposer"],

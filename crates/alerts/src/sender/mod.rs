@@ -263,7 +263,7 @@ impl<'a> Sender<'a> {
         match self.context.host.mark_gone(self.shared.key.clone(), self.shared.generation, destination.revision).await {
             Ok(()) => Next::Continue,
             Err(error) => {
-                tracing::debug!(destination = %self.shared.key, %error, "failed to pause a destination after 410 Gone");
+                tracing::warn!(destination = %self.shared.key, %error, "failed to pause a destination after 410 Gone");
                 Next::Retry(attempt)
             }
         }

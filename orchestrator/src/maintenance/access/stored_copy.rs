@@ -6,10 +6,13 @@ use scheduling::Ledger;
 use tokio::time::{Instant, timeout};
 
 use super::LedgerKeeper;
-use crate::storage::{
-    damage::Damage,
-    ledger::{self, Written},
-    revocations::WRITE_TIMEOUT,
+use crate::{
+    jobs::Failure,
+    storage::{
+        damage::Damage,
+        ledger::{self, Written},
+        revocations::WRITE_TIMEOUT,
+    },
 };
 
 /// Interval between checks of a small copy. Each MiB adds another interval.
@@ -59,23 +62,21 @@ impl LedgerKeeper {
     }
 
     /// Checks the stored copy if that is due, and saves the ledger. `damage` lists the copy until it is replaced.
-    pub(super) async fn maintain_copy(&self, damage: &Damage) -> Result<(), String> {
+    pub(crate) async fn maintain_copy(&self, damage: &Damage) -> Result<(), Failure> {
         let verified = with_timeout("reading", async {
             let mut saved = self.saved.lock().await;
             let Some(copy) = saved.as_mut().filter(|copy| copy.is_due()) else { return Ok(()) };
-            copy.verified_at = Instant::now();
             if let Some(problem) = ledger::verify(&self.store, &self.replica.identity.cluster_id, &copy.object).await? {
                 damage.record_ledger(&copy.object.key, problem);
                 copy.ledger = None;
             }
+            copy.verified_at = Instant::now();
             Ok(())
         });
-        if let Err(error) = verified.await {
-            tracing::debug!(error, "failed to verify the access ledger");
-        }
+        let verified = verified.await;
         self.save().await?;
         damage.ledger_saved();
-        Ok(())
+        Ok(verified?)
     }
 }
 

@@ -17,11 +17,17 @@ use protocol::v1;
 use scheduling::State;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tonic::Status;
 
-use crate::{cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, raft::snapshot};
+use crate::{
+    cluster::Replica,
+    jobs::{Failure, Pass},
+    low_priority::spawn_low_priority,
+    metrics::Metrics,
+    raft::snapshot,
+};
 pub(crate) use replay::{ReplayStart, replay};
 
 const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -29,9 +35,6 @@ const MAX_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// Maximum time that a requested consistency check waits for a running check to finish. The running check is usually a
 /// short, scheduled check.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum delay before the first scheduled check. The limit ensures that a member is checked even if it restarts
-/// often.
-const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
 /// Minimum pause after a scheduled check, as a multiple of the time that the check took. Limits the checks to 10% of a
 /// core.
 const COOLDOWN_FACTOR: u32 = 9;
@@ -62,29 +65,31 @@ impl ConsistencyCheck {
         checked.map_err(|error| Status::internal(format!("the consistency check failed: {error}")))
     }
 
-    /// Runs a consistency check every `interval`. The leader skips these checks unless it is the only member.
-    pub(crate) async fn check_loop(&self, interval: Duration) {
-        self.metrics.set_check_interval(interval);
-        let (mut pause, mut previous) = (interval.min(MAX_FIRST_DELAY), None::<ReplayStart>);
-        loop {
-            sleep(pause).await;
-            pause = interval;
-            let Some(applied) = self.replica.view.last_applied() else { continue };
-            if self.replica.raft.is_leader() && self.replica.members().len() > 1 {
-                previous = None;
-                continue;
-            }
-            if previous.as_ref().is_some_and(|previous| previous.next_index > applied.index) {
-                self.metrics.record_check(0, 0); // nothing has changed, so the last result still holds
-                continue;
-            }
-            let Ok(permit) = Arc::clone(&self.permit).try_acquire_owned() else { continue };
-            let started = Instant::now();
-            match self.check(permit, previous.take(), DEFAULT_TIME_LIMIT).await {
-                Ok((_, end)) => previous = Some(end),
-                Err(error) => tracing::warn!(%error, "scheduled consistency check failed"),
-            }
-            pause = interval.max(started.elapsed() * COOLDOWN_FACTOR);
+    /// Runs a scheduled check, which continues after the `previous` one.
+    pub(crate) async fn step(
+        &self,
+        interval: Duration,
+        previous: &mut Option<ReplayStart>,
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
+        let (Some(applied), Ok(permit)) =
+            (self.replica.view.last_applied(), Arc::clone(&self.permit).try_acquire_owned())
+        else {
+            pass.defer();
+            return Ok(());
+        };
+        if previous.as_ref().is_some_and(|previous| previous.next_index > applied.index) {
+            self.metrics.record_check(0, 0); // nothing has changed, so the last result still holds
+            return Ok(());
+        }
+        let started = Instant::now();
+        let checked = self.check(permit, previous.take(), DEFAULT_TIME_LIMIT).await;
+        pass.next_in(interval.max(started.elapsed() * COOLDOWN_FACTOR));
+        let (checked, end) = checked.map_err(|error| error.to_string())?;
+        *previous = Some(end);
+        match checked.disagreements {
+            0 => Ok(()),
+            count => Err(format!("the state differs from the reference model in {count} places").into()),
         }
     }
 

@@ -6,7 +6,7 @@
 pub(crate) mod counts;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
     time::Duration,
 };
@@ -15,17 +15,17 @@ use corpus::hash_index::Run;
 use protocol::v1::{self, OrderKind, hash_index_order::Task, scan_done_report::Result as Report, scan_order::Part};
 use scheduling::{Command, Corpus, HASH_INDEX_FORMAT, HashIndexCommand, IndexedSegment, Lacking, RunMerge, State};
 use store::Store;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::Status;
-use types::{CorpusId, FileOrdinal, SegmentOrdinal, Tenant};
+use types::{CorpusId, CorpusKey, FileOrdinal, SegmentOrdinal, Tenant};
 
 use crate::{
+    jobs::{Failure, Pass},
     leader::{job, on_demand::Dispatcher, orders},
     proposer::Proposer,
     storage::Storage,
 };
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for one step, which normally takes about a second.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -40,34 +40,40 @@ const MAX_BUILD_FILES: u32 = 1 << 18;
 /// Number of runs from which merges go before builds.
 const MAX_RUNS: usize = 32;
 
-/// Builds and merges runs while this node is the leader.
-pub(crate) async fn poll_loop(storage: &Storage, proposer: &Proposer, dispatcher: &Dispatcher) {
+/// Takes the next step of each index. Leader only.
+pub(crate) async fn step(
+    storage: &Storage,
+    proposer: &Proposer,
+    dispatcher: &Dispatcher,
+    corpora: &mut BTreeMap<CorpusId, Progress>,
+    pass: &mut Pass,
+) -> Result<(), Failure> {
     let indexer = Indexer { storage, proposer, dispatcher };
-    let (mut corpora, mut is_busy) = (BTreeMap::<CorpusId, Progress>::new(), false);
-    loop {
-        if !std::mem::take(&mut is_busy) {
-            sleep(POLL_INTERVAL).await;
-        }
-        if !storage.replica.raft.is_leader() {
-            corpora.clear();
-            continue;
-        }
-        let wanted = indexer.indexable_corpora();
-        corpora.retain(|id, _| wanted.contains(id));
-        if wanted.is_empty() || !proposer.can_propose(HASH_INDEX_FORMAT).await {
-            continue;
-        }
-        for id in wanted {
-            let progress = corpora.entry(id).or_default();
-            match Box::pin(indexer.step(id, progress)).await {
-                Ok(has_worked) => is_busy |= has_worked,
-                Err(status) => {
-                    tracing::warn!(corpus = %id, error = status.message(), "failed to update the hash index; will retry");
-                    progress.paused_until = Some(Instant::now() + RETRY_DELAY);
-                }
+    let wanted = indexer.indexable_corpora();
+    corpora.retain(|id, _| wanted.contains_key(id));
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    if storage.health.last_error().as_deref() != Some("") || !proposer.can_propose(HASH_INDEX_FORMAT).await {
+        pass.defer();
+        return Ok(());
+    }
+    for (id, key) in wanted {
+        let progress = corpora.entry(id).or_default();
+        match Box::pin(indexer.step(id, progress, pass)).await {
+            Ok(true) => pass.next_in(Duration::ZERO),
+            Ok(false) => {}
+            Err(status) => {
+                // A worker may stop at any time.
+                pass.fail(Failure::transient(format!("corpus {key}: {}", status.message())));
+                progress.paused_until = Some(Instant::now() + RETRY_DELAY);
             }
         }
+        if progress.paused_until.is_some() || !progress.unreadable.is_empty() {
+            pass.defer();
+        }
     }
+    Ok(())
 }
 
 /// Returns the status of a corpus's index, or `None` if it needs none.
@@ -101,7 +107,7 @@ pub(crate) async fn discard(proposer: &Proposer, corpus: CorpusId, id: u64) -> R
 
 /// A leader's memory of its work on one index. A new leader repeats the running merges from their first part.
 #[derive(Default)]
-struct Progress {
+pub(crate) struct Progress {
     paused_until: Option<Instant>,
     /// The time of the last build, unless it left segments waiting.
     built_at: Option<Instant>,
@@ -120,10 +126,11 @@ enum Step {
 impl Progress {
     fn next_step(&mut self, corpus: &Corpus) -> Option<Step> {
         let (index, now) = (&corpus.hash_index, Instant::now());
-        if self.paused_until.is_some_and(|until| now < until) {
+        self.paused_until.take_if(|until| *until <= now);
+        if self.paused_until.is_some() {
             return None;
         }
-        self.unreadable.retain(|_, retry_at| now < *retry_at);
+        self.unreadable.retain(|segment, retry_at| now < *retry_at && corpus.segment(*segment).is_some());
         self.next_parts.retain(|id, _| index.merges().contains_key(id));
         let merge = || match index.next_merge() {
             Some((sources, rows)) => {
@@ -165,27 +172,25 @@ struct Indexer<'n> {
 }
 
 impl Indexer<'_> {
-    /// Returns the corpora that need an index and have a worker. Returns none while the storage is failing.
-    fn indexable_corpora(&self) -> BTreeSet<CorpusId> {
-        let is_healthy = self.storage.health.last_error().is_some_and(|error| error.is_empty());
+    /// Returns the corpora that need an index and have a worker.
+    fn indexable_corpora(&self) -> BTreeMap<CorpusId, CorpusKey> {
         self.storage.replica.view.read(|state| {
             let wanted = state.corpora().filter(|(id, corpus)| {
-                is_healthy
-                    && corpus.wants_hash_index()
+                corpus.wants_hash_index()
                     && state.is_corpus_active(*id)
                     && job::corpus_ref(state, *id).is_some()
                     && self.dispatcher.supports(&corpus.key.tenant, OrderKind::HashIndex)
             });
-            wanted.map(|(id, _)| id).collect()
+            wanted.map(|(id, corpus)| (id, corpus.key.clone())).collect()
         })
     }
 
     /// Takes the next step for a corpus, and returns whether there was one.
-    async fn step(&self, id: CorpusId, progress: &mut Progress) -> Result<bool, Status> {
+    async fn step(&self, id: CorpusId, progress: &mut Progress, pass: &mut Pass) -> Result<bool, Status> {
         let step = self.storage.replica.view.read(|state| progress.next_step(state.corpus(id)?));
         match step {
             None => return Ok(false),
-            Some(Step::Build(segments)) => self.build(id, segments, progress).await?,
+            Some(Step::Build(segments)) => self.build(id, segments, progress, pass).await?,
             Some(Step::BeginMerge(run, merge)) => {
                 self.propose(id, HashIndexCommand::BeginMerge { id: run, merge }).await?
             }
@@ -194,7 +199,13 @@ impl Indexer<'_> {
         Ok(true)
     }
 
-    async fn build(&self, id: CorpusId, segments: Vec<SegmentOrdinal>, progress: &mut Progress) -> Result<(), Status> {
+    async fn build(
+        &self,
+        id: CorpusId,
+        segments: Vec<SegmentOrdinal>,
+        progress: &mut Progress,
+        pass: &mut Pass,
+    ) -> Result<(), Status> {
         let run = random_id();
         self.propose(id, HashIndexCommand::BeginBuild { id: run, segments: segments.clone() }).await?;
         // From here on, the state notices any change to the segments.
@@ -211,6 +222,11 @@ impl Indexer<'_> {
             Task::Build(v1::BuildHashRun { id: run, segments: segments.collect() })
         };
         let report = self.run(id, &task).await?;
+        if let Some(segment) = report.unreadable.first()
+            && let Some(key) = self.storage.replica.view.read(|state| Some(state.corpus(id)?.key.clone()))
+        {
+            pass.fail(format!("corpus {key}: a worker failed to read the objects of segment {segment}"));
+        }
         let retry_at = Instant::now() + UNREADABLE_RETRY_DELAY;
         progress.unreadable.extend(report.unreadable.iter().map(|segment| (SegmentOrdinal(*segment), retry_at)));
         let records: Vec<_> = report.segments.into_iter().map(|segment| record_of(run, segment)).collect();

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use findings::Finding;
@@ -13,7 +13,7 @@ use futures::future::join_all;
 use scheduling::{Alerts, Pin, State, Triage};
 use store::Store;
 use tonic::Status;
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use super::{MAX_HINTS, search};
 use crate::cluster::Replica;
@@ -62,7 +62,7 @@ impl Locator {
             is_needed.then(|| pins.collect::<BTreeSet<_>>().into_iter().cloned().collect::<Vec<_>>())
         };
         let Some(pinned) = self.replica.view.read(pinned) else {
-            lock(&self.tenants).remove(tenant);
+            self.tenants.locked().remove(tenant);
             return;
         };
         let named = keys.iter().take(MAX_HINTS).filter_map(|key| search::parse_key(tenant, key));
@@ -79,7 +79,7 @@ impl Locator {
         }
         let (found, useful, visited) = Default::default();
         let mut search = Search { store: &self.store, tenant, wanted, found, useful, visited };
-        let hints = lock(&memory.hints).clone();
+        let hints = memory.hints.locked().clone();
         search.read(hints).await?;
         if !search.wanted.is_empty() {
             let current = search::current_objects(&self.replica.view.clone_state().1, tenant, 0);
@@ -96,13 +96,13 @@ impl Locator {
     }
 
     fn memory(&self, tenant: &Tenant) -> Arc<Memory> {
-        Arc::clone(lock(&self.tenants).entry(tenant.clone()).or_default())
+        Arc::clone(self.tenants.locked().entry(tenant.clone()).or_default())
     }
 }
 
 impl Memory {
     fn add_hints(&self, newest: Vec<Pin>) {
-        let (mut hints, mut seen) = (lock(&self.hints), BTreeSet::new());
+        let (mut hints, mut seen) = (self.hints.locked(), BTreeSet::new());
         let all = newest.into_iter().chain(std::mem::take(&mut *hints));
         *hints = all.filter(|object| seen.insert(object.clone())).take(MAX_REMEMBERED).collect();
     }
@@ -131,8 +131,4 @@ impl Search<'_> {
         }
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -17,22 +17,20 @@ use std::{
 use futures::future::join_all;
 use scheduling::{Command, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, State, Triage, Work};
 use store::{ObjectInfo, Store};
-use tokio::{
-    sync::Mutex,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{sync::Mutex, task::spawn_blocking, time::timeout};
 use tonic::Status;
 use types::Tenant;
 
-use crate::{cluster::Replica, proposer::Proposer};
+use crate::{
+    cluster::Replica,
+    jobs::{Failure, Host as _, Scope},
+    proposer::Proposer,
+};
 pub(crate) use locator::Locator;
 pub(crate) use search::key;
 
 /// Maximum time that a triage call waits for its pins.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_HINTS: usize = 1_000;
 /// Maximum number of passes for a state in which all work is pinned. Another is needed only if work starts meanwhile.
 const MAX_PASSES: usize = 8;
@@ -41,8 +39,10 @@ pub(crate) struct Pins {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
     store: Store,
-    /// The lock allows one pass at a time.
-    progress: Mutex<BTreeMap<Tenant, Progress>>,
+    /// The leader's term, and the progress in it. The lock allows one pass at a time.
+    progress: Mutex<(Option<u64>, BTreeMap<Tenant, Progress>)>,
+    /// A failure of [`Self::restart_retention`] that the job has yet to report.
+    unreported: Mutex<Option<Failure>>,
 }
 
 /// The outcome of the last pass over a tenant, which saves the next one from repeating its reads.
@@ -61,7 +61,7 @@ struct Progress {
 
 impl Pins {
     pub(crate) fn new(replica: Arc<Replica>, proposer: Arc<Proposer>, store: Store) -> Self {
-        Self { replica, proposer, store, progress: Mutex::default() }
+        Self { replica, proposer, store, progress: Mutex::default(), unreported: Mutex::default() }
     }
 
     /// Pins those of `findings` that are started. `hints` are the keys of the objects to read first. After a failure or
@@ -85,22 +85,18 @@ impl Pins {
         _ = timeout(CALL_TIMEOUT, Box::pin(pin)).await;
     }
 
-    /// Pins started findings while this node is the leader.
-    pub(crate) async fn poll_loop(&self) {
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if !self.replica.raft.is_leader() {
-                self.progress.lock().await.clear();
-            } else if let Err(status) = Box::pin(self.settle()).await {
-                tracing::warn!(error = status.message(), "failed to pin open findings; will retry");
-                sleep(RETRY_INTERVAL).await;
-            }
-        }
+    /// Pins started findings. Leader only.
+    pub(crate) async fn step(&self) -> Result<(), Failure> {
+        Box::pin(self.settle()).await?;
+        self.unreported.lock().await.take().map_or(Ok(()), Err)
     }
 
     /// Returns a current state, with its log index, in which every started finding that is in storage is pinned.
     pub(crate) async fn settle(&self) -> Result<(u64, State), Status> {
-        let mut progress = self.progress.lock().await;
+        let (term, progress) = &mut *self.progress.lock().await;
+        if std::mem::replace(term, self.replica.tenure(Scope::Leader)) != *term {
+            progress.clear();
+        }
         for _ in 0..MAX_PASSES {
             let (index, state) = self.replica.view.clone_state();
             progress.retain(|tenant, _| state.check_write(tenant).is_ok());
@@ -259,6 +255,7 @@ impl Pins {
             // Pin the object even if the storage is full, because the open work matters more than the backup.
             if let Err(error) = Box::pin(search::rewrite(&self.store, &key)).await {
                 tracing::warn!(key, %error, "failed to restart the retention period of a pinned object");
+                *self.unreported.lock().await = Some(error.into());
             }
         }
     }

@@ -7,7 +7,7 @@ use findings::Finding;
 use futures::TryStreamExt as _;
 use scheduling::{Pin, ScanAttempt, State};
 use store::{Store, keys};
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 use tonic::Status;
 use types::Tenant;
 
@@ -77,15 +77,13 @@ pub(super) async fn read<T: Send + 'static>(
     select: impl Fn(u128, Finding) -> Option<T> + Send + 'static,
 ) -> Result<Vec<T>, Status> {
     let permit = READ_PERMITS.acquire().await; // the semaphore is never closed
-    let bytes = store.get_optional(&key(tenant, object)).await.map_err(|error| failed(&error))?;
     let place = (object.version.0, object.segment.0);
-    let decode = move || -> Vec<T> {
+    let selected = objects::findings(key(tenant, object)).map(move |rows| -> Vec<T> {
         let _permit = permit;
-        let rows = bytes.and_then(|bytes| findings::decode(bytes).ok()).unwrap_or_default();
         let rows = rows.into_iter().filter(|row| (row.version, row.segment) == place);
         rows.filter_map(|row| select(u128::from_be_bytes(*row.id().as_bytes()), row)).collect()
-    };
-    spawn_blocking(decode).await.map_err(|error| Status::internal(error.to_string()))
+    });
+    Ok(selected.read(store).await.map_err(|error| failed(&error))?.unwrap_or_default())
 }
 
 /// Writes an object again with the same content, unless it is missing.

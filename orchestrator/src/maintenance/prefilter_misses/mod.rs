@@ -11,19 +11,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use scheduling::{RescanScope, State};
 use serde::{Deserialize, Serialize};
 use store::{Store, keys};
-use tokio::{
-    sync::Mutex,
-    time::{MissedTickBehavior, interval, timeout},
-};
+use tokio::{sync::Mutex, time::timeout};
 use tonic::Status;
 use types::{CorpusId, Digest, RulesetId, Tenant, Timestamp};
 
 use super::Rescans;
-use crate::cluster::Replica;
+use crate::{cluster::Replica, jobs::Failure};
 
-/// Interval between checks of object storage for new false negatives. While there are no false negatives, a check costs
-/// one storage request.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The fields of [`keys::PREFILTER_MISSES`] that the leader uses.
@@ -97,25 +91,12 @@ impl MissTracker {
         Self { replica, store, rescans, polling: Mutex::default() }
     }
 
-    /// Polls for false negatives and rescans the affected hunts while this node is the leader.
-    pub(crate) async fn poll_loop(&self) {
-        let mut tick = interval(POLL_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            if !self.replica.raft.is_leader() {
-                continue;
-            }
-            // Log at debug level: failures of the storage or the cluster are reported elsewhere.
-            match timeout(POLL_TIMEOUT, self.poll(&BTreeMap::new())).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => tracing::debug!(
-                    error = telemetry::chain(&error),
-                    "failed to check for prefilter false negatives; will retry"
-                ),
-                Err(_) => tracing::debug!("timed out checking for prefilter false negatives; will retry"),
-            }
-        }
+    /// Polls for false negatives and rescans the affected hunts. Leader only. While there are none, this costs one
+    /// storage request.
+    pub(crate) async fn step(&self) -> Result<(), Failure> {
+        let polled = timeout(POLL_TIMEOUT, self.poll(&BTreeMap::new())).await;
+        polled.map_err(|_| Failure::stuck(POLL_TIMEOUT))?.map_err(Status::from)?;
+        Ok(())
     }
 
     /// Reads the reported false negatives and requests rescans of the affected hunts.

@@ -17,10 +17,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use protocol::v1;
 use scheduling::{AuditAction, Command, Event, Stamp, State};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, MissedTickBehavior, interval},
-};
+use tokio::{sync::Semaphore, time::Instant};
 use tonic::{Code, Status};
 use types::{CorpusId, RulesetId, Timestamp};
 
@@ -28,6 +25,7 @@ use super::Pins;
 use crate::{
     audit::AuditLog,
     cluster::Replica,
+    jobs::Failure,
     metrics::{Metrics, WorkerFeature},
     proposer::Proposer,
     storage::Storage,
@@ -35,17 +33,22 @@ use crate::{
 pub(crate) use deletions::Deletions;
 use pace::LastPass;
 use pass::GcStats;
-pub(crate) use storage_heartbeat::{heartbeat_loop, storage_time};
+pub(crate) use storage_heartbeat::{heartbeat, storage_time};
 use sweep::SweepError;
 pub(crate) use sweep::Sweeper;
 
-/// Minimum and maximum interval between automatic collections.
-const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
 /// Maximum number of hunts or ruleset versions per command. A full command takes a few hundred kilobytes in the Raft
 /// log.
 const MAX_ITEMS_PER_COMMAND: usize = 20_000;
 /// Maximum number of commands per garbage collection run. The next run handles the remaining work.
 const MAX_COMMANDS: usize = 100;
+
+/// A leader's memory of its automatic collections.
+#[derive(Default)]
+pub(crate) struct Progress {
+    last_pass: Option<LastPass>,
+    is_shared: bool,
+}
 
 /// Deletes expired hunts, ruleset versions and stored objects.
 pub(crate) struct Retention {
@@ -83,10 +86,20 @@ impl Retention {
         dry_run: bool,
         action: AuditAction,
     ) -> Result<v1::ForgetResponse, Status> {
-        Box::pin(self.run(retention, dry_run, action, &mut None)).await
+        let busy = || Status::resource_exhausted("garbage collection is already running; try again later");
+        let _permit = self.permit.try_acquire().map_err(|_| busy())?;
+        let collected = Box::pin(self.run(retention, dry_run, action, &mut None)).await;
+        // The caller may have disconnected.
+        if let Err(status) = &collected
+            && protocol::client::is_failing(status)
+        {
+            tracing::warn!(error = status.message(), "garbage collection failed");
+        }
+        collected
     }
 
-    /// Like [`Self::collect_garbage`], but leaves the stored objects alone unless `last_pass` is outdated.
+    /// Like [`Self::collect_garbage`], but leaves the stored objects alone unless `last_pass` is outdated. The caller
+    /// holds the permit.
     async fn run(
         &self,
         retention: Duration,
@@ -94,23 +107,13 @@ impl Retention {
         action: AuditAction,
         last_pass: &mut Option<LastPass>,
     ) -> Result<v1::ForgetResponse, Status> {
-        let busy = || Status::resource_exhausted("garbage collection is already running; try again later");
-        let _permit = self.permit.try_acquire().map_err(|_| busy())?;
         self.replica.ensure_leader().await?;
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let action = action.about_cluster(format!("what ended {} s ago", retention_ms / 1_000));
-        let failed = |error: store::Error| {
-            tracing::warn!(%error, "garbage collection failed");
-            let reason = format!("failed to collect garbage in the object storage: {}", error.summary());
-            if matches!(error, store::Error::MarkerMissing { .. }) {
-                return protocol::client::failing_persistently(reason);
-            }
-            protocol::client::failing(reason)
-        };
-        self.storage.await_adoption().await.map_err(failed)?;
+        self.storage.await_adoption().await.map_err(SweepError::from)?;
         let users = storage_heartbeat::write_heartbeat(&self.storage.store, &self.replica.identity.cluster_id)
             .await
-            .map_err(failed)?;
+            .map_err(SweepError::from)?;
         let skew_ms = users.skew_ms(self.replica.view.time());
         if skew_ms > 0 {
             tracing::warn!(skew_ms, "cluster time is ahead of the object storage's clock; extending the retention");
@@ -164,11 +167,7 @@ impl Retention {
         }
         let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
         let sweeper = (!dry_run).then(|| self.sweeper(&copy, action));
-        let collected = collector.collect(&self.storage.store, sweeper.as_ref()).await;
-        let GcStats { removed, waiting, listed } = collected.map_err(|error| match error {
-            SweepError::Storage(error) => failed(error),
-            SweepError::Interrupted(status) => status,
-        })?;
+        let GcStats { removed, waiting, listed } = collector.collect(&self.storage.store, sweeper.as_ref()).await?;
         *last_pass = Some(LastPass::new(started, index, &copy, listed));
         (response.objects, response.bytes) = (removed.objects, removed.bytes);
         (response.waiting_objects, response.waiting_bytes) = (waiting.objects, waiting.bytes);
@@ -181,35 +180,21 @@ impl Retention {
         Sweeper { store: &self.storage.store, state, deletions, pins, audit: Some((&*self.audit, action)) }
     }
 
-    /// Runs garbage collection with the retention period `retention` while this node is the leader.
-    pub(crate) async fn gc_loop(&self, retention: Duration) {
-        let mut tick = interval((retention / 10).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut is_shared, mut last_pass) = (false, None);
-        loop {
-            tick.tick().await;
-            if !self.replica.raft.is_leader() {
-                last_pass = None;
-                continue;
-            }
-            let action = AuditAction::automatic("Retention/Forget");
-            match Box::pin(self.run(retention, false, action, &mut last_pass)).await {
-                Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, dropped_files, .. }) => {
-                    if !shared_with.is_empty() && !is_shared {
-                        tracing::warn!(
-                            ?shared_with,
-                            "skipping garbage collection: other clusters use the same object storage"
-                        );
-                    }
-                    is_shared = !shared_with.is_empty();
-                    if objects > 0 || dropped_files > 0 || !hunts.is_empty() || !versions.is_empty() {
-                        let (hunts, versions) = (hunts.len(), versions.len());
-                        tracing::info!(hunts, versions, dropped_files, objects, bytes, "garbage collected");
-                    }
-                }
-                Err(status) => tracing::debug!(error = status.message(), "garbage collection failed; will retry"),
-            }
+    /// Runs an automatic garbage collection with the retention period `retention`. Leader only.
+    pub(crate) async fn step(&self, retention: Duration, progress: &mut Progress) -> Result<(), Failure> {
+        let _permit = self.permit.acquire().await; // the semaphore is never closed
+        let action = AuditAction::automatic("Retention/Forget");
+        let v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, dropped_files, .. } =
+            Box::pin(self.run(retention, false, action, &mut progress.last_pass)).await?;
+        if !shared_with.is_empty() && !progress.is_shared {
+            tracing::warn!(?shared_with, "skipping garbage collection: other clusters use the same object storage");
         }
+        progress.is_shared = !shared_with.is_empty();
+        if objects > 0 || dropped_files > 0 || !hunts.is_empty() || !versions.is_empty() {
+            let (hunts, versions) = (hunts.len(), versions.len());
+            tracing::info!(hunts, versions, dropped_files, objects, bytes, "garbage collected");
+        }
+        Ok(())
     }
 }
 

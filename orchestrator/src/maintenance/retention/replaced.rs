@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use scheduling::{AuditAction, Corpus};
-use tokio::time::{Instant, sleep};
+use tonic::Status;
 use types::Timestamp;
 
 use super::{
@@ -15,39 +15,25 @@ use super::{
     merges, storage_heartbeat,
     sweep::{Plan, SweepError},
 };
+use crate::jobs::{Failure, Pass};
 
 const INTERVAL: Duration = Duration::from_secs(3600);
-const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Retention {
-    /// Deletes replaced objects every hour, while this node is the leader and any corpus has had a merge, a catalog
-    /// or a hash index.
-    pub(crate) async fn replaced_loop(&self) {
-        let (mut is_marked, mut due) = (false, Instant::now() + INTERVAL);
-        loop {
-            sleep(POLL_INTERVAL).await;
-            let replaces = |corpus: &Corpus| {
-                corpus.compaction.merges > 0
-                    || corpus.discovery.catalogs().next().is_some()
-                    || corpus.hash_index.revision() > 0
-            };
-            let is_needed = self.replica.view.read(|state| state.corpora().any(|(_, corpus)| replaces(corpus)));
-            if !is_needed || !self.replica.raft.is_leader() {
-                continue;
-            }
-            // After a restart, do not wait for an hour. A cluster that never runs that long would never collect.
-            if !is_marked {
-                is_marked =
-                    merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await.is_ok();
-                due = if is_marked { Instant::now() } else { due };
-            }
-            if Instant::now() >= due {
-                due = Instant::now() + INTERVAL;
-                if let Err(error) = Box::pin(self.collect_replaced()).await {
-                    tracing::warn!(%error, "failed to delete replaced objects; will retry");
-                }
-            }
+    /// Deletes replaced objects if any corpus has had a merge, a catalog or a hash index. Leader only.
+    pub(crate) async fn delete_replaced(&self, pass: &mut Pass) -> Result<(), Failure> {
+        let replaces = |corpus: &Corpus| {
+            corpus.compaction.merges > 0
+                || corpus.discovery.catalogs().next().is_some()
+                || corpus.hash_index.revision() > 0
+        };
+        if self.replica.view.read(|state| state.corpora().any(|(_, corpus)| replaces(corpus))) {
+            let marked = merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await;
+            Box::pin(self.collect_replaced()).await.map_err(Status::from)?;
+            marked?;
+            pass.next_in(INTERVAL);
         }
+        Ok(())
     }
 
     async fn collect_replaced(&self) -> Result<(), SweepError> {

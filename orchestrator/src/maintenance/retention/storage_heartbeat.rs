@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use store::{ObjectInfo, Store, keys};
-use tokio::time::{Instant, MissedTickBehavior, interval};
 use types::Timestamp;
 
-use crate::{cluster::Replica, storage::Storage};
+use crate::{
+    jobs::{Failure, Pass},
+    storage::Storage,
+};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Age at which another cluster's heartbeat is ignored.
 const HEARTBEAT_TTL_MS: u64 = 7 * 24 * 3_600_000;
@@ -56,22 +57,13 @@ pub(crate) async fn storage_time(storage: &Storage, cluster_id: &str) -> Option<
     write_heartbeat(&storage.store, cluster_id).await.ok().map(|users| users.at).filter(|at| at.0 > 0)
 }
 
-/// Writes heartbeats while this node is the leader, even if garbage collection is disabled.
-pub(crate) async fn heartbeat_loop(replica: &Replica, storage: &Storage) {
-    let mut tick = interval(POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last: Option<Instant> = None;
-    loop {
-        tick.tick().await;
-        if !replica.raft.is_leader() || last.is_some_and(|last| last.elapsed() < HEARTBEAT_INTERVAL) {
-            continue;
-        }
-        let _ = storage.await_adoption().await; // on failure, the write below reports the error
-        match write_heartbeat(&storage.store, &replica.identity.cluster_id).await {
-            Ok(_) => last = Some(Instant::now()),
-            Err(error) => tracing::debug!(%error, "failed to write the storage heartbeat"),
-        }
-    }
+/// Writes the leader's periodic heartbeat, even if garbage collection is disabled.
+pub(crate) async fn heartbeat(storage: &Storage, pass: &mut Pass) -> Result<(), Failure> {
+    storage.replica.ensure_leader().await?;
+    storage.await_adoption().await?;
+    write_heartbeat(&storage.store, &storage.replica.identity.cluster_id).await?;
+    pass.next_in(HEARTBEAT_INTERVAL);
+    Ok(())
 }
 
 #[cfg(test)]

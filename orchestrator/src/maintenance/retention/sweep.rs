@@ -25,6 +25,19 @@ pub(crate) enum SweepError {
     Interrupted(#[from] Status),
 }
 
+impl From<SweepError> for Status {
+    fn from(error: SweepError) -> Self {
+        match error {
+            // The store has retried the request, and a client's retry would repeat the whole collection.
+            SweepError::Storage(error) => protocol::client::failing_persistently(format!(
+                "failed to collect garbage in the object storage: {}",
+                error.summary()
+            )),
+            SweepError::Interrupted(status) => status,
+        }
+    }
+}
+
 /// Changes to the object storage, in the order in which they are made.
 #[derive(Default)]
 pub(super) struct Plan {

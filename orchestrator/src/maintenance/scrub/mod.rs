@@ -13,16 +13,17 @@ use bytes::Bytes;
 use corpus::{Hashes, Identities, Manifest};
 use futures::future::join_all;
 use store::{Error, Store, keys};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use types::RulesetArtifact;
 
 use crate::{
+    jobs::{Failure, Pass},
     proposer::Proposer,
     storage::{Storage, damage::Problem, object::Object, repair},
 };
 use round::{Checkpoint, Round};
 
-const TICK: Duration = Duration::from_secs(1);
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Minimum interval between the starts of two verification passes over the whole storage.
 const MIN_ROUND: Duration = Duration::from_secs(15);
 /// Interval at which the progress of a round is stored. A shorter round stores none.
@@ -36,55 +37,71 @@ const MAX_STEPS_PER_TICK: usize = 1_000;
 /// ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
-/// Verifies and repairs objects while this node is the leader. `rate` is in objects per second, and by default grows
-/// with the storage. If the rate is 0, only objects that clients report are verified.
-pub(crate) async fn scrub_loop(storage: &Storage, proposer: &Proposer, rate: Option<u32>) {
-    let mut scrub = Scrub { rate, debt: 0, round: None, saved_at: Instant::now(), suspects: VecDeque::new() };
-    let mut tick = interval(TICK);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        if !storage.replica.raft.is_leader() {
-            storage.damage.clear();
-            scrub.round = None;
-        } else if storage.health.last_error().is_some_and(|error| error.is_empty()) {
-            scrub.verify_suspects(storage).await;
-            Box::pin(scrub.continue_round(storage)).await;
-            start_repairs(storage, proposer).await;
-        }
-    }
-}
-
-struct Scrub {
-    rate: Option<u32>,
+/// The progress of one leader.
+#[derive(Default)]
+pub(crate) struct Scrub {
     /// Number of objects read in excess of the rate limit.
     debt: u64,
     round: Option<Round>,
-    /// The time of the last checkpoint, or of the start of the round.
-    saved_at: Instant,
     suspects: VecDeque<Object>,
+    /// Objects that could not be read, at most [`SUSPECTS_PER_TICK`]. The scrub fails until they can.
+    unreadable: VecDeque<Object>,
 }
 
 impl Scrub {
-    async fn verify_suspects(&mut self, storage: &Storage) {
+    /// Verifies and repairs the objects of one tick. Leader only. `rate` is in objects per second, and by default grows
+    /// with the storage. If the rate is 0, only objects that clients report are verified.
+    pub(crate) async fn step(
+        &mut self,
+        storage: &Storage,
+        proposer: &Proposer,
+        rate: Option<u32>,
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
+        if storage.health.last_error().as_deref() != Some("") {
+            pass.defer();
+            return Ok(());
+        }
+        let started = Instant::now();
+        while let Some(object) = self.unreadable.pop_front() {
+            if self.note(object, verify(storage, object).await, pass).is_none() {
+                break;
+            }
+        }
+        self.verify_suspects(storage, pass).await;
+        Box::pin(self.continue_round(storage, rate, pass)).await;
+        self.start_repairs(storage, proposer, pass).await;
+        // One unreadable object must not slow down the round.
+        pass.next_in(TICK.saturating_sub(started.elapsed()));
+        Ok(())
+    }
+
+    /// Returns the result of a verification. If it failed, fails the step and queues the object for a retry.
+    fn note(&mut self, object: Object, result: Result<Verified, Error>, pass: &mut Pass) -> Option<Verified> {
+        if result.is_err() && self.unreadable.len() < SUSPECTS_PER_TICK && !self.unreadable.contains(&object) {
+            self.unreadable.push_back(object);
+        }
+        pass.check(result)
+    }
+
+    async fn verify_suspects(&mut self, storage: &Storage, pass: &mut Pass) {
         for _ in 0..SUSPECTS_PER_TICK {
             if self.suspects.is_empty() {
                 let Some((corpus, segment)) = storage.damage.next_suspect() else { return };
                 self.suspects = storage.replica.view.read(|state| Object::of_segment(state, corpus, segment)).into();
             }
             if let Some(object) = self.suspects.pop_front() {
-                verify(storage, object).await;
+                self.note(object, verify(storage, object).await, pass);
             }
         }
     }
 
-    async fn continue_round(&mut self, storage: &Storage) {
-        let rate = self.rate.map_or_else(|| storage.replica.view.read(round::default_rate), u64::from);
+    async fn continue_round(&mut self, storage: &Storage, rate: Option<u32>, pass: &mut Pass) {
+        let rate = rate.map_or_else(|| storage.replica.view.read(round::default_rate), u64::from);
         if rate == 0 {
             return;
         }
-        self.start_round_if_due(storage).await;
-        let Some(round) = &mut self.round else { return };
+        let mut round = self.take_round(storage, pass).await;
         self.debt = self.debt.saturating_sub(rate);
         let mut steps = 0;
         while self.debt < rate && !round.is_over() && steps < MAX_STEPS_PER_TICK {
@@ -92,47 +109,48 @@ impl Scrub {
             steps += batch;
             let mut reads = Vec::new();
             for object in storage.replica.view.read(|state| round.take(state, batch)) {
-                reads.push(Box::pin(verify(storage, object)));
+                reads.push(Box::pin(async move { (object, verify(storage, object).await) }));
             }
-            self.debt += join_all(reads).await.into_iter().map(Verified::cost).sum::<u64>();
+            for (object, result) in join_all(reads).await {
+                self.debt += self.note(object, result, pass).map_or(1, Verified::cost);
+            }
         }
-        if !round.is_over() && self.saved_at.elapsed() >= CHECKPOINT_INTERVAL {
-            self.saved_at = Instant::now();
+        if !round.is_over() && round.saved_at.elapsed() >= CHECKPOINT_INTERVAL {
             let checkpoint = Checkpoint { next: round.position(), damaged: storage.damage.segments() };
-            if let Err(error) = checkpoint.write(&storage.store, &storage.replica.identity.cluster_id).await {
-                tracing::debug!(error = error.summary(), "failed to store the progress of the scrub");
+            if pass.check(checkpoint.write(&storage.store, &storage.replica.identity.cluster_id).await).is_some() {
+                round.saved_at = Instant::now();
             }
         }
+        self.round = Some(round);
     }
 
-    async fn start_round_if_due(&mut self, storage: &Storage) {
-        let first = match &self.round {
+    /// Returns the current round, or a new one if that is due.
+    async fn take_round(&mut self, storage: &Storage, pass: &mut Pass) -> Round {
+        let first = match self.round.take() {
             _ if storage.damage.take_restart() => None,
             Some(round) if round.is_over() && round.started.elapsed() >= MIN_ROUND => None,
-            Some(_) => return,
+            Some(round) => return round,
             None => {
                 let checkpoint = Checkpoint::read(&storage.store, &storage.replica.identity.cluster_id).await;
+                let checkpoint = pass.check(checkpoint).unwrap_or_default();
                 for (corpus, segment) in checkpoint.damaged {
                     storage.damage.suspect(corpus, segment);
                 }
                 checkpoint.next
             }
         };
-        self.round = Some(storage.replica.view.read(|state| Round::new(state, first)));
-        self.saved_at = Instant::now();
+        storage.replica.view.read(|state| Round::new(state, first))
     }
-}
 
-async fn start_repairs(storage: &Storage, proposer: &Proposer) {
-    let mut damaged = Vec::new();
-    for object in storage.damage.take_due(MAX_STEPS_PER_TICK) {
-        if let Verified::Damaged(_) = verify(storage, object).await {
-            damaged.push(object);
+    async fn start_repairs(&mut self, storage: &Storage, proposer: &Proposer, pass: &mut Pass) {
+        let mut damaged = Vec::new();
+        for object in storage.damage.take_due(MAX_STEPS_PER_TICK) {
+            if let Some(Verified::Damaged(_)) = self.note(object, verify(storage, object).await, pass) {
+                damaged.push(object);
+            }
         }
-    }
-    for command in storage.replica.view.read(|state| repair::plan(state, damaged)) {
-        if let Err(status) = proposer.propose(command, None).await {
-            tracing::warn!(error = status.message(), "failed to start a repair; it will be retried");
+        for command in storage.replica.view.read(|state| repair::plan(state, damaged)) {
+            pass.check(proposer.propose(command, None).await);
         }
     }
 }
@@ -143,7 +161,7 @@ enum Verified {
         bytes: u64,
     },
     Damaged(Problem),
-    /// The object was not verified, because it is no longer needed or the storage failed.
+    /// The object was not verified, because it is no longer needed or its decoder panicked.
     Unknown,
 }
 
@@ -159,25 +177,22 @@ impl Verified {
 }
 
 /// Reads one object and records the result.
-async fn verify(storage: &Storage, object: Object) -> Verified {
+async fn verify(storage: &Storage, object: Object) -> Result<Verified, Error> {
     let Some(key) = storage.replica.view.read(|state| object.key(state)) else {
         storage.damage.remove(object);
-        return Verified::Unknown;
+        return Ok(Verified::Unknown);
     };
-    let verified = confirm(&storage.store, object, &key).await.unwrap_or_else(|error| {
-        tracing::debug!(key, error = error.summary(), "failed to verify an object");
-        Verified::Unknown
-    });
+    let verified = confirm(&storage.store, object, &key).await?;
     match verified {
         Verified::Intact { .. } => storage.damage.record(object, &key, None),
         // Garbage collection may have removed an object that was replaced meanwhile.
         Verified::Damaged(_) if storage.replica.view.read(|state| object.key(state)).is_none() => {
-            return Verified::Unknown;
+            return Ok(Verified::Unknown);
         }
         Verified::Damaged(problem) => storage.damage.record(object, &key, Some(problem)),
         Verified::Unknown => {}
     }
-    verified
+    Ok(verified)
 }
 
 /// Reads and verifies an object.

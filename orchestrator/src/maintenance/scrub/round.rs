@@ -29,10 +29,10 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Reads a cluster's checkpoint. Returns the start of a round if it is missing or unreadable.
-    pub(super) async fn read(store: &Store, cluster: &str) -> Self {
-        let json = store.get_optional(&keys::scrub_checkpoint(cluster)).await.ok().flatten();
-        json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    /// Reads a cluster's checkpoint. Returns the start of a round if it is missing or corrupt.
+    pub(super) async fn read(store: &Store, cluster: &str) -> Result<Self, Error> {
+        let json = store.get_optional(&keys::scrub_checkpoint(cluster)).await?;
+        Ok(json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
     }
 
     pub(super) async fn write(&self, store: &Store, cluster: &str) -> Result<(), Error> {
@@ -45,6 +45,8 @@ impl Checkpoint {
 /// suspended.
 pub(super) struct Round {
     pub(super) started: Instant,
+    /// The time of the last checkpoint, or of the start.
+    pub(super) saved_at: Instant,
     queue: VecDeque<Object>,
     /// The next segment to queue for verification. `None` once all segments are queued.
     next: Option<Segment>,
@@ -56,7 +58,7 @@ impl Round {
         let next = first.or(Some((CorpusId(0), SegmentOrdinal(0))));
         let is_served = |id| state.ruleset(id).is_some_and(|ruleset| state.check_write(&ruleset.key.tenant).is_ok());
         let rulesets = Object::rulesets(state).into_iter().filter(|object| object.ruleset().is_some_and(is_served));
-        Self { started: Instant::now(), queue: rulesets.collect(), next }
+        Self { started: Instant::now(), saved_at: Instant::now(), queue: rulesets.collect(), next }
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -146,18 +148,18 @@ mod tests {
         let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
         let mut state = state_with(&[("red", 3)]);
         scan_segment(&mut state, 100, SegmentOrdinal(1), None);
-        let mut round = Round::new(&state, Checkpoint::read(&store, "a").await.next);
+        let mut round = Round::new(&state, Checkpoint::read(&store, "a").await.unwrap().next);
         assert_eq!(segments(round.take(&state, 3)), [None, Some((1, 0)), Some((1, 1))]);
         let written = Checkpoint { next: round.position(), damaged: vec![(CorpusId(1), SegmentOrdinal(0))] };
         written.write(&store, "a").await.unwrap();
 
-        let read = Checkpoint::read(&store, "a").await;
+        let read = Checkpoint::read(&store, "a").await.unwrap();
         assert_eq!(read, written);
         let rest = segments(Round::new(&state, read.next).take(&state, 100));
         assert_eq!(rest, [None, Some((1, 1)), Some((1, 1)), Some((1, 1)), Some((1, 2))]);
 
         store.put(&keys::scrub_checkpoint("a"), "{".into()).await.unwrap();
-        assert_eq!(Checkpoint::read(&store, "a").await, Checkpoint::default());
+        assert_eq!(Checkpoint::read(&store, "a").await.unwrap(), Checkpoint::default());
     }
 
     #[test]

@@ -12,41 +12,28 @@ mod tests;
 
 use std::{collections::VecDeque, time::Duration};
 
-use corpus::{Manifest, ManifestScope};
+use corpus::ManifestScope;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scheduling::{Command, Corpus, PREDECESSORS_FORMAT, State};
 use store::{Store, keys};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use types::{CorpusId, Digest, SegmentOrdinal};
 
 use crate::{
     cluster::Replica,
+    jobs::Failure,
     low_priority::spawn_low_priority,
     metrics::{Metrics, WorkerFeature},
     proposer::Proposer,
 };
 use search::Search;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for the storage requests of one step. Listing the objects of a billion files takes a few minutes.
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(1_800);
-const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of manifests to replace in one poll, which bounds a command to about 80 kB.
 const SEGMENTS_PER_POLL: usize = 1_024;
 /// Number of concurrent storage requests. A manifest takes about 1 MB of memory.
 const CONCURRENT_REQUESTS: usize = 16;
-
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error(transparent)]
-    Store(#[from] store::Error),
-    #[error("the object storage did not respond")]
-    Timeout(#[from] tokio::time::error::Elapsed),
-    #[error("the search failed")]
-    Search(#[from] std::io::Error),
-    #[error(transparent)]
-    Leader(#[from] tonic::Status),
-}
 
 /// A segment, with the manifest that it had when it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +45,7 @@ struct Segment {
 
 /// The progress of one leader.
 #[derive(Default)]
-struct Repair {
+pub(crate) struct Repair {
     search: Search,
     has_listed_storage: bool,
     /// The segments that older workers may have added since the storage was listed.
@@ -67,49 +54,36 @@ struct Repair {
     shared: VecDeque<Segment>,
 }
 
-/// Finds and rebuilds shared segments while this node is the leader.
-pub(crate) async fn poll_loop(replica: &Replica, store: &Store, proposer: &Proposer, metrics: &Metrics) {
-    let mut repair = Repair::default();
-    loop {
-        sleep(POLL_INTERVAL).await;
-        if !replica.raft.is_leader() {
-            repair = Repair::default();
-            continue;
-        }
-        let has_old_workers = metrics.sessions.any_lacks(WorkerFeature::ScopedManifests);
-        if let Err(error) = Box::pin(repair.poll(replica, store, proposer, has_old_workers)).await {
-            tracing::debug!(error = telemetry::chain(&error), "failed to rebuild shared segments; will retry");
-            sleep(RETRY_DELAY).await;
-        }
-    }
-}
-
 impl Repair {
-    async fn poll(
+    /// Finds and rebuilds the next shared segments. Leader only.
+    pub(crate) async fn step(
         &mut self,
         replica: &Replica,
         store: &Store,
         proposer: &Proposer,
-        has_old_workers: bool,
-    ) -> Result<(), Error> {
+        metrics: &Metrics,
+    ) -> Result<(), Failure> {
         if !self.has_listed_storage {
             replica.ensure_leader().await?; // so that the state has every corpus
         }
         let (_, state) = replica.view.clone_state();
-        self.search_state(&state, has_old_workers).await?;
+        self.search_state(&state, metrics.sessions.any_lacks(WorkerFeature::ScopedManifests)).await?;
         // Rebuild first, so that a storage that cannot be listed delays nothing else.
         if !self.shared.is_empty() && proposer.can_propose(PREDECESSORS_FORMAT).await {
             self.rebuild(&state, store, proposer).await?;
         }
-        timeout(STORAGE_TIMEOUT, self.search_storage(&state, store)).await?
+        timeout(STORAGE_TIMEOUT, self.search_storage(&state, store))
+            .await
+            .map_err(|_| Failure::stuck(STORAGE_TIMEOUT))?
     }
 
-    async fn search_state(&mut self, state: &State, has_old_workers: bool) -> Result<(), Error> {
+    async fn search_state(&mut self, state: &State, has_old_workers: bool) -> Result<(), Failure> {
         if self.search.is_current(state) {
             return Ok(());
         }
         let (mut search, state) = (std::mem::take(&mut self.search), state.clone());
-        let (found, search) = spawn_low_priority(move || Ok((search.advance(&state), search))).await?;
+        let searched = spawn_low_priority(move || Ok((search.advance(&state), search))).await;
+        let (found, search) = searched.map_err(|error| format!("the search failed: {error}"))?;
         self.search = search;
         self.shared.extend(found.shared);
         if has_old_workers && self.has_listed_storage {
@@ -118,7 +92,7 @@ impl Repair {
         Ok(())
     }
 
-    async fn search_storage(&mut self, state: &State, store: &Store) -> Result<(), Error> {
+    async fn search_storage(&mut self, state: &State, store: &Store) -> Result<(), Failure> {
         if !self.has_listed_storage {
             self.shared.extend(leftovers::find_all(state, store).await?);
             self.has_listed_storage = true;
@@ -129,7 +103,7 @@ impl Repair {
     }
 
     /// Replaces the manifests of the next shared segments. They leave the queue once a later state shows that.
-    async fn rebuild(&mut self, state: &State, store: &Store, proposer: &Proposer) -> Result<(), Error> {
+    async fn rebuild(&mut self, state: &State, store: &Store, proposer: &Proposer) -> Result<(), Failure> {
         self.shared.retain(|segment| segment.corpus_in(state).is_some());
         let count = self.shared.len().min(SEGMENTS_PER_POLL);
         let mut batch: Vec<_> = self.shared.iter().take(count).copied().collect();
@@ -139,7 +113,8 @@ impl Repair {
         for segments in batch.chunk_by(|a, b| a.corpus == b.corpus) {
             let id = segments[0].corpus;
             let Some(corpus) = state.corpus(id).filter(|_| state.is_corpus_writable(id)) else { continue };
-            let manifests = timeout(STORAGE_TIMEOUT, copy_manifests(store, corpus, segments)).await??;
+            let manifests = timeout(STORAGE_TIMEOUT, copy_manifests(store, corpus, segments)).await;
+            let manifests = manifests.map_err(|_| Failure::stuck(STORAGE_TIMEOUT))??;
             if !manifests.is_empty() {
                 let segments = manifests.len();
                 proposer.propose(Command::ReplaceManifests { corpus: id, manifests }, None).await?;
@@ -172,8 +147,7 @@ async fn copy_manifests(
 /// if the manifest is lost and a listing has yet to repair it.
 async fn copy_manifest(store: &Store, corpus: &Corpus, segment: Segment) -> Result<Option<Digest>, store::Error> {
     let scope = ManifestScope::new(&corpus.key, &corpus.spec.url, corpus.created_at);
-    let stored = store.get_optional(&keys::manifest(&segment.manifest)).await?;
-    let Some(mut manifest) = stored.and_then(|bytes| Manifest::decode(&segment.manifest, &bytes).ok()) else {
+    let Ok(mut manifest) = objects::manifest(segment.manifest).read(store).await? else {
         // A segment without files needs no manifest, but it must not keep the shared hashes.
         let unused = Digest::of_parts([&segment.manifest.as_bytes()[..], &scope.copy_discriminator().to_le_bytes()]);
         return Ok(corpus.is_all_gone(segment.ordinal).then_some(unused));

@@ -2,7 +2,7 @@
 
 use std::{fs::File, time::UNIX_EPOCH};
 
-use corpus::FileEntry;
+use corpus::{FileEntry, Manifest};
 use scheduling::{Event, Grant, ListingResult, Stamp, Work};
 use types::{CorpusKey, CorpusSpec, Skipped, Timestamp};
 

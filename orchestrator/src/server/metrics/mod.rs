@@ -5,6 +5,7 @@
 mod alerts;
 mod discovery;
 mod feeds;
+mod jobs;
 mod tenancies;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
@@ -48,6 +49,7 @@ impl Collector for NodeCollector {
         raft(&self.0, &mut out)?;
         members(&self.0, &mut out)?;
         state(&self.0, &mut out)?;
+        jobs::encode(&self.0.job_health(None), &mut out)?;
         let labels = [("version", telemetry::build_info())];
         out.family("build_info", "Always 1, with the program's version as a label", &[(labels, 1)])
     }

@@ -154,7 +154,11 @@ Examples:
   dragnet status --cluster 127.0.0.1:7602
   dragnet status --json | jq -r '.attention.items[]?.message'
   dragnet status --json | jq -r '.member.address // empty'")]
-    Status,
+    Status {
+        /// Also list every background job, with its failures and last success
+        #[arg(long)]
+        jobs: bool,
+    },
     /// Administer the cluster: members, leadership, backups and garbage collection
     #[command(subcommand, alias = "clusters")]
     Cluster(cluster::Command),
@@ -213,7 +217,7 @@ impl Command {
             | Self::Receipt(_)
             | Self::Search(_)
             | Self::Sql(_)
-            | Self::Status
+            | Self::Status { .. }
             | Self::Suppression(_)
             | Self::Tenant(_)
             | Self::Token(_)

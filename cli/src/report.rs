@@ -65,6 +65,7 @@ pub fn notify(text: impl fmt::Display) {
 /// Prints a notice from the cluster client to standard error.
 pub fn print_notice(notice: Notice) {
     notify(match notice {
+        Notice::Retrying { cause } => format!("note: retrying: {}", one_line(&cause)),
         Notice::WaitingForLeader { timeout } => {
             format!("note: no leader is reachable; waiting up to {} s", timeout.as_secs())
         }

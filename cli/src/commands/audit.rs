@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::next_message;
+use client::{next_message, text::error_chain};
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -11,7 +11,7 @@ use types::Digest;
 
 use super::Context;
 use crate::{
-    render::{Align, Out, Table, count, utc},
+    render::{Align, Out, Table, count, one_line, utc},
     report::notify,
 };
 
@@ -90,10 +90,11 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let Args { after, follow } = args;
     let mut printer = Printer::new(after, follow);
     let mut last_response: Option<Instant> = None;
-    let mut is_waiting = false;
+    let (mut is_waiting, mut is_failing) = (false, false);
     loop {
         let outcome = printer.print_new_records(ctx).await?;
         printer.flush(matches!(outcome, BatchOutcome::Complete) && !follow, &mut ctx.out)?;
+        let was_failing = std::mem::replace(&mut is_failing, matches!(outcome, BatchOutcome::Failed(_)));
         match outcome {
             BatchOutcome::Complete if !follow => return Ok(()),
             BatchOutcome::Complete => (last_response, is_waiting) = (Some(Instant::now()), false),
@@ -108,7 +109,11 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             }
             BatchOutcome::Moved(message) => bail!(message),
             BatchOutcome::Failed(error) if error.is_rejected() => return Err(error.into()),
-            BatchOutcome::Failed(_) if last_response.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {}
+            BatchOutcome::Failed(error) if last_response.is_some_and(|at| at.elapsed() < RECONNECT_TIMEOUT) => {
+                if !was_failing {
+                    notify(format!("note: retrying: {}", one_line(&error_chain(&error))));
+                }
+            }
             BatchOutcome::Failed(error) => return Err(error.into()),
         }
         sleep(POLL_INTERVAL).await;

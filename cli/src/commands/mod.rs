@@ -109,7 +109,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::User(command) => Box::pin(user::run(command, &mut ctx)).await,
         Command::Receipt(args) => Box::pin(receipt::run(args, &mut ctx)).await,
         Command::Sql(args) => Box::pin(sql::run(args, &mut ctx)).await,
-        Command::Status => Box::pin(status::run(&mut ctx)).await,
+        Command::Status { jobs } => Box::pin(status::run(jobs, &mut ctx)).await,
         Command::Audit(args) => Box::pin(audit::run(args, &mut ctx)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command, &mut ctx)).await,
         Command::Tenant(command) => Box::pin(tenant::run(command, &mut ctx)).await,

@@ -1,5 +1,5 @@
 //! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
-//! failed listings and unscanned files.
+//! failing background jobs, failed listings and unscanned files.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use crate::{
     alerts::{DeliveryState, Destination},
     feeds::{Feed, FeedState},
     findings::incomplete::relevant_hunts,
+    jobs::BackgroundJob,
     names::key_name,
     reads::describe_hold,
     text::{error_chain, plural},
@@ -32,7 +33,7 @@ pub struct Attention {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct AttentionItem {
     pub kind: AttentionKind,
-    /// The name of the destination, of the ruleset, or of the corpus whose listing failed. For unscanned files, the
+    /// The name of the job, destination or ruleset, or of the corpus whose listing failed. For unscanned files, the
     /// ruleset that has the most.
     pub name: String,
     /// The corpus of a failed listing, of held rules or of unscanned files.
@@ -49,6 +50,7 @@ pub struct AttentionItem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AttentionKind {
+    FailingJob,
     FailingDestination,
     HeldFeed,
     HeldRules,
@@ -61,7 +63,7 @@ pub enum AttentionKind {
 }
 
 impl AttentionItem {
-    fn new(kind: AttentionKind, name: &str, message: String) -> Self {
+    pub(crate) fn new(kind: AttentionKind, name: &str, message: String) -> Self {
         Self { kind, name: name.to_owned(), corpus: None, message, count: None }
     }
 }
@@ -70,19 +72,26 @@ impl Cluster {
     /// Returns the tenant's problems. Needs only the viewer role. Fails only if no check could be made.
     pub fn attention(&self) -> BoxFuture<'_, Result<Attention>> {
         Box::pin(async move {
-            let lists = tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false));
-            let (destinations, feeds, corpora, hunts) = match lists {
-                (Err(error), Err(_), Err(_), Err(_)) => return Err(error),
+            let status = self.brief_leader_status("check the background jobs");
+            let lists = tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false), status);
+            let (destinations, feeds, corpora, hunts, status) = match lists {
+                (Err(error), Err(_), Err(_), Err(_), _) => return Err(error),
                 lists => lists,
             };
-            let failures =
-                [destinations.as_ref().err(), feeds.as_ref().err(), corpora.as_ref().err(), hunts.as_ref().err()];
+            let failures = [
+                destinations.as_ref().err(),
+                feeds.as_ref().err(),
+                corpora.as_ref().err(),
+                hunts.as_ref().err(),
+                status.as_ref().err(),
+            ];
             let errors = failures.into_iter().flatten().map(|error: &Error| error_chain(error)).collect();
             let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
             items.extend(feeds.iter().flatten().flat_map(of_feed));
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
             items.extend(of_hunts(hunts.unwrap_or_default()));
+            items.extend(status.iter().flat_map(BackgroundJob::list).filter_map(|job| job.problem()));
             items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
             Ok(Attention { items, errors })
         })

@@ -18,6 +18,7 @@ use crate::{
     notice::NoticeHandler,
     site::require_all_cells,
     stream::{ChunkBuffer, next_message},
+    text::error_chain,
 };
 
 /// Default request timeout. It is long enough for several elections. A cluster that still has no leader after this time
@@ -72,7 +73,10 @@ impl Cluster {
 
     /// Passes non-fatal events to `handler`. By default they are discarded.
     pub fn with_notice_handler(self, handler: impl Fn(Notice) + Send + Sync + 'static) -> Self {
-        Self { notices: NoticeHandler(Arc::new(handler)), ..self }
+        let handler = Arc::new(handler);
+        let notices = NoticeHandler(handler.clone());
+        let on_retry = move |status: &Status| handler(Notice::Retrying { cause: error_chain(status) });
+        Self { leader: self.leader.with_retry_handler(on_retry), notices, ..self }
     }
 
     pub(crate) fn notify(&self, notice: Notice) {
@@ -318,16 +322,23 @@ impl Cluster {
     /// Returns the cluster's time, or `None` if its release does not report one.
     pub fn time(&self) -> BoxFuture<'_, Result<Option<Timestamp>>> {
         Box::pin(async move {
+            let time_ms = self.brief_leader_status("get the cluster's time").await?.cluster_time_ms;
+            Ok((time_ms > 0).then_some(Timestamp(time_ms)))
+        })
+    }
+
+    /// Returns the brief status of the leader that serves the tenant, once that leader knows the cluster's time.
+    pub(crate) fn brief_leader_status(&self, operation: &'static str) -> BoxFuture<'_, Result<v1::StatusResponse>> {
+        Box::pin(async move {
             let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string(), ..Default::default() };
             let probe = |channel| async {
                 let status = ClusterClient::new(channel).status(request()).await?.into_inner();
                 if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
-                    return Ok(status.cluster_time_ms);
+                    return Ok(status);
                 }
                 Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
             };
-            let time_ms = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
-            Ok(Some(Timestamp(time_ms.map_err(Error::request("get the cluster's time"))?)).filter(|time| time.0 > 0))
+            self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await.map_err(Error::request(operation))
         })
     }
 
@@ -405,6 +416,17 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn retried_call_reports_its_cause_once() {
+        let (sender, notices) = std::sync::mpsc::channel();
+        let cluster = Cluster::new(vec!["127.0.0.1:1".to_owned()], Tenant::default())
+            .with_notice_handler(move |notice| sender.send(format!("{notice:?}")).unwrap());
+        let failures = std::sync::Mutex::new(vec![protocol::client::failing("the bucket is down"); 3]);
+        let call = |_| std::future::ready(failures.lock().unwrap().pop().map_or(Ok(()), Err));
+        cluster.call(PUSH_TIMEOUT, call).await.unwrap();
+        assert_eq!(Vec::from_iter(notices.try_iter()), [r#"Retrying { cause: "the bucket is down" }"#]);
+    }
 
     #[test]
     fn requests_can_run_on_a_multithreaded_runtime() {

@@ -36,6 +36,7 @@ pub mod feeds;
 pub mod files;
 pub mod findings;
 pub mod hosts;
+pub mod jobs;
 pub mod locate;
 pub mod look_up;
 mod members;

@@ -7,6 +7,8 @@ use crate::Error;
 /// A non-fatal event during a call.
 #[derive(Debug)]
 pub enum Notice {
+    /// A call has been failing for a few seconds, and is retried until its timeout.
+    Retrying { cause: String },
     /// A watch found no leader. It keeps retrying until `timeout` has elapsed.
     WaitingForLeader { timeout: Duration },
     /// No cell currently serves the watched tenant. The watch keeps retrying until `timeout` has elapsed.

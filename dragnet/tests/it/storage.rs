@@ -243,3 +243,44 @@ fn new_version_does_not_need_the_previous_sources_or_findings() {
         assert_eq!(rows[0]["n"], 3, "without {lost}");
     }
 }
+
+#[test]
+fn unreadable_object_fails_the_scrub_until_it_can_be_read() {
+    let fixture = Fixture::new("1h");
+    let (cluster, object) = (&fixture.cluster, fixture.only_object("findings"));
+    let problems = || cluster.objects(&["status"])[0]["attention"]["items"].clone();
+    assert!(cluster.ok(&["status"]).contains("all healthy"));
+    let (intact, link) = (cluster.dir.path().join("intact"), cluster.dir.path().join("link"));
+    fs::copy(&object, &intact).unwrap();
+    std::os::unix::fs::symlink(&object, &link).unwrap();
+    fs::rename(link, &object).unwrap();
+
+    eventually("the scrub needs attention", || problems()[0]["name"] == "scrub");
+    let scrub = || {
+        let status = cluster.objects(&["status"]);
+        status[0]["jobs"].as_array().unwrap().iter().find(|job| job["name"] == "scrub").unwrap().clone()
+    };
+    let first = scrub();
+    eventually("it fails again", || scrub()["failures"] != first["failures"]);
+    assert_eq!(scrub()["last_success_at"], first["last_success_at"], "other objects do not make up for it");
+    let text = cluster.ok(&["status", "--jobs"]);
+    for expected in
+        ["  background job scrub of node 1 is failing: ", "findings/", "jobs     scrub of", "\naudit_archive "]
+    {
+        assert!(text.contains(expected), "{text}");
+    }
+
+    fs::rename(intact, &object).unwrap();
+    eventually("the scrub recovers", || scrub()["error"].is_null() && problems()[0].is_null());
+}
+
+#[test]
+fn failed_garbage_collection_names_its_cause_and_is_not_repeated() {
+    let fixture = Fixture::new("1h");
+    fs::write(fixture.objects.join("litter"), "").unwrap();
+    fs::write(fixture.only_object("findings").with_file_name("9-1-0.parquet"), "garbage").unwrap();
+    let output = fixture.cluster.run(&["cluster", "gc", "--older-than", "1h"]);
+    let error = stderr(&output);
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("litter") && !error.contains("retrying"), "{error}");
+}

@@ -51,7 +51,7 @@ test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
 
 test("shows each role its part of the overview", async ({ page, signIn, checkAccessibility }) => {
   const sections = page.getByRole("main").getByRole("heading", { level: 2 });
-  const shared = ["Corpora", "Workers", "Members", "Datasets"];
+  const shared = ["Corpora", "Workers", "Members", "Datasets", "Background jobs"];
   await signIn();
   await expect(sections).toHaveText([
     "Needs attention",
@@ -99,6 +99,19 @@ test("lists what needs attention, and the checks that failed", async ({ page, si
   await expect(table.getByRole("link").first()).toHaveAttribute("href", "/alerts/siem?tenant=default");
   await expect(table.getByRole("link").last()).toHaveAttribute("href", "/feeds/community?tenant=default");
   await expect(page.getByText("Failed to list the hunts")).toBeVisible();
+});
+
+test("lists a failing background job first", async ({ page, signIn }) => {
+  await page.route("**/overview", async (route) => {
+    const json = await (await route.fetch()).json();
+    Object.assign(json.jobs.at(-1), { failures: 2, last_success_at: null, error: "403 Forbidden" });
+    await route.fulfill({ json });
+  });
+  await signIn();
+  const jobs = page.getByRole("region", { name: "Background jobs" }).getByRole("listitem");
+  await expect(jobs.first()).toContainText(/2 failures · No success yet.*403 Forbidden/);
+  await expect(jobs.filter({ hasText: "storage_probe" })).toContainText("OK");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
 test("warns before the token that sends a corpus's events expires", async ({ page, signIn, checkAccessibility }) => {

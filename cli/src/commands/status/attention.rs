@@ -3,6 +3,7 @@
 use client::{
     Cluster,
     attention::{Attention, AttentionItem, AttentionKind},
+    jobs::BackgroundJob,
     text::error_chain,
 };
 use protocol::v1;
@@ -11,14 +12,16 @@ use super::TENANT_TIMEOUT;
 use crate::render::{awaited_datasets, one_line};
 
 /// Returns the tenant's problems. A failure or a timeout is listed as an error, so that it does not look as if all
-/// were well.
-pub(super) async fn read(cluster: &Cluster) -> Attention {
-    let error = match tokio::time::timeout(TENANT_TIMEOUT, cluster.attention()).await {
-        Ok(Ok(attention)) => return attention,
-        Ok(Err(error)) => error_chain(&error),
-        Err(_) => format!("the leader did not respond within {} s", TENANT_TIMEOUT.as_secs()),
+/// were well. `jobs` replace those of the tenant's leader, because they also cover followers and other cells.
+pub(super) async fn read(cluster: &Cluster, jobs: &[BackgroundJob]) -> Attention {
+    let failed = |error| Attention { items: Vec::new(), errors: vec![error] };
+    let Attention { items, errors } = match tokio::time::timeout(TENANT_TIMEOUT, cluster.attention()).await {
+        Ok(Ok(attention)) => attention,
+        Ok(Err(error)) => failed(error_chain(&error)),
+        Err(_) => failed(format!("the leader did not respond within {} s", TENANT_TIMEOUT.as_secs())),
     };
-    Attention { items: Vec::new(), errors: vec![error] }
+    let others = items.into_iter().filter(|item| item.kind != AttentionKind::FailingJob);
+    Attention { items: jobs.iter().filter_map(BackgroundJob::problem).chain(others).collect(), errors }
 }
 
 /// Returns the tenant's hunts, or none if the request fails. [`read`] makes the same request and reports its failure.
@@ -43,6 +46,7 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 /// Returns the command that shows the details of a problem.
 fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
     match kind {
+        AttentionKind::FailingJob => "status --jobs".to_owned(),
         AttentionKind::FailingDestination | AttentionKind::DestinationApproval => format!("alerts show {name}"),
         AttentionKind::HeldFeed
         | AttentionKind::FailingFeed

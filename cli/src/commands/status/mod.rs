@@ -3,6 +3,7 @@
 mod attention;
 mod background;
 mod clocks;
+mod jobs;
 mod survey;
 
 use std::{
@@ -11,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use client::{RuleFailures, alerts::Destination, site::check_missing_cells};
+use client::{RuleFailures, alerts::Destination, jobs::BackgroundJob, site::check_missing_cells};
 use protocol::v1;
 use serde::Serialize;
 use types::Digest;
@@ -116,7 +117,7 @@ struct Session<'a> {
     clock_skew_ms: Option<i64>,
 }
 
-pub(super) async fn run(ctx: &mut Context) -> Result<()> {
+pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
     let started_ms = service::clock::unix_millis();
     let Survey { responses, reachable_by_leader, missing_cells } = survey::run(&ctx.cluster).await;
     let surveyed_ms = started_ms..=service::clock::unix_millis();
@@ -136,13 +137,14 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         );
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
+    let jobs = jobs::list(&responses, reference);
     let summary = summary(reference, &rows);
     let client_clock_skew_ms = summary.time_ms.map(|time_ms| clocks::client_skew_ms(&surveyed_ms, time_ms));
     let summary = Summary { missing_cells, client_clock_skew_ms, ..summary };
     let (destinations, attention, hunts, background) = if summary.leader_answers {
         let (destinations, attention, hunts, background) = tokio::join!(
             destinations(ctx),
-            attention::read(&ctx.cluster),
+            attention::read(&ctx.cluster, &jobs),
             attention::hunts(&ctx.cluster),
             background::read(&ctx.cluster)
         );
@@ -151,7 +153,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         (Vec::new(), None, Vec::new(), Vec::new())
     };
     if ctx.out.is_json() {
-        let mut cluster = serde_json::json!({ "cluster": &summary, "attention": attention });
+        let mut cluster = serde_json::json!({ "cluster": &summary, "attention": attention, "jobs": jobs });
         if !destinations.is_empty() {
             cluster["destinations"] = destinations.iter().map(alerts::view::to_json).collect();
         }
@@ -166,7 +168,11 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         rows.iter().try_for_each(|row| ctx.out.value(&serde_json::json!({ "member": row })))?;
     } else {
         attention.iter().flat_map(|it| attention::lines(it, &hunts)).try_for_each(|line| ctx.out.line(line))?;
-        show(&summary, &destinations, &background, &rows, &mut ctx.out)?;
+        show(&summary, &destinations, &background, &jobs, &rows, &mut ctx.out)?;
+        if lists_jobs {
+            ctx.out.line("")?;
+            ctx.out.line(jobs::table(&jobs, summary.time_ms))?;
+        }
     }
     match (summary.leader_id, summary.leader_answers) {
         (Some(_), true) => Ok(check_missing_cells(summary.missing_cells)?),
@@ -356,6 +362,7 @@ fn show(
     summary: &Summary<'_>,
     destinations: &[Destination],
     background: &[background::Work],
+    jobs: &[BackgroundJob],
     rows: &[Row],
     out: &mut Out,
 ) -> Result<()> {
@@ -391,6 +398,7 @@ fn show(
         plural(summary.listings, "listing")
     ))?;
     background.iter().try_for_each(|work| out.line(work.line()))?;
+    jobs::lines(jobs, summary.time_ms).iter().try_for_each(|line| out.line(one_line(line)))?;
     if let Some(failures) = &summary.without_some_rules {
         out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
     }

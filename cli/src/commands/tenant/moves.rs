@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use client::text::error_chain;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use protocol::v1::{self, MoveStage};
 use tokio::time::{Instant, sleep};
@@ -11,7 +12,7 @@ use types::{Name, Tenant};
 use super::{call, fetch_tenant, row};
 use crate::{
     commands::Context,
-    render::{Out, bytes, plural},
+    render::{Out, bytes, one_line, plural},
     report::notify,
     signals::Interrupt,
 };
@@ -109,15 +110,21 @@ async fn send(args: &Args, ctx: &Context) -> Result<v1::TenantMove> {
 async fn follow(tenant: &Tenant, mut state: v1::TenantMove, ctx: &mut Context) -> Result<v1::TenantMove> {
     let mut display = MoveProgress::new(&ctx.out);
     let (mut responded_at, mut reported_at) = (Instant::now(), Some(Instant::now()));
+    let mut is_failing = false;
     while !is_finished_or_held(&state) {
         display.show(&state, &mut ctx.out)?;
         sleep(POLL_INTERVAL).await;
         let placed = match fetch_tenant(ctx, tenant).await {
             Ok(placed) => placed,
-            Err(_) if responded_at.elapsed() < OUTAGE_TIMEOUT => continue,
+            Err(error) if responded_at.elapsed() < OUTAGE_TIMEOUT => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    notify(format!("note: retrying: {}", one_line(&error_chain(&*error))));
+                }
+                continue;
+            }
             Err(error) => return Err(error.context("the move continues, but its progress cannot be read")),
         };
-        responded_at = Instant::now();
+        (responded_at, is_failing) = (Instant::now(), false);
         let next = match placed.r#move.filter(|next| next.epoch == state.epoch) {
             Some(next) => next,
             // A later move has replaced the record of this one.

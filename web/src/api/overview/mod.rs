@@ -4,7 +4,7 @@ mod types;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use client::{Cluster, attention::Attention, names::key_name, text::plural};
+use client::{Cluster, attention::Attention, jobs::BackgroundJob, names::key_name, text::plural};
 use protocol::v1::{self, site_client::SiteClient};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -24,7 +24,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 /// List what needs attention
 ///
-/// Returns failing destinations, held and failing feeds, waiting approvals, failed listings and unscanned files.
+/// Returns failing jobs, destinations and feeds, held updates, waiting approvals, failed listings and unscanned files.
 #[utoipa::path(get, path = "/tenants/{tenant}/attention", operation_id = "get_attention", tag = "cluster",
     responses((status = 200, description = "The problems, most urgent first", body = Attention)))]
 async fn get_attention(scope: Scope) -> Result<Json<Attention>, ApiError> {
@@ -47,6 +47,7 @@ async fn get(scope: Scope) -> Result<Json<Overview>, ApiError> {
         members: (!status.router).then(|| status.members.iter().map(member).collect()),
         datasets: datasets(corpora),
         cells: None,
+        jobs: BackgroundJob::list(&status),
         warnings: warnings(&status),
     };
     let is_scaled_to_zero = status.autoscaled && status.worker_demand == 0;

@@ -1,5 +1,6 @@
 //! The response that describes a cluster or a site.
 
+use client::jobs::BackgroundJob;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -21,6 +22,8 @@ pub(crate) struct Overview {
     /// The cells of the site. Null unless the server is behind a router.
     #[schema(required)]
     pub(crate) cells: Option<Vec<OverviewCell>>,
+    /// The background jobs of the leader that serves the tenant.
+    pub(crate) jobs: Vec<BackgroundJob>,
     /// Problems that need attention, such as unavailable storage.
     pub(crate) warnings: Vec<String>,
 }

@@ -13,7 +13,8 @@ type Item = Schemas["AttentionItem"];
 const destinationPage = ({ name }: Item) => `/alerts/${name}`;
 const feedPage = ({ name }: Item) => `/feeds/${name}`;
 
-const KINDS: Record<Item["kind"], { label: string; tone: Tone; page: (item: Item) => string }> = {
+const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Item) => string }> = {
+  failing_job: { label: "Failing job", tone: "danger" },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
   held_feed: { label: "Held update", tone: "warning", page: feedPage },
   held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
@@ -66,9 +67,15 @@ function Row({ item }: { item: Item }) {
         <Badge tone={tone}>{label}</Badge>
       </th>
       <td className="fill">
-        <Link className="row-link" to={page(item)}>
-          {describe(item.message)}
-        </Link>
+        {page ? (
+          <Link className="row-link" to={page(item)}>
+            {describe(item.message)}
+          </Link>
+        ) : (
+          <a className="row-link" href="#cluster">
+            {describe(item.message)}
+          </a>
+        )}
       </td>
       <td className="num muted">{pending > 0 && plural(pending, "pending alert")}</td>
     </tr>

@@ -1,10 +1,10 @@
-// Shows the workers, members, cells and datasets that serve the tenant.
+// Shows the workers, members, cells, datasets and background jobs that serve the tenant.
 
 import type { ReactNode } from "react";
 
 import type { Schemas } from "../api/client";
 import { formatCount, plural } from "../lib/format";
-import { Badge, Card, Text, type Tone } from "../ui";
+import { Badge, Card, Text, Time, type Tone } from "../ui";
 
 const ROLES = { leader: "Leader", follower: "Follower", learner: "Learner" };
 
@@ -15,7 +15,9 @@ interface Item {
   problems?: string[];
 }
 
-export function ClusterCards({ overview: { workers, members, cells, datasets } }: { overview: Schemas["Overview"] }) {
+export function ClusterCards({ overview }: { overview: Schemas["Overview"] }) {
+  const { workers, members, cells, datasets, jobs } = overview;
+  const failingFirst = [...jobs.filter(({ error }) => error), ...jobs.filter(({ error }) => !error)];
   return (
     <>
       <StatusCard
@@ -29,6 +31,11 @@ export function ClusterCards({ overview: { workers, members, cells, datasets } }
         title="Datasets"
         items={datasets.map(datasetItem)}
         empty="No corpus enriches its findings with a dataset."
+      />
+      <StatusCard
+        title="Background jobs"
+        items={failingFirst.map(jobItem)}
+        empty="The leader does not report its jobs."
       />
     </>
   );
@@ -57,6 +64,27 @@ function cellItem({ name, kind, error, tenants }: Schemas["OverviewCell"]): Item
 
 function datasetItem({ name, corpora, warnings }: Schemas["OverviewDataset"]): Item {
   return { name, tone: warnings.length > 0 ? "warning" : "success", detail: corpora.join(", "), problems: warnings };
+}
+
+function jobItem({ name, cell, last_success_at, failures, error }: Schemas["BackgroundJob"]): Item {
+  const detail = (
+    <>
+      {failures > 0 && `${plural(failures, "failure")} · `}
+      {last_success_at ? (
+        <>
+          OK <Time value={last_success_at} />
+        </>
+      ) : (
+        "No success yet"
+      )}
+    </>
+  );
+  return {
+    name: cell ? `${cell}/${name}` : name,
+    tone: error ? "danger" : "success",
+    detail,
+    problems: error ? [error] : [],
+  };
 }
 
 function StatusCard({ title, items, empty }: { title: string; items: Item[]; empty: string }) {

@@ -48,7 +48,7 @@ export function OverviewPage() {
       ))}
       <Query query={all}>{(data) => <Tenant {...data} backlog={overview.data?.backlog} />}</Query>
       {all.data && (
-        <div className="overview-cards">
+        <div id="cluster" className="overview-cards">
           <Query query={{ ...overview, error: all.error ? null : overview.error }}>
             {(data) => <ClusterCards overview={data} />}
           </Query>

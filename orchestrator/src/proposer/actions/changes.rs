@@ -238,7 +238,7 @@ pub(super) fn list(items: impl IntoIterator<Item: Display>) -> String {
 #[cfg(test)]
 mod tests {
     use scheduling::RulesetState;
-    use types::{CorpusKey, RulesetKey};
+    use types::{ArchiveLimits, CorpusKey, CorpusSpec, RulesetKey};
 
     use super::*;
     use crate::testing::fixtures::state_with;

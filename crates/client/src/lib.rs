@@ -24,7 +24,6 @@
 
 pub mod alerts;
 pub mod attention;
-mod blocking;
 mod changes;
 mod cluster;
 pub mod corpora;

@@ -8,9 +8,10 @@ use protocol::{
     Channel, MAX_MESSAGE_BYTES,
     v1::{self, policy_client::PolicyClient},
 };
+use service::task::blocking;
 use types::{FindingPolicy, Overrides, Suppression, SuppressionId, SuppressionTarget, Timestamp, check_reason};
 
-use crate::{Cluster, Error, ErrorKind, Result, blocking::blocking};
+use crate::{Cluster, Error, ErrorKind, Result};
 
 /// A tenant's suppressions, rule overrides and host patterns at one point in time. Cheap to clone. The default is empty.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +51,7 @@ impl Policy {
         let matcher = if now >= self.now && self.matcher.is_current(&content, now) {
             Arc::clone(&self.matcher)
         } else {
-            Arc::new(blocking(move || Matcher::new(content, now)).await?)
+            Arc::new(blocking(move || Matcher::new(content, now)).await)
         };
         Ok(Self { digest, now, matcher, hosts })
     }

@@ -8,12 +8,12 @@ use protocol::{
     client::Error as CallError,
     v1::{self, rules_client::RulesClient},
 };
+use service::task::blocking;
 use tonic::Response;
 use types::{Name, RulesetArtifact};
 
 use crate::{
     Cluster, Error, ErrorKind, Result,
-    blocking::blocking,
     cluster::{PUSH_TIMEOUT, REQUEST_TIMEOUT},
     stream::{ChunkBuffer, next_message},
 };
@@ -110,7 +110,7 @@ impl Cluster {
 }
 
 pub(crate) async fn decode_artifact(ruleset: &Name, bytes: Vec<u8>) -> Result<RulesetArtifact> {
-    let artifact = blocking(move || serde_json::from_slice::<RulesetArtifact>(&bytes)).await?;
+    let artifact = blocking(move || serde_json::from_slice::<RulesetArtifact>(&bytes)).await;
     artifact.map_err(|source| Error::DecodeRuleset { ruleset: ruleset.clone(), source })
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
+use service::task::blocking;
 use types::{Name, RuleRef, RulesetArtifact, check_reason};
 
 use super::{BlockedRevision, Feed, HeldReview, PollOutcome};
 use crate::{
-    Cluster, Error, ErrorKind, Result, blocking::blocking, findings::RuleCatalog, names::has_name,
-    overrides::RuleChange, rules::decode_artifact,
+    Cluster, Error, ErrorKind, Result, findings::RuleCatalog, names::has_name, overrides::RuleChange,
+    rules::decode_artifact,
 };
 
 /// Minimum length of an abbreviated revision, as the leader requires it.
@@ -49,7 +50,7 @@ impl Cluster {
             let (_, after) = self.read_held(ruleset, held).await?;
             let exists = self.rulesets().await?.iter().any(|it| has_name(it.key.as_ref(), ruleset.as_str()));
             let before = if exists { Some(self.read_artifact(ruleset, None).await?.1) } else { None };
-            Ok(HeldUpdate { revision: held.revision.clone(), files: blocking(move || compare(before, after)).await? })
+            Ok(HeldUpdate { revision: held.revision.clone(), files: blocking(move || compare(before, after)).await })
         })
     }
 
@@ -70,7 +71,7 @@ impl Cluster {
             let feed = self.feed(ruleset).await?;
             let held = named_revision(held(&feed), revision)?;
             let (review, artifact) = self.read_held(ruleset, held).await?;
-            let rules = rules_to_disable(without, review, &blocking(move || RuleCatalog::of(artifact)).await?)?;
+            let rules = rules_to_disable(without, review, &blocking(move || RuleCatalog::of(artifact)).await)?;
             self.change_rules(ruleset, &rules, RuleChange::Disable { reason }).await?;
             match self.poll_feed(ruleset, Some(&held.revision)).await {
                 Ok((outcome, feed)) => Ok((outcome, feed, rules)),

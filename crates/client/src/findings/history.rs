@@ -6,10 +6,11 @@ use findings::{Finding, FindingId};
 use futures::future::{BoxFuture, join_all};
 use protocol::v1;
 use serde::Serialize;
+use service::task::blocking;
 use types::{Digest, Name, RuleRef, RulesetArtifact};
 
 use super::is_lost_object;
-use crate::{Cluster, Result, blocking::blocking, next_message};
+use crate::{Cluster, Result, next_message};
 
 /// Number of objects that are fetched at once.
 const CONCURRENT_READS: usize = 8;
@@ -55,7 +56,7 @@ impl RuleCatalog {
     pub fn read<'a>(cluster: &'a Cluster, ruleset: &'a Name, version: Option<u32>) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
             let (_, artifact) = cluster.read_artifact(ruleset, version).await?;
-            blocking(move || Self::of(artifact)).await
+            Ok(blocking(move || Self::of(artifact)).await)
         })
     }
 
@@ -123,5 +124,5 @@ async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: Findi
         bytes => bytes?,
     };
     // Nothing repairs a replaced object, so a damaged one counts as deleted.
-    blocking(move || findings::decode(bytes.into()).ok()?.into_iter().find(|finding| finding.id() == id)).await
+    Ok(blocking(move || findings::decode(bytes.into()).ok()?.into_iter().find(|finding| finding.id() == id)).await)
 }

@@ -20,10 +20,10 @@ use rustix::{
     },
 };
 use tokio::time::Instant;
-use types::Cause;
+use types::{Cause, Lock as _};
 
 use crate::{
-    POLL_INTERVAL, Server, Verdict, lock,
+    POLL_INTERVAL, Server, Verdict,
     request::{Command, StreamError, read_command, read_stream},
     slot::Job,
 };
@@ -80,7 +80,7 @@ fn write_replies(socket: &OwnedFd, replies: Receiver<String>, unanswered: &Recei
             let _ = shutdown(socket, Shutdown::Both); // ends the reading thread, unless the socket has failed anyway
             return;
         }
-        *lock(answered) += u64::from(unanswered.recv().is_ok());
+        *answered.locked() += u64::from(unanswered.recv().is_ok());
     }
 }
 
@@ -131,7 +131,7 @@ impl Requests<'_, '_> {
                 Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 received => return Ok(!received?.is_empty()),
             }
-            if *lock(self.answered) < requests {
+            if *self.answered.locked() < requests {
                 idle_since = Instant::now();
             }
             if self.server.is_stopping() || idle_since.elapsed() >= self.server.config.client_timeout {

@@ -21,7 +21,7 @@ pub use verdict::{Rules, Ruleset, Verdict};
 use std::{
     io,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock,
         mpsc::{channel, sync_channel},
     },
     thread,
@@ -30,6 +30,7 @@ use std::{
 
 use scanner::{Launcher, wire::Unpack};
 use tokio::time::Instant;
+use types::Lock as _;
 
 use slot::Slot;
 
@@ -69,7 +70,7 @@ impl Server {
 
     /// Replaces the rules. Without rules, every stream gets an error.
     pub fn set_rules(&self, rules: Option<Rules>) {
-        *lock(&self.rules) = rules;
+        *self.rules.locked() = rules;
     }
 
     /// Makes [`Server::serve`] return once it has answered the requests that have arrived or begun.
@@ -110,7 +111,7 @@ impl Server {
     }
 
     fn rules(&self) -> Option<Rules> {
-        lock(&self.rules).clone()
+        self.rules.locked().clone()
     }
 
     fn is_stopping(&self) -> bool {
@@ -120,8 +121,4 @@ impl Server {
     fn takes_requests(&self) -> bool {
         self.stopped_at.get().is_none_or(|stopped_at| stopped_at.elapsed() < GRACE_PERIOD)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

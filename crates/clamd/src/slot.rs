@@ -12,9 +12,9 @@ use scanner::{
     driver::{Driver, Event, Exit, ExitCause, Limits, ScanInput},
     wire::{HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
-use types::Cause;
+use types::{Cause, Lock as _};
 
-use crate::{POLL_INTERVAL, Rules, Ruleset, Server, Verdict, connection::Reply, lock};
+use crate::{POLL_INTERVAL, Rules, Ruleset, Server, Verdict, connection::Reply};
 
 const PROGRAM: ProgramId = ProgramId(1);
 
@@ -42,7 +42,7 @@ impl<'s> Slot<'s> {
     pub(crate) fn run(mut self, jobs: &Mutex<Receiver<Job>>) {
         // This only saves the first job some time. That job tries again, and reports a failure.
         let _ = self.server.rules().map(|rules| self.load(&rules));
-        for job in std::iter::from_fn(|| lock(jobs).recv().ok()).filter(|job| !job.reply.is_abandoned()) {
+        for job in std::iter::from_fn(|| jobs.locked().recv().ok()).filter(|job| !job.reply.is_abandoned()) {
             let verdict = match self.server.rules() {
                 None => Verdict::incomplete(Cause::NoRules, "the rules are not available"),
                 // The scanner may have died for another reason than this stream, so try twice.

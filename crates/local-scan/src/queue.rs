@@ -6,6 +6,7 @@ use std::{
 };
 
 use scanner::wire::{MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
+use types::Lock as _;
 
 use crate::{ListedFile, ListingTotals};
 
@@ -58,7 +59,7 @@ impl Queue {
 
     /// Adds a file, blocking while the queue is full. Returns `false` if the queue has been stopped.
     pub fn put(&self, file: ListedFile) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         while state.files.len() >= MAX_QUEUED && !state.stopped {
             state = self.wait(state);
         }
@@ -77,7 +78,7 @@ impl Queue {
     ///
     /// The first batches are small, so that even a few files are spread over all cores.
     pub(crate) fn take(&self, wait: bool) -> Vec<QueuedFile> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         while wait && state.files.is_empty() && !state.closed && !state.stopped {
             state = self.wait(state);
         }
@@ -102,11 +103,11 @@ impl Queue {
     }
 
     pub(crate) fn listed(&self) -> ListingTotals {
-        self.lock().listed
+        self.state.locked().listed
     }
 
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.closed = true;
         state.listed.is_complete = !state.stopped;
         drop(state);
@@ -114,13 +115,13 @@ impl Queue {
     }
 
     pub(crate) fn stop(&self) {
-        self.lock().stopped = true;
+        self.state.locked().stopped = true;
         self.changed.notify_all();
     }
 
     /// Returns whether the scan has been cancelled or has failed.
     pub fn is_stopped(&self) -> bool {
-        self.lock().stopped
+        self.state.locked().stopped
     }
 
     pub(crate) fn stop_on_drop(&self) -> StopOnDrop<'_> {
@@ -132,9 +133,5 @@ impl Queue {
         state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         state.waiting -= 1;
         state
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

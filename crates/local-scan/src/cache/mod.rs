@@ -14,13 +14,9 @@ mod programs;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, path::Path, sync::Mutex};
 
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use directory::Directory;
 use pack::Pack;
@@ -52,7 +48,7 @@ impl RuleCache {
 
     /// Serializes the entries that were read or added.
     pub fn export(&self) -> Vec<u8> {
-        let added = self.added();
+        let added = self.added.locked();
         let added = added.iter().map(|(key, value)| (*key, &value[..]));
         pack::encode(&self.packs.iter().flat_map(Pack::used_entries).chain(added).collect())
     }
@@ -61,14 +57,10 @@ impl RuleCache {
     /// directory's size limit.
     pub fn save(&self) {
         let Some(directory) = &self.directory else { return };
-        let is_saved = !self.added().is_empty() && directory.write(&self.export(), &self.packs).is_ok();
+        let is_saved = !self.added.locked().is_empty() && directory.write(&self.export(), &self.packs).is_ok();
         if !is_saved {
             self.packs.iter().for_each(Pack::touch_if_used);
         }
-    }
-
-    fn added(&self) -> MutexGuard<'_, BTreeMap<Digest, Vec<u8>>> {
-        self.added.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -78,6 +70,6 @@ impl rules::Cache for RuleCache {
     }
 
     fn insert(&self, key: Digest, value: Vec<u8>) {
-        self.added().insert(key, value);
+        self.added.locked().insert(key, value);
     }
 }

@@ -3,15 +3,12 @@
 //! One run records which units its files needed. The scanners of the next compile those before they read any file, and
 //! later runs load the result. A scanned file therefore cannot forge a cached program, even if it exploits its scanner.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Mutex};
 
 use engine::{Preload, SavedProgram};
 use rules::{Cache as _, EncodedUnits};
 use scanner::wire::UnitCost;
-use types::{Digest, Engine};
+use types::{Digest, Engine, Lock as _};
 
 use super::RuleCache;
 
@@ -50,17 +47,17 @@ impl ProgramCache {
 
     /// Records the programs that a scanner compiled before it read any file.
     pub(crate) fn record_compiled(&self, compiled: Vec<SavedProgram>) {
-        self.observed().compiled = compiled;
+        self.observed.locked().compiled = compiled;
     }
 
     pub(crate) fn record_costs(&self, costs: &[UnitCost]) {
-        let times = &mut self.observed().times;
+        let times = &mut self.observed.locked().times;
         costs.iter().for_each(|cost| *times.entry(cost.unit_index).or_default() += u128::from(cost.time_ns));
     }
 
     /// Stores what the next run should preload.
     pub(crate) fn save(&self) {
-        let Observed { compiled, times } = std::mem::take(&mut *self.observed());
+        let Observed { compiled, times } = std::mem::take(&mut *self.observed.locked());
         let Preload { units, programs } = &self.preload;
         let next = match renewed(units, &times) {
             Some(units) => Some(Preload { units, programs: Vec::new() }),
@@ -71,10 +68,6 @@ impl ProgramCache {
             self.cache.insert(self.key, bytes);
         }
         self.cache.save();
-    }
-
-    fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -29,6 +29,7 @@ impl cluster_server::Cluster for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         let (caller, v1::StatusRequest { brief, tenant: _, without_digests }) = admit(request)?;
         let mut status = views::status(Arc::clone(&self.0), brief, without_digests, caller.tenant().cloned()).await?;
+        Redactor::new(&caller).jobs(&mut status.jobs);
         if let Some(gaps) = &mut status.gaps {
             Redactor::new(&caller).status(&self.0.replica.view.clone_state().1, caller.tenant(), gaps);
         }

@@ -70,6 +70,13 @@ impl Redactor {
         }
     }
 
+    /// Hides the errors of background jobs, which include those of estimates.
+    pub(super) fn jobs(self, jobs: &mut [v1::BackgroundJob]) {
+        for error in jobs.iter_mut().filter(|_| self.is_viewer).flat_map(|job| &mut job.error) {
+            "ask an administrator of the cluster for the cause".clone_into(error);
+        }
+    }
+
     /// Hides the rule patterns of a destination that can receive the findings of a report.
     pub(super) fn destination(self, state: &State, tenant: &Tenant, destination: &mut v1::Destination) {
         let Some(filter) = destination.settings.as_mut().and_then(|settings| settings.filter.as_mut()) else { return };
@@ -161,8 +168,10 @@ mod tests {
                 let segment = v1::SegmentExceptions { ruleset, last_error, ..Default::default() };
                 (redactor.exceptions(&state, segment), redactor.error(&state, &key(name), error))
             });
-            ["plain", "secret"].map(|rule| format!("{hunts:?} {gaps:?} {errors:?}").matches(rule).count())
+            let mut jobs = [v1::BackgroundJob { error: Some("secret".to_owned()), ..Default::default() }];
+            redactor.jobs(&mut jobs);
+            ["plain", "secret"].map(|rule| format!("{hunts:?} {gaps:?} {errors:?} {jobs:?}").matches(rule).count())
         };
-        assert_eq!([Redactor::new(&Caller::Anonymous), Redactor::VIEWER].map(mentions), [[7, 7], [7, 0]]);
+        assert_eq!([Redactor::new(&Caller::Anonymous), Redactor::VIEWER].map(mentions), [[7, 8], [7, 0]]);
     }
 }

@@ -5,11 +5,7 @@ use protocol::v1;
 use scheduling::{BlockKind, BlockedRevision, Feed, HeldFile, HeldReview, HeldRule};
 use types::{FeedReport, FeedSource, RulesetKey, mask_for_viewer, mask_keys};
 
-use crate::grpc::outbound::approval;
-
-/// The text shown to the viewer role in place of a feed's failure reason. The real reason may quote rules and name
-/// matching files.
-const HIDDEN_REASON: &str = "the analyst role is required to see the reason";
+use crate::grpc::{outbound::approval, redact::HIDDEN_REASON};
 
 pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
     let error = status.error.as_deref().filter(|_| feed.is_approved());

@@ -107,7 +107,9 @@ fn of_destination(destination: &Destination) -> Option<AttentionItem> {
         DeliveryState::Paused if status.gone_at.is_some() && !settings.paused => {
             (AttentionKind::FailingDestination, "is paused because its receiver responded with 410 Gone".to_owned())
         }
-        DeliveryState::AwaitingApproval => (AttentionKind::DestinationApproval, "is waiting for approval".to_owned()),
+        DeliveryState::AwaitingApproval => {
+            (AttentionKind::DestinationApproval, with_cause("is waiting for approval", status.error.as_deref()))
+        }
         DeliveryState::Paused | DeliveryState::CaughtUp | DeliveryState::Delivering => return None,
     };
     let item = AttentionItem::new(kind, name.as_str(), format!("destination {name} {problem}"));
@@ -214,7 +216,7 @@ mod tests {
         let states = [v1::DeliveryState::Retrying, v1::DeliveryState::Paused, v1::DeliveryState::AwaitingApproval];
         let expected = [
             "FailingDestination Some(3) destination siem is failing: HTTP 500",
-            "DestinationApproval Some(3) destination siem is waiting for approval",
+            "DestinationApproval Some(3) destination siem is waiting for approval: HTTP 500",
         ];
         assert_eq!(summary(states.map(destination).iter().filter_map(of_destination)), expected);
 

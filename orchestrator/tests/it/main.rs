@@ -38,6 +38,7 @@ mod ruleset_costs;
 mod rulesets;
 mod search;
 mod storage_suite;
+mod tag_locations;
 mod tokens;
 mod traces;
 mod triage;

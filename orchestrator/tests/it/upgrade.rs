@@ -16,6 +16,7 @@ use crate::{
     cluster::{Cluster, TIMEOUT, eventually, key},
     faults::{check_complete, script},
     policy::{assign, suppress_hash},
+    tag_locations::Tagger,
     worker::FakeWorker,
 };
 
@@ -59,6 +60,35 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
         cluster.restart(next);
         cluster.wait_for_voters(3).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
+async fn members_of_two_releases_keep_the_location_of_a_tagger() {
+    let previous = env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
+    for has_corpus in [true, false] {
+        let mut tagger = Tagger::start(&previous).await;
+        if tagger.cluster.wait_for_status(0).await.log_format < scheduling::VERDICTS_FORMAT {
+            return;
+        }
+        tagger.replace_corpus("s3://mail").await;
+        let is_bound = tagger.save("id:one", None).await.is_some();
+        if !has_corpus {
+            tagger.remove_corpus().await;
+        }
+        // The earlier release leads again in between, and must keep the location.
+        let current = std::ffi::OsStr::new(env!("CARGO_BIN_EXE_orchestrator"));
+        for program in [current, &previous, current] {
+            assert!(tagger.cluster.stop(0).await.success());
+            tagger.cluster.set_program(program);
+            tagger.cluster.restart(0);
+            tagger.replace_corpus("s3://payroll").await;
+            tagger.save("id:one", None).await;
+        }
+        assert!(tagger.refusal().await.is_some());
+        tagger.replace_corpus("s3://mail").await;
+        assert_eq!(tagger.refusal().await.is_none(), has_corpus || is_bound);
     }
 }
 

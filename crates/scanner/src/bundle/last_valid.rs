@@ -31,13 +31,16 @@ pub(super) fn restore(
     for old in &running.sources {
         let valid = texts.get(&old.namespace).copied().unwrap_or_default();
         let Some((broken, addition)) = missing_part(old, valid, &evidence) else { continue };
-        let source = append(update.engine, &old.namespace, valid, &addition);
-        let (before, after) = (units(update.engine, old), units(update.engine, &source));
+        let source = |text| RulesetSource { namespace: old.namespace.clone(), text };
+        let context = excerpt(valid, &addition);
+        let before = units(update.engine, source(excerpt(&old.text, &addition)));
+        let addition = valid_tail(update.engine, &source(format!("{context}{addition}")), context.len());
+        let after = units(update.engine, source(context + &addition));
         for rule in broken {
             let list = if after.get(rule) == before.get(rule) { &mut rules.kept } else { &mut rules.lost };
             list.push(format!("{}:{rule}", old.namespace));
         }
-        restored.insert(&old.namespace, source);
+        restored.insert(&old.namespace, source(format!("{valid}\n{addition}")));
     }
     if restored.is_empty() {
         return (update, rules);
@@ -70,27 +73,41 @@ fn missing_part<'a>(old: &'a RulesetSource, valid: &str, evidence: &Evidence<'_>
     let present = rules::statements(valid);
     let has_rules = present.iter().any(|it| it.rule().is_some());
     let present: BTreeSet<_> = present.iter().filter_map(name).collect();
-    let (mut broken, mut parts) = (Vec::new(), Vec::new());
-    let (mut needed, mut prefixes) = (BTreeSet::new(), BTreeSet::<&str>::new());
+    let (mut broken, mut parts, mut needed) = (Vec::new(), Vec::new(), Dependencies::default());
     // A rule can refer only to earlier statements.
     for statement in rules::statements(&old.text).iter().rev() {
         let Some(name) = name(statement).filter(|name| !present.contains(name)) else { continue };
         let preceding = &old.text[..statement.range.start];
         let earlier = [Cause::Invalid, Cause::Unreadable].into_iter().find(|it| preceding.ends_with(comment(*it)));
         let cause = statement.rule().and_then(|_| evidence.cause(&old.namespace, name, statement.text, earlier));
-        let is_needed = needed.contains(name)
-            || prefixes.iter().any(|prefix| name.starts_with(prefix))
-            || (!has_rules && matches!(statement.kind, StatementKind::Rule { is_global: true, .. }));
+        let is_needed = needed.contains(name) || (!has_rules && is_global(statement));
         let is_private = statement.text.split_whitespace().take(2).any(|word| word == "private");
         if cause.is_some() || (is_needed && (is_private || statement.rule().is_none())) {
             broken.extend(cause.map(|_| name));
-            needed.extend(statement.names());
-            prefixes.extend(statement.wildcards());
+            needed.add(statement);
             parts.push([cause.map_or("", comment), statement.text, "\n"]);
         }
     }
     broken.reverse();
     (!broken.is_empty()).then(|| (broken, parts.into_iter().rev().flatten().collect()))
+}
+
+/// The names that some rules refer to, directly or by a wildcard prefix.
+#[derive(Default)]
+struct Dependencies<'a> {
+    names: BTreeSet<&'a str>,
+    prefixes: BTreeSet<&'a str>,
+}
+
+impl<'a> Dependencies<'a> {
+    fn add(&mut self, statement: &Statement<'a>) {
+        self.names.extend(statement.names());
+        self.prefixes.extend(statement.wildcards());
+    }
+
+    fn contains(&self, rule: &str) -> bool {
+        self.names.contains(rule) || self.prefixes.iter().any(|prefix| rule.starts_with(prefix))
+    }
 }
 
 /// Returns the name of a rule or of an imported module.
@@ -101,19 +118,43 @@ fn name<'a>(statement: &Statement<'a>) -> Option<&'a str> {
     }
 }
 
-/// Returns the `valid` text, followed by the statements of `addition` that compile there.
-fn append(engine: Engine, namespace: &str, valid: &str, addition: &str) -> RulesetSource {
-    let source = |text| RulesetSource { namespace: namespace.to_owned(), text };
-    let joined = [LoadedSource::from_source(&source(format!("{valid}\n{addition}")))];
-    let dropped: Vec<_> = engine::skip_invalid(engine, &joined, &[]).into_iter().flat_map(|it| it.dropped).collect();
-    if dropped.iter().any(|it| it.range.start < valid.len()) {
-        return source(valid.to_owned());
+fn is_global(statement: &Statement<'_>) -> bool {
+    matches!(statement.kind, StatementKind::Rule { is_global: true, .. })
+}
+
+/// Returns the statements of `text` that `addition` has too, or that affect it. Checking only those keeps one broken
+/// rule from doubling the time that a large file takes to compile.
+fn excerpt(text: &str, addition: &str) -> String {
+    let (added, mut needed) = (rules::statements(addition), Dependencies::default());
+    added.iter().for_each(|statement| needed.add(statement));
+    let (added, mut parts) = (added.iter().filter_map(name).collect::<BTreeSet<_>>(), Vec::new());
+    for statement in rules::statements(text).iter().rev() {
+        // No later rule may join a set that a rule has used.
+        let has_set = statement.text.contains('*') && !statement.wildcards().is_empty();
+        if has_set
+            || is_global(statement)
+            || name(statement).is_some_and(|it| added.contains(it) || needed.contains(it))
+        {
+            needed.add(statement);
+            parts.push([statement.text, "\n"]);
+        }
     }
-    joined[0].without(&dropped, str::to_owned).into_source()
+    parts.into_iter().rev().flatten().collect()
+}
+
+/// Returns the text of `source` from the offset `start`, without the statements that do not compile. Returns none if
+/// they would take earlier statements with them.
+fn valid_tail(engine: Engine, source: &RulesetSource, start: usize) -> String {
+    let loaded = [LoadedSource::from_source(source)];
+    let dropped: Vec<_> = engine::skip_invalid(engine, &loaded, &[]).into_iter().flat_map(|it| it.dropped).collect();
+    if dropped.iter().any(|it| it.range.start < start) {
+        return String::new();
+    }
+    loaded[0].without(&dropped, str::to_owned).text.split_off(start)
 }
 
 /// Returns the unit of each rule. Equal units give equal findings.
-fn units(engine: Engine, source: &RulesetSource) -> BTreeMap<String, Digest> {
-    let units = rules::split_for(engine, vec![source.clone()]).units.into_iter();
+fn units(engine: Engine, source: RulesetSource) -> BTreeMap<String, Digest> {
+    let units = rules::split_for(engine, vec![source]).units.into_iter();
     units.flat_map(|unit| unit.rules.into_iter().map(move |rule| (rule, unit.digest))).collect()
 }

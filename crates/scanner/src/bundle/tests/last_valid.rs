@@ -90,6 +90,10 @@ fn rules_survive_with_what_they_depend_on() {
         assert_keeps(&[("n.yar", &valid)], &[("n.yar", &broken)], "n:marker, n:user");
     }
     assert_keeps(&[("n.yar", &format!("private {MARKER}{user}"))], &[("n.yar", user)], "n:user");
+    let shared = format!("import \"math\" global {OTHER}{MARKER}");
+    let [valid, broken] =
+        ["math.min(1, 2) == 1", "unknown"].map(|it| format!("{shared}rule user {{ condition: marker and {it} }}"));
+    assert_keeps(&[("n.yar", &valid)], &[("n.yar", &broken)], "n:user");
     let of_module = "rule user { condition: math.entropy(0, filesize) > 7 }";
     assert_keeps(&[("n.yar", &format!("import \"math\" {of_module}"))], &[("n.yar", of_module)], "n:user");
 

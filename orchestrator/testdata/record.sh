@@ -3,7 +3,7 @@
 # objects of each kind. Every later release has to open them; see `orchestrator/src/testing/compat.rs` and
 # `scan-worker/tests/it/released.rs`.
 #
-#   record.sh COMMIT    builds the release unless it is cached; it must be 0.4 or later
+#   record.sh COMMIT    builds the release unless it is cached; it must be 0.5 or later
 set -euo pipefail
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -115,16 +115,49 @@ large dragnet suppression add --sha256 "$(sha256sum <"$dir/large/later.txt" | cu
 large dragnet suppression add --ruleset words --rule 'word*' --path '*.gz' --reason 'by rule' --expires 90d
 large dragnet rules disable words noisy --reason 'too many findings'
 large dragnet rules severity words moved:words low --reason 'common'
+large caught_up
 # A YARA-X ruleset, a list of hashes, and a feed whose update is held because it removes most rules.
 other dragnet rules push "$dir/ended" --engine yara-x
 sha256sum <"$dir/odd/letters" | cut -d ' ' -f 1 >"$dir/listed.txt"
 other dragnet rules push "$dir/listed.txt"
 printf 'rule %s { condition: false }\n' a b c >"$dir/served/rules.yar"
-other dragnet feeds add followed --url "http://127.0.0.1:$http_port/rules.yar"
+KEY=example other dragnet feeds add followed --url "http://127.0.0.1:$http_port/rules.yar" --token-header X-Key --token-env KEY
 echo 'rule a { condition: false }' >"$dir/served/rules.yar"
 touch -d '1 minute' "$dir/served/rules.yar" # the server compares whole seconds
 other dragnet feeds poll followed || true
 other caught_up
+# A corpus with hosts, a hash index, queued verdicts and triage events, reports, and a rule that its read budget holds.
+gated() { DRAGNET_TENANT=gated "$@"; }
+shows() { gated dragnet "${@:2}" --json 2>/dev/null | jq -es "any($1)" >/dev/null; }
+verdict() { [[ $(gated dragnet verdict hosts "$1" --json 2>/dev/null) == *"\"verdict\":\"$2\""* ]]; }
+mkdir -p "$dir/hosts/web"
+gated dragnet alerts add hook --url "http://127.0.0.1:$http_port/hook" --verdicts --triage --paused >/dev/null
+gated rules gate "file 10"
+gated dragnet corpus add hosts "$dir/hosts" --host-pattern '{host}/' --gating-ruleset gate --no-compaction --list-every 200ms
+for number in {10..41}; do # a hash index needs 32 segments
+    echo "file $number" >"$dir/staged" && mv "$dir/staged" "$dir/hosts/web/$number.txt"
+    eventually shows ".segments == $number - 9" corpus show hosts
+done
+gated dragnet corpus set hosts --list-every 1h
+gated caught_up
+eventually verdict web/10.txt matched
+eventually verdict web/41.txt clean
+gated dragnet triage set in_progress "$(gated dragnet findings --json | jq -r '.rules[0].id')"
+for number in 11 12; do
+    sha256sum <"$dir/hosts/web/$number.txt" | cut -d ' ' -f 1 >"$dir/report.txt"
+    gated dragnet report add "$dir/report.txt" --title "report $number" || true # the exit code is the answer
+done
+gated dragnet report activate "$(gated dragnet report list --json | jq -r 'select(.title == "report 12").name')"
+gated rules costly "file 13"
+gated caught_up
+gated dragnet corpus set hosts --read-budget 0
+gated rules costly "file 14"
+eventually shows '.held_rules.files == 32' receipt costly
+gated dragnet rules approve costly
+gated caught_up
+gated rules costly "file 15"
+gated caught_up || true # it fails once only held rules remain
+eventually shows '.hash_index.segments == 32 and .hash_index.caught_up' corpus show hosts
 # The access ledger has removed and restored users, a revoked token and a revoked location.
 dragnet user remove --force ada bo
 dragnet user restore bo
@@ -143,7 +176,7 @@ for _ in 1 2; do dragnet cluster forget --after 1ms; done
 dragnet cluster backup --to "file://$dir/backups"
 mkdir -p "$to"
 rm -rf "${to:?}"/*
-{ dragnet receipt --json; other dragnet receipt --json; large dragnet receipt --json; } >"$to/receipts.ndjson"
+for tenant in default other large gated; do DRAGNET_TENANT=$tenant dragnet receipt --json; done >"$to/receipts.ndjson"
 large dragnet findings --json | jq -r '.rules[].id' | LC_ALL=C sort >"$to/finding-ids.txt"
 dragnet audit --json >"$to/audit.ndjson"
 dragnet status --json | sed -n 's/.*"applied_index":\([0-9]*\).*"state_digest":"\([0-9a-f]*\)".*/\1 \2/p' >"$to/digest.txt"
@@ -156,7 +189,7 @@ keep() { install -D -m 644 "$1" "$to/objects/$1"; }
 largest() { find "$1" -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2; }
 merged=$(basename "$(largest identities/large)")
 find manifests hashes ctimes index identities -name "$merged" | while read -r key; do keep "$key"; done
-find markers access revocations -type f | while read -r key; do keep "$key"; done
+find markers access revocations "$(dirname "$(largest hash-index)")" -type f | while read -r key; do keep "$key"; done
 keep "$(largest catalogs)"
 keep "$(largest findings/large/words/v2)"
 ls -l "$to"

@@ -170,6 +170,28 @@ async fn access_ledger_and_revocations_of_3dca61ec_are_readable() {
 }
 
 #[tokio::test]
+async fn backup_of_25a7afcf_keeps_verdicts_held_rules_reports_and_pins() {
+    let state = restore(&testkit::package_path("testdata/25a7afcf")).await;
+    let (corpus_id, corpus) = state.corpora().find(|(_, it)| it.key.name.as_str() == "hosts").unwrap();
+    let verdicts = || corpus.segments().map(|(segment, _)| corpus.verdicts_of(segment));
+    assert_eq!(verdicts().map(|it| it.matched.len()).sum::<u64>(), 1);
+    assert!(verdicts().all(|it| it.pending.is_empty() && it.incomplete.is_empty()));
+    assert_eq!(corpus.verdicts.queue(&"hook".parse().unwrap()).unwrap().iter().count(), 32);
+    assert_eq!(state.triage(&corpus.key.tenant).unwrap().pins().count(), 1);
+
+    let (id, costly) = state.rulesets().find(|(_, it)| it.key.name.as_str() == "costly").unwrap();
+    let plan = state.coverage(corpus_id, id).unwrap().read_plan(costly.current().number).unwrap();
+    assert_eq!((plan.budget_bytes, plan.held.len(), plan.held[0].bytes), (Some(0), 1, corpus.bytes));
+
+    let reports = state.rulesets().filter_map(|(_, it)| it.report.as_ref());
+    let reports: Vec<_> = reports.map(|it| (it.title.as_str(), it.active_since.is_some())).collect();
+    assert_eq!(reports, [("report 11", false), ("report 12", true)]);
+
+    let (_, feed) = state.feeds().next().unwrap();
+    assert_eq!((feed.spec.token_header.as_deref(), feed.report().unwrap().rules), (Some("x-key"), 3));
+}
+
+#[tokio::test]
 async fn backups_of_all_releases_restore_and_compact() {
     for release in releases() {
         let state = restore(&release).await;
@@ -179,8 +201,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     }
 }
 
-/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has no merges or
-/// expired files, and then runs every possible merge.
+/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has no merges,
+/// expired files or read budget, and then runs every possible merge.
 fn assert_compacts(mut state: State) {
     let (mut index, stored) = (1_000, state.clone());
     let mut commit = |state: &mut State, command| {
@@ -195,7 +217,9 @@ fn assert_compacts(mut state: State) {
         report(state, lease).into_iter().for_each(|command| drop(commit(state, command)));
     };
     let mut merged = 0;
-    let is_plain = |it: &scheduling::Corpus| it.compaction.merges == 0 && it.unexpired_gone_files() == it.gone_files;
+    let is_plain = |it: &scheduling::Corpus| {
+        it.compaction.merges == 0 && it.spec.read_budget.is_none() && it.unexpired_gone_files() == it.gone_files
+    };
     for (corpus, old) in stored.corpora().filter(|(_, corpus)| is_plain(corpus)) {
         run(&mut state, Work::List { corpus }, &|_, lease| {
             let segments = vec![SegmentDescriptor { manifest: Digest::of(b"new"), files: 1, bytes: 1 }];

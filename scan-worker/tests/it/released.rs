@@ -4,7 +4,10 @@
 use std::{fs, path::PathBuf};
 
 use bytes::Bytes;
-use corpus::{CatalogHeader, Contents, Ctimes, Hashes, Identities, Manifest, Summary};
+use corpus::{
+    CatalogHeader, Contents, Ctimes, Hashes, Identities, Manifest, Summary,
+    hash_index::{Block, Run, key_of},
+};
 use store::{
     Store, keys,
     profiles::{Denied, Profiles},
@@ -32,6 +35,28 @@ async fn objects_of_3dca61ec_are_readable() {
     assert_segment_is_readable("3dca61ec").await;
 }
 
+#[tokio::test]
+async fn objects_of_25a7afcf_are_readable() {
+    assert_segment_is_readable("25a7afcf").await;
+}
+
+#[tokio::test]
+async fn hash_index_of_25a7afcf_leads_from_a_hash_to_its_file() {
+    let (part, key) = read("25a7afcf", keys::HASH_INDEX).await;
+    let (_, id) = keys::parse_hash_index(&key).unwrap();
+    let bucket = Run::locate(&part, 0, 0).unwrap();
+    let [start, end] = [bucket.start, bucket.end].map(|offset| usize::try_from(offset).unwrap());
+    let hash = FileHash::Sha256(Digest::of(b"file 10\n"));
+    let mut rows = Run { id, buckets: 1 }.decode_bucket(0, &part[start..end]).unwrap();
+    let row = rows.find(|row| row.key == key_of(&hash)).unwrap();
+
+    // The file is in the first segment, with which the pack starts.
+    let pack = fs::read(fixture("25a7afcf").join("objects").join(key).with_file_name("places")).unwrap();
+    let places = Block { pack: id, segment: row.segment, number: row.block }.decode(&pack).unwrap();
+    let places: Vec<_> = places.iter().map(|it| (&it.key[..], it.hashes.get(hash.kind()))).collect();
+    assert_eq!(places, [(&b"web/10.txt"[..], Some(hash))]);
+}
+
 async fn assert_segment_is_readable(release: &str) {
     let (bytes, key) = read(release, "manifests").await;
     let digest = keys::parse_manifest(&key).unwrap();
@@ -56,10 +81,15 @@ async fn assert_segment_is_readable(release: &str) {
 }
 
 #[tokio::test]
-async fn identities_of_3dca61ec_have_all_hashes_and_members() {
-    let (bytes, key) = read("3dca61ec", "identities").await;
+async fn identities_have_all_hashes_and_members() {
+    assert_identities("3dca61ec").await;
+    assert_identities("25a7afcf").await;
+}
+
+async fn assert_identities(release: &str) {
+    let (bytes, key) = read(release, "identities").await;
     let (_, digest) = keys::parse_identities(&key).unwrap();
-    let files = Manifest::decode(&digest, &read("3dca61ec", "manifests").await.0).unwrap().files;
+    let files = Manifest::decode(&digest, &read(release, "manifests").await.0).unwrap().files;
     let identities: Vec<_> = Identities::decode(&digest, &bytes).unwrap().files.into_iter().flatten().collect();
     assert_eq!(identities.len(), files.len());
     assert!(identities.iter().all(|it| it.hashes.is_complete() && it.first_seen.is_some()));
@@ -79,13 +109,15 @@ async fn identities_of_3dca61ec_have_all_hashes_and_members() {
 }
 
 #[tokio::test]
-async fn findings_of_3dca61ec_keep_their_ids_after_a_rule_moved() {
-    let rows = findings::decode(read("3dca61ec", "findings").await.0).unwrap();
-    assert!(rows.iter().any(|row| row.namespace == "moved" && row.id_namespace.as_deref() == Some("words")));
-    let mut ids: Vec<_> = rows.iter().map(|row| row.id().to_string()).collect();
-    ids.sort();
-    let recorded = fs::read_to_string(fixture("3dca61ec").join("finding-ids.txt")).unwrap();
-    assert_eq!(ids, recorded.lines().collect::<Vec<_>>());
+async fn findings_keep_their_ids_after_a_rule_moved() {
+    for release in ["3dca61ec", "25a7afcf"] {
+        let rows = findings::decode(read(release, "findings").await.0).unwrap();
+        assert!(rows.iter().any(|row| row.namespace == "moved" && row.id_namespace.as_deref() == Some("words")));
+        let mut ids: Vec<_> = rows.iter().map(|row| row.id().to_string()).collect();
+        ids.sort();
+        let recorded = fs::read_to_string(fixture(release).join("finding-ids.txt")).unwrap();
+        assert_eq!(ids, recorded.lines().collect::<Vec<_>>());
+    }
 }
 
 #[test]

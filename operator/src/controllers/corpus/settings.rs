@@ -186,7 +186,7 @@ mod tests {
         let too_old =
             Err("spec.allHashes needs a newer release of the Orchestrator; upgrade it, or remove the field".to_owned());
         assert_eq!(clusters.map(|it| supports(&wanted(on.clone()), it)), [Ok(()), too_old.clone(), too_old]);
-        assert_eq!(clusters.map(|it| supports(&wanted(off.clone()), it).is_ok()), [true; 3]);
+        assert_eq!(clusters.map(|it| supports(&wanted(off.clone()), it).is_ok()), [false, true, true]);
     }
 
     #[test]

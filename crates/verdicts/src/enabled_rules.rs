@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, LazyLock};
 
-use bytes::Bytes;
+use objects::Object;
 use scheduling::Version;
 use store::{Store, keys};
 use tokio::sync::OnceCell;
 use types::{DisabledRules, WeightedCache};
 
-use crate::{ReadError, objects};
+use crate::{READ_TIMEOUT, ReadError};
 
 const ENTRY_BYTES: usize = 128;
 
@@ -20,8 +20,8 @@ pub async fn has_enabled_rules(store: &Store, version: &Version, disabled: Disab
     // If the sources are lost, only the number of rules is known.
     let estimate = disabled.len() < version.units_new.saturating_add(version.units_carried) as usize;
     let answer = ANSWERS.get_or_insert(disabled.digest_with(version.digest), Arc::default(), ENTRY_BYTES);
-    let decode = move |bytes: Bytes| Some(rules::has_enabled_rules(&serde_json::from_slice(&bytes).ok()?, &disabled));
-    let read =
-        || async { objects::read(store, keys::ruleset(&version.digest), decode).await.map_err(Some)?.ok_or(None) };
+    let artifact = Object::new(keys::ruleset(&version.digest), |bytes| serde_json::from_slice(&bytes));
+    let has_rules = artifact.map(move |artifact| rules::has_enabled_rules(&artifact, &disabled));
+    let read = || async { has_rules.read_within(store, READ_TIMEOUT).await.map_err(Some)?.map_err(|_| None) };
     answer.get_or_try_init(read).await.copied().or_else(|error| error.map_or(Ok(estimate), Err))
 }

@@ -3,11 +3,12 @@
 use std::{collections::HashMap, sync::Arc};
 
 use findings::{Finding, Matcher, RuleFailureRecord};
+use objects::Object;
 use scheduling::{Coverage, Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
 use store::{Store, keys};
 use types::{CorpusKey, RulesetKey, SegmentOrdinal, Timestamp};
 
-use crate::{ReadError, blocking, has_enabled_rules, objects};
+use crate::{READ_TIMEOUT, ReadError, blocking, has_enabled_rules};
 
 /// The findings of all gating rulesets in one segment.
 #[derive(Default)]
@@ -42,9 +43,9 @@ impl Evaluation {
             }
             let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
             let (matcher, triage) = (Arc::clone(matcher), gate.triage.clone());
-            let decode = move |bytes| Some(assess(findings::decode(bytes).ok()?, &matcher, triage.as_deref()));
             let key = keys::findings(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
-            let Some(findings) = objects::read(store, key, decode).await? else {
+            let assessed = objects::findings(key).map(move |rows| assess(rows, &matcher, triage.as_deref()));
+            let Ok(findings) = assessed.read_within(store, READ_TIMEOUT).await? else {
                 all.has_lost_findings = true;
                 all.evidence.blocking |= gate.corpus.verdicts_of(segment).matched;
                 all.evidence.doubtful.insert_range(0..gate.corpus.segment(segment).map_or(0, |it| it.files));
@@ -90,8 +91,8 @@ pub async fn files_with_failed_rules(
         return Ok(Some(Vec::new()));
     };
     let key = keys::rule_failures(ruleset, object.version, corpus, segment, object.lease);
-    objects::read(store, key, |bytes| Some(RuleFailureRecord::decode(&bytes).ok()?.iter().map(|it| it.file).collect()))
-        .await
+    let failures = Object::new(key, |bytes| RuleFailureRecord::decode(&bytes));
+    Ok(failures.map(|all| all.iter().map(|it| it.file).collect()).read_within(store, READ_TIMEOUT).await?.ok())
 }
 
 fn assess(findings: Vec<Finding>, matcher: &Matcher, triage: Option<&Triage>) -> Vec<Assessed> {

@@ -3,10 +3,10 @@
 use corpus::{Identities, Manifest};
 use futures::future::try_join;
 use scheduling::Corpus;
-use store::{Store, keys, opaque_etag};
+use store::{Store, opaque_etag};
 use types::{Digest, FileOrdinal, SegmentOrdinal, Timestamp};
 
-use crate::{ReadError, objects};
+use crate::{READ_TIMEOUT, ReadError};
 
 /// The manifest and the identities of one segment. Either may be lost.
 #[derive(Default)]
@@ -32,10 +32,10 @@ pub struct FileVersion {
 impl SegmentFiles {
     pub async fn read(store: &Store, corpus: &Corpus, segment: SegmentOrdinal) -> Result<Self, ReadError> {
         let Some(digest) = corpus.segment(segment).map(|it| it.manifest) else { return Ok(Self::default()) };
-        let decode = move |bytes: bytes::Bytes| Identities::decode(&digest, &bytes).ok();
-        let identities = objects::read(store, keys::identities(&corpus.key.tenant, &digest), decode);
-        let (manifest, identities) = try_join(objects::manifest(store, digest), identities).await?;
-        Ok(Self { manifest, identities })
+        let manifest = objects::manifest(digest).read_within(store, READ_TIMEOUT);
+        let identities = objects::identities(&corpus.key.tenant, digest).read_within(store, READ_TIMEOUT);
+        let (manifest, identities) = try_join(manifest, identities).await?;
+        Ok(Self { manifest: manifest.ok(), identities: identities.ok() })
     }
 
     pub fn has_identities(&self) -> bool {

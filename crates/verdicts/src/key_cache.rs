@@ -6,11 +6,11 @@ use std::{
 };
 
 use corpus::Manifest;
-use store::{Store, keys};
+use store::Store;
 use tokio::sync::OnceCell;
 use types::{FileOrdinal, SegmentDescriptor, WeightedCache};
 
-use crate::{ReadError, objects};
+use crate::{READ_TIMEOUT, ReadError};
 
 /// Size of each of the cache's two generations. One holds 4 million keys.
 const GENERATION_BYTES: usize = 64 << 20;
@@ -35,14 +35,15 @@ impl KeyCache {
         key: &[u8],
     ) -> Result<Vec<FileOrdinal>, ReadError> {
         let hasher = self.hasher.clone();
-        let decode = move |bytes: bytes::Bytes| {
-            let files = Manifest::decode(&segment.manifest, &bytes).ok()?.files;
+        let hash_keys = move |Manifest { files, .. }| {
             let mut keys: Vec<_> =
                 files.iter().map(|it| hasher.hash_one(&it.key[..])).zip((0..).map(FileOrdinal)).collect();
             keys.sort_unstable();
-            Some(keys)
+            keys
         };
-        let load = || async { objects::read(store, keys::manifest(&segment.manifest), decode).await?.ok_or(None) };
+        let load = || async {
+            objects::manifest(segment.manifest).map(hash_keys).read_within(store, READ_TIMEOUT).await?.map_err(|_| None)
+        };
         let bytes = ENTRY_BYTES + segment.files as usize * size_of::<(u64, FileOrdinal)>();
         let entry = self.entries.get_or_insert(segment.manifest, Keys::default(), bytes);
         let hash = self.hasher.hash_one(key);

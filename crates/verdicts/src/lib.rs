@@ -7,9 +7,10 @@ mod enabled_rules;
 mod evaluation;
 mod files;
 mod key_cache;
-mod objects;
 mod query;
 mod tracker;
+
+use std::time::Duration;
 
 pub use enabled_rules::has_enabled_rules;
 pub use evaluation::files_with_failed_rules;
@@ -18,3 +19,5 @@ pub use objects::ReadError;
 pub use query::{Answer, Place, Queries, Wanted};
 use service::task::blocking;
 pub use tracker::Tracker;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(20);

@@ -276,9 +276,8 @@ impl Reader {
     async fn manifest(&self, digest: &types::Digest) -> Result<Manifest, String> {
         let key = keys::manifest(digest);
         let _permit = READ_BUDGET.acquire().await; // the semaphore is never closed
-        let object = self.request(&key, READ_TIMEOUT, self.store.get_optional(&key)).await?;
-        let object = object.ok_or_else(|| format!("the object {key} is missing from the object storage"))?;
-        Manifest::decode(digest, &object).map_err(|error| format!("the object {key} is damaged: {error}"))
+        let read = objects::manifest(*digest).read(&self.store);
+        self.request(&key, READ_TIMEOUT, read).await?.map_err(|loss| loss.to_string())
     }
 
     /// Makes one request to the storage, unless an earlier request has failed.

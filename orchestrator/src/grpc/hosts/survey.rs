@@ -16,7 +16,7 @@ use futures::{
 };
 use protocol::v1::{self, CoverageGapKind};
 use scheduling::{Corpus, Coverage, Ruleset, RulesetState, State};
-use store::{Store, keys};
+use store::Store;
 use tonic::Status;
 use types::{Cause, CorpusId, Digest, FileOrdinal, HostPattern, SegmentOrdinal, Tenant};
 use verdicts::{ReadError, files_with_failed_rules, has_enabled_rules};
@@ -324,11 +324,6 @@ async fn read_manifest<T: Send + 'static>(
     digest: Digest,
     select: impl FnOnce(Manifest) -> T + Send + 'static,
 ) -> Result<Result<T, String>, Status> {
-    let key = keys::manifest(&digest);
-    let Some(bytes) = with_timeout(&key, store.get_optional(&key)).await? else {
-        return Ok(Err(format!("the object {key} is missing from the object storage")));
-    };
-    let decoded = tokio::task::spawn_blocking(move || Manifest::decode(&digest, &bytes).map(select)).await;
-    let decoded = decoded.map_err(|error| Status::internal(error.to_string()))?;
-    Ok(decoded.map_err(|error| format!("the object {key} is damaged: {error}")))
+    let object = objects::manifest(digest).map(select);
+    Ok(with_timeout(&object.key.clone(), object.read(store)).await?.map_err(|loss| loss.to_string()))
 }

@@ -7,7 +7,7 @@ use client::{
 use testkit::receiver::{Behaviour, Receiver};
 use types::{AlertFormat, Name};
 
-use crate::receiver::{SECRET, Team, refusal};
+use crate::team::{SECRET, Team, refusal};
 
 fn name() -> Name {
     "siem".parse().unwrap()

@@ -10,7 +10,7 @@ use types::{Engine, FeedSource, Name, Tenant};
 
 use crate::{
     cluster::Cluster,
-    receiver::{SECRET, Team, refusal},
+    team::{SECRET, Team, refusal},
 };
 
 fn name() -> Name {

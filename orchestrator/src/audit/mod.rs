@@ -15,7 +15,7 @@ mod reader;
 mod reads;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -27,6 +27,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tonic::Status;
+use types::Lock as _;
 
 use crate::{
     cluster::{LogVersions, Replica},
@@ -154,6 +155,6 @@ impl AuditLog {
     }
 
     fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backlog.locked()
     }
 }

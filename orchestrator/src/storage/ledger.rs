@@ -14,6 +14,8 @@ pub(crate) struct Written {
     pub(crate) key: String,
     pub(crate) bytes: usize,
     digest: Digest,
+    /// Whether older copies remain, because [`remove_before`] failed. The caller repeats it.
+    pub(crate) has_older: bool,
 }
 
 /// Writes the ledger that a cluster had at the log index `index`, and deletes the cluster's older copies.
@@ -28,10 +30,8 @@ pub(crate) async fn write(
     let (bytes, digest) = (json.len(), Digest::of(&json));
     // The index determines the content, so this replaces only an equal or a damaged copy.
     Box::pin(store.put(&key, json.into())).await?;
-    if let Err(error) = Box::pin(remove_before(store, cluster_id, &key)).await {
-        tracing::debug!(error = error.summary(), "failed to delete old copies of the access ledger");
-    }
-    Ok(Written { key, bytes, digest })
+    let has_older = Box::pin(remove_before(store, cluster_id, &key)).await.is_err();
+    Ok(Written { key, bytes, digest, has_older })
 }
 
 /// Reads a copy, and returns its problem if it is damaged. Fails if the storage's marker is missing.
@@ -46,7 +46,7 @@ pub(crate) async fn verify(store: &Store, cluster_id: &str, copy: &Written) -> R
 }
 
 /// Deletes only older copies, because another member may have become the leader and written a newer one.
-async fn remove_before(store: &Store, cluster_id: &str, key: &str) -> Result<(), store::Error> {
+pub(crate) async fn remove_before(store: &Store, cluster_id: &str, key: &str) -> Result<(), store::Error> {
     for object in store.list(&format!("{}/{cluster_id}", keys::ACCESS)).await? {
         if object.key.as_str() < key {
             store.remove(&object.key).await?;

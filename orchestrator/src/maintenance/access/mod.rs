@@ -7,7 +7,7 @@ pub(crate) mod roles;
 mod stored_copy;
 pub(crate) mod wire;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use auth::certificate::CertificateInfo;
 use protocol::v1;
@@ -16,6 +16,7 @@ use scheduling::{
 };
 use store::Store;
 use tonic::Status;
+use types::Lock as _;
 
 use self::stored_copy::StoredCopy;
 use crate::{
@@ -130,7 +131,7 @@ impl LedgerKeeper {
     }
 
     fn seen_roles(&self) -> MutexGuard<'_, Vec<Fact>> {
-        self.seen_roles.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen_roles.locked()
     }
 }
 

@@ -76,7 +76,15 @@ impl LedgerKeeper {
         let verified = verified.await;
         self.save().await?;
         damage.ledger_saved();
-        Ok(verified?)
+        verified?;
+        let pruned = with_timeout("deleting old copies of", async {
+            if let Some(copy) = self.saved.lock().await.as_mut().filter(|copy| copy.object.has_older) {
+                ledger::remove_before(&self.store, &self.replica.identity.cluster_id, &copy.object.key).await?;
+                copy.object.has_older = false;
+            }
+            Ok(())
+        });
+        Ok(pruned.await?)
     }
 }
 

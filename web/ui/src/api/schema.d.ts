@@ -179,7 +179,7 @@ export interface paths {
         };
         /**
          * List what needs attention
-         * @description Returns failing destinations, held and failing feeds, waiting approvals, failed listings and unscanned files.
+         * @description Returns failing jobs, destinations and feeds, held updates, waiting approvals, failed listings and unscanned files.
          */
         get: operations["get_attention"];
         put?: never;
@@ -1981,7 +1981,7 @@ export interface components {
             /** @description A sentence that names the object and the problem. It may contain untrusted text. */
             message: string;
             /**
-             * @description The name of the destination, of the ruleset, or of the corpus whose listing failed. For unscanned files, the
+             * @description The name of the job, destination or ruleset, or of the corpus whose listing failed. For unscanned files, the
              *     ruleset that has the most.
              */
             name: string;
@@ -1990,7 +1990,7 @@ export interface components {
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "destination_approval" | "feed_approval" | "failed_listing" | "unscanned_files";
+        AttentionKind: "failing_job" | "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -2028,6 +2028,34 @@ export interface components {
         AuthConfig: {
             oidc: components["schemas"]["OidcProvider"] | null;
         };
+        /** @description The health of a background job on one member. */
+        BackgroundJob: {
+            /** @description The cell whose leader runs the job. Null unless behind a router. */
+            cell: string | null;
+            /** @description The last error. Null unless the job is failing. A user who is limited to one tenant gets a generic message. */
+            error: string | null;
+            /**
+             * Format: date-time
+             * @description Null unless the job is failing.
+             */
+            failing_since: string | null;
+            /**
+             * Format: int64
+             * @description The number of failed runs since the member started.
+             */
+            failures: number;
+            /**
+             * Format: date-time
+             * @description Null if the job has not succeeded since the member started.
+             */
+            last_success_at: string | null;
+            name: string;
+            /**
+             * Format: int64
+             * @description The member that runs the job. Null behind a router.
+             */
+            node_id: number | null;
+        };
         /** @description A newer revision that a feed did not apply. */
         BlockedRevision: {
             at: components["schemas"]["Time"];
@@ -2054,41 +2082,25 @@ export interface components {
          */
         ContextSource: "file" | "finding";
         /** @description A directory or bucket prefix whose files are scanned. */
-        Corpus: {
-            /**
-             * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
-             *     minimum interval.
-             */
-            adaptive_listing: boolean;
-            /** @description Whether MD5 and SHA-1 are stored for all files, not only for those with findings. */
-            all_hashes: boolean;
+        Corpus: components["schemas"]["CorpusSettings"] & {
             archives: components["schemas"]["CorpusArchives"];
             /**
              * Format: int64
              * @description The total size of all files that were ever listed.
              */
             bytes: number;
-            /** @description Whether small segments are merged in the background. */
-            compaction: boolean;
-            datasets: string[];
             discovery: components["schemas"]["CorpusDiscovery"];
             events: components["schemas"]["CorpusEvents"];
-            exclude: string[];
             /**
              * Format: int64
              * @description The number of listed files that still exist.
              */
             files: number;
-            /** @description The rulesets that give each file a verdict. */
-            gating_rulesets: string[];
             /**
              * Format: int64
              * @description The number of files that were deleted or changed after they were listed.
              */
             gone_files: number;
-            /** @description The part of a path that names the host. Null if files have no host. */
-            host_pattern: string | null;
-            include: string[];
             /**
              * Format: int32
              * @description The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
@@ -2102,12 +2114,8 @@ export interface components {
             last_listed_at: components["schemas"]["Time"] | null;
             /** @description The error of the last listing, or null if it succeeded. */
             listing_error: string | null;
-            /** Format: int64 */
-            listing_interval_ms: number;
             /** @description Whether a listing is running. */
             listing_now: boolean;
-            /** Format: int64 */
-            max_file_bytes: number;
             /**
              * Format: int64
              * @description The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
@@ -2119,15 +2127,12 @@ export interface components {
              * @description The number of indexed segments whose index has yet to be upgraded to cover archive members.
              */
             outdated_index_segments: number;
-            /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
-            read_budget: string | null;
             /** Format: int64 */
             segments: number;
             skipped: components["schemas"]["SkippedEntries"];
-            url: string;
             /**
-             * @description The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
-             *     any.
+             * @description Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
+             *     exist. Present only in the response to a change, if there are any.
              */
             warnings?: string[];
         };
@@ -2214,6 +2219,32 @@ export interface components {
             holds_version: boolean;
             /** @description Whether existing files wait for an approval or for the estimate. An approval ends either wait. */
             needs_approval: boolean;
+        };
+        /** @description The settings of a corpus that have the same JSON in the CLI and the HTTP API. */
+        CorpusSettings: {
+            /**
+             * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
+             *     minimum interval.
+             */
+            adaptive_listing: boolean;
+            /** @description Whether MD5 and SHA-1 are stored for all files, not only for those with findings. */
+            all_hashes: boolean;
+            /** @description Whether small segments are merged in the background. */
+            compaction: boolean;
+            datasets: string[];
+            exclude: string[];
+            /** @description The rulesets that give each file a verdict. */
+            gating_rulesets: string[];
+            /** @description The part of a path that names the host. Null if files have no host. */
+            host_pattern: string | null;
+            include: string[];
+            /** Format: int64 */
+            listing_interval_ms: number;
+            /** Format: int64 */
+            max_file_bytes: number;
+            /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
+            read_budget: string | null;
+            url: string;
         };
         /** @description A suppression with the number of its findings. */
         CountedSuppression: components["schemas"]["Suppression"] & {
@@ -3052,7 +3083,7 @@ export interface components {
              * @description Number of findings in objects that are missing or corrupt.
              */
             unreadable: number;
-            /** @description Reasons why findings may be absent, including files that have not been scanned yet. */
+            /** @description Reasons why findings may be absent, such as files that have not been scanned yet, or an unknown name in the filter. */
             warnings: string[];
         };
         /**
@@ -3236,6 +3267,8 @@ export interface components {
         };
         /** @description A host with its findings and its coverage. */
         Host: {
+            /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
+            causes: string[];
             /** @description The corpora that have existing files of the host. */
             corpora: string[];
             files: components["schemas"]["HostFiles"];
@@ -3333,6 +3366,8 @@ export interface components {
         HostStatus: "open_findings" | "incomplete" | "unknown" | "no_open_findings" | "clean";
         /** @description A file that some ruleset could not scan, or scanned only partly. */
         HostUnscannedFile: {
+            /** @description The cause codes, which are more precise, such as `encrypted`. */
+            causes: string[];
             corpus: string;
             path: string;
             /** @description `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` or `abandoned`. */
@@ -3747,6 +3782,8 @@ export interface components {
             cells: components["schemas"]["OverviewCell"][] | null;
             /** @description The datasets that the tenant's corpora use. */
             datasets: components["schemas"]["OverviewDataset"][];
+            /** @description The background jobs of the leader that serves the tenant. */
+            jobs: components["schemas"]["BackgroundJob"][];
             /** @description The members of the Raft cluster, as its leader sees them. Null behind a router. */
             members: components["schemas"]["OverviewMember"][] | null;
             /** @description The release of the leader or the router. */
@@ -3856,41 +3893,25 @@ export interface components {
         };
         /** @description One page of a list. */
         Page_Corpus: {
-            items: {
-                /**
-                 * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
-                 *     minimum interval.
-                 */
-                adaptive_listing: boolean;
-                /** @description Whether MD5 and SHA-1 are stored for all files, not only for those with findings. */
-                all_hashes: boolean;
+            items: (components["schemas"]["CorpusSettings"] & {
                 archives: components["schemas"]["CorpusArchives"];
                 /**
                  * Format: int64
                  * @description The total size of all files that were ever listed.
                  */
                 bytes: number;
-                /** @description Whether small segments are merged in the background. */
-                compaction: boolean;
-                datasets: string[];
                 discovery: components["schemas"]["CorpusDiscovery"];
                 events: components["schemas"]["CorpusEvents"];
-                exclude: string[];
                 /**
                  * Format: int64
                  * @description The number of listed files that still exist.
                  */
                 files: number;
-                /** @description The rulesets that give each file a verdict. */
-                gating_rulesets: string[];
                 /**
                  * Format: int64
                  * @description The number of files that were deleted or changed after they were listed.
                  */
                 gone_files: number;
-                /** @description The part of a path that names the host. Null if files have no host. */
-                host_pattern: string | null;
-                include: string[];
                 /**
                  * Format: int32
                  * @description The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
@@ -3904,12 +3925,8 @@ export interface components {
                 last_listed_at: components["schemas"]["Time"] | null;
                 /** @description The error of the last listing, or null if it succeeded. */
                 listing_error: string | null;
-                /** Format: int64 */
-                listing_interval_ms: number;
                 /** @description Whether a listing is running. */
                 listing_now: boolean;
-                /** Format: int64 */
-                max_file_bytes: number;
                 /**
                  * Format: int64
                  * @description The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
@@ -3921,18 +3938,15 @@ export interface components {
                  * @description The number of indexed segments whose index has yet to be upgraded to cover archive members.
                  */
                 outdated_index_segments: number;
-                /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
-                read_budget: string | null;
                 /** Format: int64 */
                 segments: number;
                 skipped: components["schemas"]["SkippedEntries"];
-                url: string;
                 /**
-                 * @description The defaults that the cluster could not apply. Present only in the response that adds the corpus, if there are
-                 *     any.
+                 * @description Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
+                 *     exist. Present only in the response to a change, if there are any.
                  */
                 warnings?: string[];
-            }[];
+            })[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
         };
@@ -4238,67 +4252,54 @@ export interface components {
         };
         /** @enum {string} */
         PoolState: "ready" | "idle" | "starting" | "unavailable";
-        /** @description The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise. */
+        /**
+         * @description The settings of a corpus. If omitted, `max_file_bytes`, `listing_interval_ms`, `datasets`, `include`, `exclude` and
+         *     the limits inside `archives` get their defaults, and `warnings` names those that this resets. An existing corpus
+         *     keeps its other settings.
+         */
         PutCorpus: {
             /**
-             * @description List the corpus less often when listings are slow. If omitted, this is on for a new corpus without
-             *     `listing_interval_ms`, and an existing corpus keeps its setting unless `listing_interval_ms` changes.
+             * @description List the corpus less often when listings are slow. If `PUT` omits this for a new corpus or a new interval, it is
+             *     on unless `listing_interval_ms` is given.
              */
             adaptive_listing?: boolean | null;
-            /**
-             * @description Store MD5 and SHA-1 for all files, not only for those with findings. If omitted, this is on for a new corpus
-             *     and an existing corpus keeps its setting.
-             */
+            /** @description Store MD5 and SHA-1 for all files. On by default. Turning it on reads the files that lack them again. */
             all_hashes?: boolean | null;
             archives?: components["schemas"]["CorpusArchives"] | null;
-            /**
-             * @description Merge small segments in the background. If omitted, a new corpus has compaction enabled and an existing corpus
-             *     keeps its setting.
-             */
+            /** @description Merge small segments in the background. On by default. */
             compaction?: boolean | null;
             /** @description Fail with status 409 if the corpus exists. */
             create_only?: boolean;
-            /**
-             * @description Datasets in which each file's SHA-256 is looked up. The value from the first dataset that contains the hash is
-             *     used.
-             */
-            datasets?: string[];
+            /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
+            datasets?: string[] | null;
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
-            exclude?: string[];
-            /**
-             * @description The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
-             *     Requires the curator role.
-             */
+            exclude?: string[] | null;
+            /** @description The rulesets that give each file a verdict, or `[]` for none. Requires the curator role. */
             gating_rulesets?: string[] | null;
             /**
-             * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. If
-             *     omitted, an existing corpus keeps its setting.
+             * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. A change
+             *     needs no rescan.
              */
             host_pattern?: string | null;
-            /** @description Glob patterns for the relative paths to scan, such as `**\/*.exe`. Default: all files. */
-            include?: string[];
+            /** @description Glob patterns for the relative paths to scan, such as `**\/*.exe`. An empty list selects all files. */
+            include?: string[] | null;
             /**
              * Format: int32
-             * @description The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
-             *     omitted, a new corpus has no index and an existing corpus keeps its setting.
+             * @description The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index.
              */
             index_percent?: number | null;
             /**
              * Format: int64
-             * @description The time between two listings. Default: 5,000.
+             * @description The time between two listings, or the minimum time if `adaptive_listing` is on. Default: 5,000.
              */
             listing_interval_ms?: number | null;
             /**
              * Format: int64
-             * @description The maximum size of a file to scan. Larger files have the outcome `too_large` until they are rescanned. Default:
-             *     512 MiB.
+             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
              */
             max_file_bytes?: number | null;
-            /**
-             * @description The most that a ruleset version may read from existing files without approval: a size such as `500GiB`, a share
-             *     such as `2%`, or `none`. If omitted, an existing corpus keeps its setting.
-             */
+            /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
             read_budget?: string | null;
             /**
              * @description An absolute path on the workers, or a URL that begins with `file://`, `s3://`, `gs://` or `az://`. The location
@@ -5153,6 +5154,8 @@ export interface components {
         };
         /** @description The result of scanning one file. */
         ScanResult: {
+            /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
+            causes: string[];
             /** @description The rules that matched, ordered by ruleset. */
             findings: components["schemas"]["ScanFinding"][];
             /**
@@ -5547,6 +5550,8 @@ export interface components {
              * @description Number of findings that were selected and now have the requested values.
              */
             updated: number;
+            /** @description Unknown names in the filter, or IDs that name no current finding. Absent if there are none. */
+            warnings?: string[];
         };
         /**
          * @description The triage state of a finding. A finding that was never triaged is `new`.
@@ -5572,29 +5577,29 @@ export interface components {
          *     one, so `[]` clears it.
          */
         UpdateCorpus: {
-            /** @description List the corpus less often when listings are slow. */
+            /**
+             * @description List the corpus less often when listings are slow. If `PUT` omits this for a new corpus or a new interval, it is
+             *     on unless `listing_interval_ms` is given.
+             */
             adaptive_listing?: boolean | null;
-            /** @description Store MD5 and SHA-1 for all files. Turning it on reads the files that lack them again, in the background. */
+            /** @description Store MD5 and SHA-1 for all files. On by default. Turning it on reads the files that lack them again. */
             all_hashes?: boolean | null;
             archives?: components["schemas"]["CorpusArchives"] | null;
-            /** @description Merge small segments in the background. */
+            /** @description Merge small segments in the background. On by default. */
             compaction?: boolean | null;
             /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
             datasets?: string[] | null;
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[] | null;
-            /**
-             * @description The rulesets that give each file a verdict, or `[]` for none. Default: keep the setting.
-             *     Requires the curator role.
-             */
+            /** @description The rulesets that give each file a verdict, or `[]` for none. Requires the curator role. */
             gating_rulesets?: string[] | null;
             /**
              * @description The part of a path that names the host, such as `collections/*\/{host}/`, or an empty string for none. A change
              *     needs no rescan.
              */
             host_pattern?: string | null;
-            /** @description Glob patterns for the relative paths to scan. An empty list selects all files. */
+            /** @description Glob patterns for the relative paths to scan, such as `**\/*.exe`. An empty list selects all files. */
             include?: string[] | null;
             /**
              * Format: int32
@@ -5603,12 +5608,12 @@ export interface components {
             index_percent?: number | null;
             /**
              * Format: int64
-             * @description The time between two listings, or the minimum time if `adaptive_listing` is on.
+             * @description The time between two listings, or the minimum time if `adaptive_listing` is on. Default: 5,000.
              */
             listing_interval_ms?: number | null;
             /**
              * Format: int64
-             * @description The maximum size of a file to scan. Raising it rescans the files that were too large.
+             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
              */
             max_file_bytes?: number | null;
             /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
@@ -5665,6 +5670,8 @@ export interface components {
         Verdict: "seen" | "not_seen" | "unknown";
         /** @description The verdict of one version of a file. */
         VerdictAnswer: {
+            /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
+            causes: string[];
             corpus: string;
             /** @description The ETag of the version that has the verdict, without quotes. Null if the version is unknown. */
             etag: string | null;
@@ -10420,6 +10427,8 @@ export interface operations {
                 headers: {
                     /** @description Number of findings that could not be read. */
                     "Dragnet-Unreadable-Findings"?: number;
+                    /** @description The start of `coverage.warnings`, if there are any. */
+                    "Dragnet-Warnings"?: string;
                     [name: string]: unknown;
                 };
                 content: {

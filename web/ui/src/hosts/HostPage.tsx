@@ -138,7 +138,7 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
               <td className="muted">{file.corpus}</td>
               <td>
                 <Badge tone="warning">{outcomeLabel(file.reason)}</Badge>{" "}
-<span className="muted">{file.causes.filter((cause) => cause !== file.reason).join(", ")}</span>
+                <span className="muted">{file.causes.filter((cause) => cause !== file.reason).join(", ")}</span>
               </td>
             </tr>
           ))}

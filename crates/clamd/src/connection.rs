@@ -50,7 +50,12 @@ impl Reply {
         poll(&mut [PollFd::new(&self.socket, PollFlags::empty())], Some(&Timespec::default())) == Ok(1)
     }
 
-    pub(crate) fn send(self, text: &str) {
+    pub(crate) fn send_verdict(self, verdict: &Verdict) {
+        let text = verdict.reply(self.number.is_some());
+        self.send(&text);
+    }
+
+    fn send(self, text: &str) {
         let prefix = self.number.map(|number| format!("{number}: ")).unwrap_or_default();
         // Fails only if the client has gone.
         let _ = self.sender.send(format!("{prefix}{text}{}", char::from(self.terminator)));
@@ -179,7 +184,7 @@ impl Requests<'_, '_> {
     /// Logs and sends a refusal. Returns `false`, because the rest of the request is unread.
     fn refuse(&self, verdict: &Verdict, reply: Reply) -> bool {
         (self.server.config.report)(verdict);
-        reply.send(&verdict.reply());
+        reply.send_verdict(verdict);
         false
     }
 }

@@ -54,7 +54,7 @@ impl<'s> Slot<'s> {
             if verdict != Verdict::Clean {
                 (self.server.config.report)(&verdict);
             }
-            job.reply.send(&verdict.reply());
+            job.reply.send_verdict(&verdict);
         }
         self.driver.abort();
     }

@@ -108,12 +108,14 @@ impl Verdict {
     /// Returns the reply in clamd's format. Rules are named as ClamAV names those of YARA.
     ///
     /// Clients count a reply as clean unless it ends in `FOUND` or `ERROR`.
-    pub(crate) fn reply(&self) -> String {
+    pub(crate) fn reply(&self, is_session: bool) -> String {
         match self {
             Self::Clean => "stream: OK".to_owned(),
             Self::Matched { rule, .. } => format!("stream: YARA.{rule}.UNOFFICIAL FOUND"),
             Self::TooLong => "INSTREAM size limit exceeded. ERROR".to_owned(),
-            Self::UnknownCommand(_) => "UNKNOWN COMMAND: Send files with INSTREAM ERROR".to_owned(),
+            Self::UnknownCommand(_) if is_session => "UNKNOWN COMMAND: Send files with INSTREAM ERROR".to_owned(),
+            // For its standard input, clamdscan exits with 0 after any error that has a colon.
+            Self::UnknownCommand(_) => "UNKNOWN COMMAND. Send files with INSTREAM ERROR".to_owned(),
             Self::Incomplete { causes, .. } => {
                 format!("stream: Not fully scanned ({}) ERROR", Cause::codes(causes).join(", "))
             }

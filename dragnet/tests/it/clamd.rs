@@ -95,11 +95,12 @@ fn answers_single_requests() {
 #[test]
 fn every_refusal_ends_in_error_and_is_logged() {
     let mut server = Server::with_rules(NEEDLE, &["--client-timeout=3s"]);
-    let refusal = "UNKNOWN COMMAND: Send files with INSTREAM ERROR";
+    let refusal = "UNKNOWN COMMAND. Send files with INSTREAM ERROR";
+    let in_session = "1: UNKNOWN COMMAND: Send files with INSTREAM ERROR\0";
     for command in ["FILDES", "SCAN /", "MULTISCAN /", "SHUTDOWN"] {
         assert_eq!(server.send(format!("n{command}\n").as_bytes()), format!("{refusal}\n"));
         assert_eq!(server.send(format!("{command}\n").as_bytes()), format!("{refusal}\n"));
-        assert_eq!(server.send(format!("zIDSESSION\0z{command}\0").as_bytes()), format!("1: {refusal}\0"));
+        assert_eq!(server.send(format!("zIDSESSION\0z{command}\0").as_bytes()), in_session);
         server.process.wait_for_log(&format!("unsupported command {command:?}"));
     }
     assert_eq!(server.send(b"nINSTR"), format!("{refusal}\n"), "an unfinished command times out");
@@ -266,6 +267,9 @@ fn real_clients_understand_the_replies() {
         let output = client.args(["--config-file=clamd.conf", "files/77"]).args(mode).current_dir(&server.dir).output();
         assert_eq!(output.unwrap().status.code(), Some(2), "{mode:?}");
     }
+    let (mut client, input) = (Command::new("clamdscan"), fs::File::open(server.path("files/77")).unwrap());
+    let output = client.args(["--config-file=clamd.conf", "-"]).stdin(input).current_dir(&server.dir).output();
+    assert_eq!(output.unwrap().status.code(), Some(2), "standard input is passed as a descriptor");
 
     let script = format!(
         "import pyclamd; c = pyclamd.ClamdNetworkSocket('127.0.0.1', {port}); \

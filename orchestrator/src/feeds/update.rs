@@ -162,7 +162,9 @@ impl<'a> Poll<'a> {
     ) -> Result<Option<Hold>, Status> {
         let (rules, units) = self.current_rules();
         let loss = policy::excessive_loss(rules, rule_count(update), self.feed.spec.max_loss_percent);
-        if let Some(reason) = loss.or_else(|| policy::broken_rules(update, &units, lost_rules.as_deref(), skips)) {
+        let broken = policy::broken_rules(update, &units, lost_rules.as_deref(), skips);
+        // Accepting the update overrides both, so the reviewer must see both.
+        if let Some(reason) = loss.into_iter().chain(broken).reduce(|loss, broken| format!("{loss}; {broken}")) {
             return Ok(Some(Hold { reason, rules: Vec::new() }));
         }
         let changed = self.without_disabled(ChangedRules::new(update, &units));

@@ -31,6 +31,7 @@ struct SkippedStatement {
     record: SkippedSource,
     /// The names that the statement may have had, and its [`patterns`], by which a renamed rule is recognized.
     identities: Vec<String>,
+    fingerprint: String,
     /// Whether the statement may stand for any rules: it is stray text, or its file is cut off in it.
     is_unreadable: bool,
 }
@@ -43,13 +44,25 @@ impl Damage {
         let next = source.text.len() - source.text[range.end..].trim_start().len();
         let ends_file = next == source.text.len() || file_at(next) != file_at(range.start);
         let is_import = || rules::statements(text).iter().all(|it| matches!(it.kind, StatementKind::Import { .. }));
-        let is_unreadable = if rule.is_some() { ends_file && !text.ends_with('}') } else { !is_import() };
+        // The last brace may be that of a hex string.
+        let is_closed = text.ends_with('}')
+            && (text.contains("condition") || text.matches('{').count() <= text.matches('}').count());
+        let is_unreadable = if rule.is_some() { ends_file && !is_closed } else { ends_file || !is_import() };
         // A damaged header has the name among its words. An unclosed comment or string can swallow further rules.
         let header = words(text.split(['{', ':']).next().unwrap_or_default());
-        let swallowed = text.lines().filter_map(|line| words(line).take(4).skip_while(|it| *it != "rule").nth(1));
+        let swallowed = text.split(['\n', '}']).filter_map(|part| {
+            let mut words = words(part).skip_while(|it| matches!(*it, "private" | "global"));
+            words.next().filter(|it| *it == "rule").and(words.next())
+        });
         let identities = header.chain(swallowed).map(str::to_owned).chain(patterns(text)).collect();
         let record = problem.to_skipped_part(&problem.file, rule.as_deref(), *whole_file);
-        self.statements.push(SkippedStatement { namespace, record, identities, is_unreadable });
+        self.statements.push(SkippedStatement {
+            namespace,
+            record,
+            identities,
+            fingerprint: fingerprint(text),
+            is_unreadable,
+        });
     }
 
     /// Indexes the damage of `update`, which replaces the `running` sources.
@@ -58,11 +71,16 @@ impl Damage {
         let known: BTreeSet<_> = SkippedSource::from_sources(running).into_iter().map(without_position).collect();
         let is_new = |record: &SkippedSource| !known.contains(&without_position(record.clone()));
         let (before, after) = (rules_of(running), rules_of(update));
+        let invalid = self.statements.iter().filter(|it| it.record.rule.is_some()).map(|it| it.namespace.as_str());
+        let with_rules: BTreeSet<_> = after.iter().map(|(namespace, _)| *namespace).chain(invalid).collect();
         let added = after.difference(&before).map(|(_, rule)| rule.clone()).collect();
         let mut evidence = Evidence { added, hashes: Some(&self.hashes), ..Evidence::default() };
-        for SkippedStatement { namespace, record, identities, is_unreadable } in &self.statements {
+        for SkippedStatement { namespace, record, identities, fingerprint, is_unreadable } in &self.statements {
             let has_run = record.rule.clone().is_some_and(|rule| before.contains(&(namespace.as_str(), rule)));
             let is_new = is_new(record);
+            if let Some(rule) = record.rule.as_deref().filter(|_| has_run && is_new) {
+                evidence.newly_skipped.insert((namespace, rule, fingerprint));
+            }
             for identity in identities {
                 if has_run {
                     evidence.in_place.insert((namespace, identity));
@@ -71,7 +89,9 @@ impl Damage {
                 }
             }
             if *is_unreadable {
-                *evidence.unreadable.entry(namespace.clone()).or_default() |= is_new;
+                // An error page can cause the same error as stray text that the file always had.
+                *evidence.unreadable.entry(namespace.clone()).or_default() |=
+                    is_new || !with_rules.contains(namespace.as_str());
             }
         }
         for source in update {
@@ -95,6 +115,8 @@ impl Damage {
 pub(super) struct Evidence<'a> {
     /// The namespaces and identities of the skipped rules that the running version has.
     in_place: BTreeSet<(&'a str, &'a str)>,
+    /// The namespace, name and [`fingerprint`] of those that the running version did not skip.
+    newly_skipped: BTreeSet<(&'a str, &'a str, &'a str)>,
     /// The identities of the other skipped statements, which may be moved or renamed rules.
     anywhere: BTreeMap<&'a str, bool>,
     /// The namespaces that have an unreadable part.
@@ -105,6 +127,12 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
+    /// Returns whether the update skips a rule's `old` text, and has a different rule, `new`, under its name.
+    pub(super) fn is_displaced(&self, namespace: &str, rule: &str, old: &str, new: &str) -> bool {
+        let old = fingerprint(old);
+        self.newly_skipped.contains(&(namespace, rule, old.as_str())) && fingerprint(new) != old
+    }
+
     /// Returns why the update lacks a rule, or `None` if the rule was removed or has moved. `earlier` is the result
     /// that the rule had when the running version was the update.
     pub(super) fn cause(&self, namespace: &str, rule: &str, text: &str, earlier: Option<Cause>) -> Option<Cause> {
@@ -131,6 +159,11 @@ fn rules_of(sources: &[RulesetSource]) -> BTreeSet<(&str, String)> {
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+}
+
+/// Returns the part that tells a rule from others of its name: its [`patterns`], or else all of it.
+fn fingerprint(rule: &str) -> String {
+    patterns(rule).unwrap_or_else(|| rule.split_whitespace().collect())
 }
 
 /// Returns a rule's `strings` section without white space.

@@ -13,7 +13,7 @@ use super::damage::{Cause, Damage, Evidence};
 /// The rules that an update broke, each as `NAMESPACE:RULE`.
 #[derive(Default)]
 pub(super) struct BrokenRules {
-    /// The rules that run in their last valid form.
+    /// The rules that run in their last valid form, if the update is applied.
     pub(super) kept: Vec<String>,
     /// The rules whose last valid form no longer compiles, or depends on rules that have changed.
     pub(super) lost: Vec<String>,
@@ -30,6 +30,10 @@ pub(super) fn restore(
     let (mut rules, mut restored) = (BrokenRules::default(), BTreeMap::new());
     for old in &running.sources {
         let valid = texts.get(&old.namespace).copied().unwrap_or_default();
+        if old.text == valid {
+            continue;
+        }
+        rules.lost.extend(displaced(old, valid, &evidence));
         let Some((broken, addition)) = missing_part(old, valid, &evidence) else { continue };
         let source = |text| RulesetSource { namespace: old.namespace.clone(), text };
         let context = excerpt(valid, &addition);
@@ -37,8 +41,9 @@ pub(super) fn restore(
         let addition = valid_tail(update.engine, &source(format!("{context}{addition}")), context.len());
         let after = units(update.engine, source(context + &addition));
         for rule in broken {
-            let list = if after.get(rule) == before.get(rule) { &mut rules.kept } else { &mut rules.lost };
-            list.push(format!("{}:{rule}", old.namespace));
+            let name = || format!("{}:{rule}", old.namespace);
+            rules.kept.extend(after.contains_key(rule).then(name));
+            rules.lost.extend((after.get(rule) != before.get(rule)).then(name));
         }
         restored.insert(&old.namespace, source(format!("{valid}\n{addition}")));
     }
@@ -56,6 +61,16 @@ pub(super) fn restore(
     (rules::recompute_units(update), rules)
 }
 
+/// Returns the rules of `old` that are skipped because another rule of its new version, `valid`, took their names.
+fn displaced(old: &RulesetSource, valid: &str, evidence: &Evidence<'_>) -> Vec<String> {
+    let [before, after] = [old.text.as_str(), valid]
+        .map(|text| BTreeMap::from_iter(rules::statements(text).iter().filter_map(|it| Some((name(it)?, it.text)))));
+    let displaced = before.into_iter().filter(|(rule, text)| {
+        after.get(rule).is_some_and(|new| new != text && evidence.is_displaced(&old.namespace, rule, text, new))
+    });
+    displaced.map(|(rule, _)| format!("{}:{rule}", old.namespace)).collect()
+}
+
 /// Returns the comment that precedes a restored rule. It is short, because a list may need 200,000.
 fn comment(cause: Cause) -> &'static str {
     match cause {
@@ -67,9 +82,6 @@ fn comment(cause: Cause) -> &'static str {
 /// Returns the names of the broken rules of `old`, and the text that adds them to its new version, `valid`. The text
 /// also has the imports and private rules that they need. Returns `None` if no rule is broken.
 fn missing_part<'a>(old: &'a RulesetSource, valid: &str, evidence: &Evidence<'_>) -> Option<(Vec<&'a str>, String)> {
-    if old.text == valid {
-        return None;
-    }
     let present = rules::statements(valid);
     let has_rules = present.iter().any(|it| it.rule().is_some());
     let present: BTreeSet<_> = present.iter().filter_map(name).collect();

@@ -72,6 +72,9 @@ fn rules_survive_every_kind_of_damage_to_their_file() {
         (BROKEN.replace("marker", "renamed") + OTHER, "n:marker"),
         (format!("import \"newer\"\n{}{OTHER}", BROKEN.replace("unknown", "newer.flag")), "n:marker"),
         (format!("/* {valid}"), "n:marker, n:other"),
+        ("rule marker { strings: $a = { 01 02 }".to_owned(), "n:marker, n:other"),
+        ("import \"p".to_owned(), "n:marker, n:other"),
+        (valid.replace("moth\"", "moth").replace('\n', " "), "n:marker, n:other"),
         (valid[..30].to_owned(), "n:marker, n:other"),
         (format!("include \"missing.yar\"\n{valid}"), "n:marker, n:other"),
         (format!("global {NEVER}{valid}"), "n:marker, n:other"),
@@ -80,6 +83,7 @@ fn rules_survive_every_kind_of_damage_to_their_file() {
     ] {
         assert_keeps(&[("n.yar", &valid)], &[("n.yar", &broken)], kept);
     }
+    assert_keeps(&[("n.yar", &format!("{MARKER}stray"))], &[("n.yar", "Not Found")], "n:marker");
 }
 
 #[test]
@@ -115,7 +119,8 @@ fn rule_that_breaks_while_it_moves_stays_in_its_namespace_until_it_is_fixed() {
 #[test]
 fn rules_that_were_never_valid_prevent_no_removal() {
     let mut feed = Feed::new(Engine::Libyara, &[("n.yar", MARKER)]);
-    assert_eq!(feed.update(&[("n.yar", NEVER)]), ["", ""]);
+    let mention = NEVER.replace("condition", "meta:\nnote = \"unlike rule marker\"\ncondition");
+    assert_eq!(feed.update(&[("n.yar", &mention)]), ["", ""]);
 
     let with_old_errors = |feed: &mut Feed, rule: &str| {
         feed.update(&[
@@ -134,12 +139,24 @@ fn rules_that_were_never_valid_prevent_no_removal() {
 fn rule_is_lost_if_its_last_valid_form_would_not_compile_or_mean_something_else() {
     let valid = format!("{MARKER}rule user {{ condition: marker }}");
     let changed = valid.replace("moth", "bee").replace("marker }", "unknown }");
-    for broken in [&valid[MARKER.len()..], &changed] {
-        assert_eq!(Feed::new(Engine::Libyara, &[("n.yar", &valid)]).update(&[("n.yar", broken)]), ["", "n:user"]);
+    for (broken, kept) in [(&valid[MARKER.len()..], ""), (changed.as_str(), "n:user")] {
+        assert_eq!(Feed::new(Engine::Libyara, &[("n.yar", &valid)]).update(&[("n.yar", broken)]), [kept, "n:user"]);
     }
     let only_yara_x = [("n.yar", "rule newer { condition: with size = filesize : (size == 1) }")];
     let mut feed = Feed { engine: Engine::Libyara, ..Feed::new(Engine::YaraX, &only_yara_x) };
     assert_eq!(feed.update(&only_yara_x), ["", "n:newer"]);
+}
+
+#[test]
+fn rule_is_lost_if_another_takes_its_name() {
+    let namesake = &MARKER.replace("moth", "bee")[..];
+    for engine in Engine::ALL {
+        for (rules, lost) in
+            [([namesake, MARKER], "n:marker"), ([MARKER, namesake], ""), ([MARKER, MARKER], ""), ([namesake, ""], "")]
+        {
+            assert_eq!(Feed::new(engine, &[("n.yar", MARKER)]).update(&[("n.yar", &rules.concat())]), ["", lost]);
+        }
+    }
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub struct UnscannedFile {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerdictChange {
     pub verdict: FileVerdict,
+    /// The [codes](types::Cause) of the reasons why a match may have been missed.
+    pub causes: Vec<String>,
     /// Orders the verdicts of one version of a file.
     pub sequence: u64,
     pub corpus: String,

@@ -1,12 +1,15 @@
 //! Reads a segment's findings, and decides which of them block their files.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use findings::{Finding, Matcher, RuleFailureRecord};
 use objects::Object;
 use scheduling::{Coverage, Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
 use store::{Store, keys};
-use types::{CorpusKey, RulesetKey, SegmentOrdinal, Timestamp};
+use types::{Cause, CorpusKey, FileOrdinal, FileVerdict, RulesetKey, SegmentOrdinal, Timestamp};
 
 use crate::{READ_TIMEOUT, ReadError, blocking, has_enabled_rules};
 
@@ -60,6 +63,23 @@ impl Evaluation {
         }
         Ok(all)
     }
+}
+
+/// Returns the cause codes of a segment's recorded verdicts, without reading its findings. Omits clean files.
+pub async fn recorded_causes(
+    store: &Store,
+    gate: &Gate,
+    segment: SegmentOrdinal,
+) -> Result<BTreeMap<FileOrdinal, Vec<String>>, ReadError> {
+    let recorded = gate.corpus.verdicts_of(segment);
+    let mut evidence = Evidence { doubtful: recorded.incomplete.clone(), ..Evidence::default() };
+    for hunt in &gate.hunts {
+        if lacks_rules(store, gate, hunt, segment).await? {
+            evidence.without_rules.push(hunt.ruleset.clone());
+        }
+    }
+    let decisions = gate.decisions(segment, &evidence).filter(|(file, _)| recorded.of(*file) != FileVerdict::Clean);
+    Ok(decisions.map(|(file, decision)| (file, Cause::codes(&decision.causes))).collect())
 }
 
 /// Returns whether no rule of the segment's last scan counts. A disabled rule's findings stop blocking at once, before

@@ -13,7 +13,7 @@ mod tracker;
 use std::time::Duration;
 
 pub use enabled_rules::has_enabled_rules;
-pub use evaluation::files_with_failed_rules;
+pub use evaluation::{files_with_failed_rules, recorded_causes};
 pub use files::{FileVersion, SegmentFiles};
 pub use objects::ReadError;
 pub use query::{Answer, Place, Queries, Wanted};

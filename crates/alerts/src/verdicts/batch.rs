@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use formats::{Alert, AlertId, Subject, VerdictChange};
 use futures::future::try_join_all;
-use scheduling::{Corpus, Destination, HandledVerdicts, QueuedVerdicts, State, VerdictCause, VerdictQueue};
+use scheduling::{Corpus, Destination, Gate, HandledVerdicts, QueuedVerdicts, State, VerdictCause, VerdictQueue};
 use store::Store;
 use types::{CorpusId, FileOrdinal, FileVerdict, SegmentOrdinal, Timestamp};
-use verdicts::{FileVersion, ReadError, SegmentFiles};
+use verdicts::{FileVersion, ReadError, SegmentFiles, recorded_causes};
 
 use super::{Rejected, events, tags};
 use crate::{reader::root_path, shared::Shared};
@@ -21,6 +21,8 @@ pub(super) struct Batch {
     pub(super) destination: Destination,
     pub(super) id: CorpusId,
     pub(super) corpus: Arc<Corpus>,
+    /// The source of the causes. `None` for tags, which have none.
+    gate: Option<Gate>,
     entries: BTreeMap<SegmentOrdinal, Vec<QueuedVerdicts>>,
 }
 
@@ -59,7 +61,8 @@ impl Batch {
         queues.sort_by_key(|(id, _)| *id <= last);
         let mut selections = queues.into_iter().map(|(id, queue)| (id, select(id, queue, limit, rejected)));
         let (id, entries) = selections.find(|(_, entries)| !entries.is_empty())?;
-        Some(Self { destination: destination.clone(), id, corpus: state.shared_corpus(id)?, entries })
+        let gate = state.gate(id).filter(|_| !destination.spec.writes_tags());
+        Some(Self { destination: destination.clone(), id, corpus: state.shared_corpus(id)?, gate, entries })
     }
 
     /// Returns the batch's verdicts, oldest first.
@@ -78,6 +81,10 @@ impl Batch {
         entries: &[QueuedVerdicts],
     ) -> Result<Vec<Item>, ReadError> {
         let files = SegmentFiles::read(store, &self.corpus, segment).await?;
+        let mut causes = match &self.gate {
+            Some(gate) => recorded_causes(store, gate, segment).await?,
+            None => BTreeMap::new(),
+        };
         let (verdicts, mut items) = (self.corpus.verdicts_of(segment), Vec::new());
         for queued @ &QueuedVerdicts { sequence, cause, .. } in entries {
             for ordinal in queued.files.iter().map(FileOrdinal) {
@@ -97,7 +104,8 @@ impl Batch {
                         false => None,
                     };
                 let modified_at = file.as_ref().and_then(|file| file.modified_at);
-                let alert = file.map(|file| Arc::new(self.alert(file, verdict, queued)));
+                let codes = causes.remove(&ordinal).unwrap_or_default();
+                let alert = file.map(|file| Arc::new(self.alert(file, verdict, codes, queued)));
                 let id = alert.as_ref().map(|alert| alert.id(self.corpus.key.tenant.0.as_str()));
                 items.push(Item { segment, ordinal, sequence, cause, modified_at, alert, id, outcome });
             }
@@ -109,11 +117,12 @@ impl Batch {
         &self,
         file: FileVersion,
         verdict: FileVerdict,
+        causes: Vec<String>,
         &QueuedVerdicts { sequence, at, .. }: &QueuedVerdicts,
     ) -> Alert {
         let FileVersion { key, size, etag, version_id, sha256, modified_at: _ } = file;
         let (corpus, path) = (self.corpus.key.name.to_string(), [&root_path(&self.corpus.spec.url)[..], &key].concat());
-        let change = VerdictChange { verdict, sequence, corpus, key, path, size, etag, version_id, sha256 };
+        let change = VerdictChange { verdict, causes, sequence, corpus, key, path, size, etag, version_id, sha256 };
         Alert { at, subject: Subject::Verdict(Box::new(change)) }
     }
 }

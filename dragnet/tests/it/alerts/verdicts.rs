@@ -40,13 +40,17 @@ impl Fixture {
     }
 }
 
-/// Returns a file's verdicts in the order of their arrival, and checks that their sequence numbers increase.
+/// Returns a file's verdicts and causes in the order of arrival, and checks that their sequence numbers increase.
 #[track_caller]
 fn history(receiver: &Receiver, key: &str) -> String {
     let mut events = receiver.alerts("/app");
     events.retain(|event| event["type"] == "dragnet.file_verdict" && event["data"]["key"] == key);
     assert!(events.is_sorted_by(|a, b| a["data"]["sequence"].as_u64() < b["data"]["sequence"].as_u64()), "{events:#?}");
-    events.iter().map(|event| text(&event["data"]["verdict"])).collect::<Vec<_>>().join(" ")
+    let data = events.iter().map(|event| &event["data"]);
+    data.flat_map(|it| [&it["verdict"]].into_iter().chain(it["causes"].as_array().unwrap()))
+        .map(text)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]
@@ -89,7 +93,7 @@ fn verdicts_follow_rules_triage_and_suppressions_and_only_changes_are_sent() {
     fixture.wait_receipt("app", [9, 0, 0, 0]);
 
     let histories = ["hay/0", "needle/0", "thread/0", "large/0"].map(|key| history(&receiver, key));
-    assert_eq!(histories, ["clean", "matched clean matched", "clean matched clean matched", "incomplete"]);
+    assert_eq!(histories, ["clean", "matched clean matched", "clean matched clean matched", "incomplete too_large"]);
     fs::remove_file(fixture.cluster.dir.path().join("files/hay/0")).unwrap();
     eventually("a deleted file has no verdict", || fixture.verdict("hay/0") == "pending");
 }

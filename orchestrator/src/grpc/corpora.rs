@@ -11,6 +11,7 @@ use protocol::v1;
 use scheduling::{
     ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
     READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT,
+    location::{enclosing, normalize},
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -146,6 +147,7 @@ impl Change {
             log_versions.require_format(READ_BUDGET_FORMAT).await.map_err(|it| explain("set a read budget", it))?;
         }
         if before.is_none() {
+            self.node.replica.view.read(|state| self.authorize_overlap(state, &spec.url))?;
             self.node.replica.view.read(|state| tags::check_new_corpus(state, &self.caller, &self.key, &spec.url))?;
         }
         if spec.is_gated() {
@@ -179,6 +181,21 @@ impl Change {
             spec.adaptive_listing = log_versions.is_readable(SCALE_FORMAT).await;
         }
         Ok(spec)
+    }
+
+    /// Checks that an analyst's new corpus does not overlap one with a read budget, whose held rules it would run.
+    fn authorize_overlap(&self, state: &State, url: &str) -> Result<(), Status> {
+        let contains = |outer: &str, inner: &str| enclosing(&normalize(inner)).contains(&normalize(outer).as_str());
+        let mut own = state.corpora().map(|(_, it)| it).filter(|it| it.key.tenant == self.key.tenant);
+        match own
+            .find(|it| it.spec.read_budget.is_some() && (contains(&it.spec.url, url) || contains(url, &it.spec.url)))
+        {
+            Some(other) if self.caller.role() == Some(Role::Analyst) => Err(Status::permission_denied(format!(
+                "the location overlaps corpus {}, which has a read budget, so adding it requires the curator role",
+                other.key.name
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Checks that the caller may configure the corpus to receive change events from `queue`. This is restricted

@@ -76,6 +76,21 @@ fn analyst_cannot_remove_a_corpus_with_settings_of_a_curator() {
 }
 
 #[test]
+fn analyst_cannot_escape_a_budget_with_another_corpus_name() {
+    let web = Web::start();
+    let [analyst, curator] = ["analyst", "curator"].map(|role| web.login(role, Some("red")));
+    let dir = web.cluster.write_dir("samples", &[]);
+    web.cluster.ok(&["approval", "add", dir.to_str().unwrap(), "--tenant", "red"]);
+    assert_eq!(curator.put(CORPUS, &json!({"url": dir.join("mail"), "read_budget": "10%"})).status, 201);
+    let (copy, at) = ("/tenants/red/corpora/copy", |path: &str| json!({"url": dir.join(path)}));
+    for path in ["", "mail", "mail/", "mail/old"] {
+        assert!(analyst.put(copy, &at(path)).error(403).contains("overlaps corpus samples"), "{path}");
+    }
+    assert_eq!(curator.put(copy, &at("mail")).status, 201);
+    assert_eq!(analyst.put("/tenants/red/corpora/sibling", &at("mailbox")).status, 201);
+}
+
+#[test]
 fn hunt_is_managed_and_accounted_for_by_role_and_tenant() {
     let web = Web::start();
     let [viewer, analyst, curator] = ["viewer", "analyst", "curator"].map(|role| web.login(role, Some("red")));

@@ -50,7 +50,7 @@ DragnetBackgroundJobFailing: |
      and deleting under that prefix.
   3. If it names a member or a worker, read that pod's log, and restart or upgrade it.
   4. If the job has been running for too long, check the storage's latency, and then restart the member that runs it.
-  5. Wait for the retry. Most jobs retry within seconds, and garbage collection within an hour.
+  5. Wait for the retry. Most jobs retry within seconds, and garbage collection within an hour or after a manual one.
 DragnetBacklogWithoutWorkers: |
   What to look at
 

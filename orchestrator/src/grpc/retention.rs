@@ -22,6 +22,10 @@ impl retention_server::Retention for Service {
                 collected = node.retention.collect_garbage(period, dry_run, action) => collected,
             }
         });
-        collected.await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
+        let collected = collected.await.map_err(|error| Status::internal(error.to_string()))?;
+        if !dry_run && collected.as_ref().err().is_none_or(protocol::client::is_failing) {
+            self.0.jobs.recheck("garbage_collection", collected.is_err());
+        }
+        collected.map(Response::new)
     }
 }

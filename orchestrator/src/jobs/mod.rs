@@ -8,11 +8,15 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
 use protocol::v1;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use types::{Backoff, Lock as _, Timestamp};
 
@@ -80,12 +84,19 @@ impl Jobs {
         self.0.locked().values().filter_map(|record| record.to_wire(host)).collect()
     }
 
+    /// Runs a job at once if its last result differs from that of the same work, which a user has just requested.
+    pub(crate) fn recheck(&self, name: &str, has_failed: bool) {
+        if let Some(record) = self.0.locked().get(name).filter(|record| record.has_failed() != has_failed) {
+            record.wake.notify_one();
+        }
+    }
+
     /// Repeats `job` until `stop` is cancelled.
     pub(crate) async fn run(&self, host: &dyn Host, spec: Spec, job: &mut dyn Job, stop: &CancellationToken) {
-        self.update(spec, |_| {});
+        let wake = self.update(spec, |record| Arc::clone(&record.wake));
         let mut backoff = Backoff::new(spec.interval.min(MAX_FIRST_RETRY), spec.max_backoff);
         let (mut pause, mut tenure) = (spec.first_delay, None);
-        while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        while stop.run_until_cancelled(timeout(pause, wake.notified())).await.is_some() {
             let before = std::mem::replace(&mut tenure, host.tenure(spec.scope));
             if before.is_some() && before != tenure {
                 job.reset();
@@ -131,7 +142,7 @@ impl Jobs {
         pass
     }
 
-    fn update(&self, spec: Spec, change: impl FnOnce(&mut Record)) {
-        change(self.0.locked().entry(spec.name).or_insert_with(|| Record::new(spec)));
+    fn update<T>(&self, spec: Spec, change: impl FnOnce(&mut Record) -> T) -> T {
+        change(self.0.locked().entry(spec.name).or_insert_with(|| Record::new(spec)))
     }
 }

@@ -1,9 +1,9 @@
 //! The health of one job, derived from the results of its steps.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use protocol::v1;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 use types::Timestamp;
 
 use super::{Failure, Host, Spec};
@@ -18,6 +18,8 @@ pub(super) struct Record {
     last_success: Timestamp,
     failures: u64,
     streak: Option<Streak>,
+    /// Ends the pause before the next step.
+    pub(super) wake: Arc<Notify>,
 }
 
 /// The failures since the last success, in one tenure.
@@ -32,7 +34,11 @@ struct Streak {
 
 impl Record {
     pub(super) fn new(spec: Spec) -> Self {
-        Self { spec, last_success: Timestamp(0), failures: 0, streak: None }
+        Self { spec, last_success: Timestamp(0), failures: 0, streak: None, wake: Arc::default() }
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.streak.is_some()
     }
 
     /// Adds a failure, or a success if there is none.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1::{self, cluster_client::ClusterClient, retention_client::RetentionClient};
 
 use crate::{
     access::TestCa,
@@ -48,6 +48,23 @@ async fn failing_audit_archive_is_reported_until_it_recovers_and_tenants_see_no_
     assert!(wait_for_job(&cluster, 0, "audit_archive", false).await.last_success_ms >= failed.failing_since_ms);
     assert!(obstacle.is_dir());
     assert_eq!(metric(&cluster, 0, "failing", "audit_archive").await, Some(0));
+}
+
+#[tokio::test]
+async fn requested_collection_updates_the_health_of_the_hourly_one() {
+    let cluster = Cluster::start_with(1, &["--retention", "24h"]).await;
+    wait_for_job(&cluster, 0, "storage_heartbeat", false).await;
+    let mut client = RetentionClient::new(cluster.dialer.channel(cluster.address(0)).unwrap());
+    let request = v1::ForgetRequest { after_ms: 1_000, dry_run: false };
+    let obstacle = cluster.dir.path().join("objects").join(store::keys::HEARTBEATS);
+    fs::remove_dir_all(&obstacle).unwrap();
+    fs::write(&obstacle, "").unwrap();
+    client.forget(request).await.unwrap_err();
+    wait_for_job(&cluster, 0, "garbage_collection", true).await;
+
+    fs::remove_file(&obstacle).unwrap();
+    client.forget(request).await.unwrap();
+    wait_for_job(&cluster, 0, "garbage_collection", false).await;
 }
 
 #[tokio::test]

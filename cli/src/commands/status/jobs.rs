@@ -18,14 +18,14 @@ pub(super) fn list(responses: &Responses, reference: &v1::StatusResponse) -> Vec
     jobs.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// Returns a line for each failing job, or one line if there is none.
-pub(super) fn lines(jobs: &[BackgroundJob], now_ms: Option<u64>) -> Vec<String> {
+/// Returns a line for each failing job, or one line if there is none and the leader has reported its jobs.
+pub(super) fn lines(jobs: &[BackgroundJob], leader: Option<u64>, now_ms: Option<u64>) -> Vec<String> {
     let line = |job: &BackgroundJob| {
         let (failures, success) = (plural(job.failures, "failure"), last_success(job, now_ms));
         format!("jobs     {} of {} is failing: {failures}, last success {success}", job.name, job.place())
     };
     let mut lines: Vec<_> = jobs.iter().filter(|job| job.error.is_some()).map(line).collect();
-    if lines.is_empty() && !jobs.is_empty() {
+    if lines.is_empty() && jobs.iter().any(|job| job.cell.is_some() || job.node_id == leader) {
         lines.push(format!("jobs     {} in the background, all healthy: dragnet status --jobs", jobs.len()));
     }
     lines
@@ -46,4 +46,16 @@ fn last_success(job: &BackgroundJob, now_ms: Option<u64>) -> String {
     let Some(at) = job.last_success_at else { return "not yet".to_owned() };
     let age_ms = now_ms.unwrap_or_else(service::clock::unix_millis).saturating_sub(at.0);
     format!("{} ago", elapsed(Duration::from_millis(age_ms)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_alone_do_not_make_the_jobs_healthy() {
+        let status = v1::StatusResponse { node_id: 2, jobs: vec![v1::BackgroundJob::default()], ..Default::default() };
+        let jobs = BackgroundJob::list(&status);
+        assert_eq!([None, Some(1), Some(2)].map(|leader| lines(&jobs, leader, None).len()), [0, 0, 1]);
+    }
 }

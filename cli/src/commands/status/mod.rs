@@ -398,7 +398,7 @@ fn show(
         plural(summary.listings, "listing")
     ))?;
     background.iter().try_for_each(|work| out.line(work.line()))?;
-    jobs::lines(jobs, summary.time_ms).iter().try_for_each(|line| out.line(one_line(line)))?;
+    jobs::lines(jobs, summary.leader_id, summary.time_ms).iter().try_for_each(|line| out.line(one_line(line)))?;
     if let Some(failures) = &summary.without_some_rules {
         out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
     }

@@ -3,15 +3,14 @@
 //! [`CorpusPatch`] computes and validates the new settings. This module adds the checks that depend on the caller and
 //! on the cluster.
 
-use std::sync::Arc;
+use std::{ffi::OsString, os::unix::ffi::OsStringExt as _, path::PathBuf, sync::Arc};
 
 use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
     ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
-    READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT,
-    location::{enclosing, normalize},
+    READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT, location::normalize,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
@@ -185,7 +184,9 @@ impl Change {
 
     /// Checks that an analyst's new corpus does not overlap one with a read budget, whose held rules it would run.
     fn authorize_overlap(&self, state: &State, url: &str) -> Result<(), Status> {
-        let contains = |outer: &str, inner: &str| enclosing(&normalize(inner)).contains(&normalize(outer).as_str());
+        // Paths, unlike URLs, are equal however they are escaped.
+        let path = |url: &str| PathBuf::from(OsString::from_vec(crate::cell::path_of(&normalize(url), b"")));
+        let contains = |outer: &str, inner: &str| path(inner).starts_with(path(outer));
         let mut own = state.corpora().map(|(_, it)| it).filter(|it| it.key.tenant == self.key.tenant);
         match own
             .find(|it| it.spec.read_budget.is_some() && (contains(&it.spec.url, url) || contains(url, &it.spec.url)))

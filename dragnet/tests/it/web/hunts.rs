@@ -86,6 +86,8 @@ fn analyst_cannot_escape_a_budget_with_another_corpus_name() {
     for path in ["", "mail", "mail/", "mail/old"] {
         assert!(analyst.put(copy, &at(path)).error(403).contains("overlaps corpus samples"), "{path}");
     }
+    let escaped = json!({"url": format!("file://{}/%6dail", dir.display())});
+    assert!(analyst.put(copy, &escaped).error(403).contains("overlaps corpus samples"));
     assert_eq!(curator.put(copy, &at("mail")).status, 201);
     assert_eq!(analyst.put("/tenants/red/corpora/sibling", &at("mailbox")).status, 201);
 }

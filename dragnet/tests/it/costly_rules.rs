@@ -36,7 +36,7 @@ fn slow_rules_do_not_hide_a_match_in_the_last_member() {
     let slow: String = (1..=4).map(|number| SLOW.replace("slow", &format!("slow_{number}"))).collect();
     let (found, receipt, warnings) = scan(&slow, &archive(50), "1s");
     assert_eq!((found, &receipt["matched"], &receipt["partly_scanned"]), (2, &json!(1), &json!(1)), "{warnings}");
-    assert!(warnings.contains("rule slow_4 failed") && !warnings.contains("rule marker"), "{warnings}");
+    assert!(warnings.contains("failed on file: slow_4") && !warnings.contains("marker"), "{warnings}");
 }
 
 #[test]

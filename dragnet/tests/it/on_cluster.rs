@@ -112,7 +112,7 @@ fn oversized_or_changed_stored_file_is_not_counted_as_a_crash() {
         "{message}"
     );
     let text = cluster.ok(&["scan", "--on-cluster", "--stored", &large, &changed]);
-    for line in ["1 too large", "1 gone before the scan", "0 crashed the scanner", "2 listed; the sum adds up"] {
+    for line in ["1 too large", "1 changed or deleted", "0 crashed the scanner", "2 listed; the sum adds up"] {
         assert!(text.contains(line), "{text}");
     }
 }

@@ -64,6 +64,9 @@ impl Fleet {
 
     /// Lists one segment for each list of keys, and reports the `gone` files of segment 0.
     async fn list(&mut self, segments: &[&[&str]], gone: &[u32]) {
+        let source = types::RulesetSource { namespace: "a".to_owned(), text: "rule a { condition: true }".to_owned() };
+        let artifact = serde_json::to_vec(&rules::split(vec![source])).unwrap();
+        self.bucket.store().put(&keys::ruleset(&Digest::of(b"rules")), artifact.into()).await.unwrap();
         let mut descriptors = Vec::new();
         for keys in segments {
             let manifest = Manifest { files: keys.iter().map(|key| entry(key)).collect(), discriminator: 0 };
@@ -211,6 +214,7 @@ async fn one_host_costs_its_own_catalog_and_segments() {
         let result = ListingResult::Ranges { ranges: vec![NewRange { start, listed }], mounts: Vec::new() };
         fleet.commit(Command::SettleListing { lease, result });
     }
+    fleet.survey("a").await; // reads the rules
     let reads = fleet.bucket.reads();
     assert_eq!(fleet.survey("y").await, ["y 3: 0 1 0"]);
     assert_eq!(fleet.bucket.reads() - reads, 3, "a header, a block and a manifest");

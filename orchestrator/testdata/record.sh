@@ -116,6 +116,8 @@ large dragnet suppression add --ruleset words --rule 'word*' --path '*.gz' --rea
 large dragnet rules disable words noisy --reason 'too many findings'
 large dragnet rules severity words moved:words low --reason 'common'
 large caught_up
+largest() { find "$1" -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2; }
+catalog=$(cd "$dir/objects" && largest catalogs)
 # A YARA-X ruleset, a list of hashes, and a feed whose update is held because it removes most rules.
 other dragnet rules push "$dir/ended" --engine yara-x
 sha256sum <"$dir/odd/letters" | cut -d ' ' -f 1 >"$dir/listed.txt"
@@ -173,6 +175,9 @@ dragnet corpus add files "$dir/odd" 2>/dev/null || true
 dragnet cluster share other --weight 200
 dragnet rules retire ended
 for _ in 1 2; do dragnet cluster forget --after 1ms; done
+# A merge drops the deleted file, and must not come between the backup and the receipts.
+is_dropped() { [[ $(other dragnet receipt failing --json) == *'"stored_files":1,'* ]]; }
+eventually is_dropped
 dragnet cluster backup --to "file://$dir/backups"
 mkdir -p "$to"
 rm -rf "${to:?}"/*
@@ -186,10 +191,9 @@ cp "$dir"/one/raft-log/*.wal "$dir"/backups/*.backup "$to"
 cp -r "$dir/profiles.yaml" "$dir/credentials" "$to"
 cd "$dir/objects"
 keep() { install -D -m 644 "$1" "$to/objects/$1"; }
-largest() { find "$1" -type f -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2; }
 merged=$(basename "$(largest identities/large)")
 find manifests hashes ctimes index identities -name "$merged" | while read -r key; do keep "$key"; done
 find markers access revocations "$(dirname "$(largest hash-index)")" -type f | while read -r key; do keep "$key"; done
-keep "$(largest catalogs)"
+keep "$catalog"
 keep "$(largest findings/large/words/v2)"
 ls -l "$to"

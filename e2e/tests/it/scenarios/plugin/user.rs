@@ -14,15 +14,21 @@ use tempfile::TempDir;
 
 use crate::context::TestContext;
 
-/// Commands that need no cluster, with all their subcommands.
+/// Servers, and commands that need no cluster, with all their subcommands.
 const LOCAL: &[&str] = &[
     "completions",
     "dataset",
     "identity",
+    "kv-server",
     "lint",
     "man",
+    "orchestrator",
+    "router",
     "rules check",
     "rules examples",
+    "scan-worker",
+    "shadow",
+    "site",
     "storage",
     "up",
     "yara",

@@ -57,6 +57,13 @@ impl Cluster {
             self.restart(index);
         }
         self.wait_for_voters(size).await;
+        // A member that still has the joint configuration needs both of the first two voters for a majority.
+        for index in 0..size {
+            eventually("the member has the final configuration", async || {
+                self.status(index).await.is_some_and(|status| has_voters(&status, size))
+            })
+            .await;
+        }
     }
 
     /// Allocates addresses and directories without starting any process.
@@ -192,8 +199,7 @@ impl Cluster {
         eventually("every member is a voter", async || {
             let leader = self.leader().await?;
             let status = self.status(leader).await?;
-            let voters = status.members.iter().filter(|member| member.voter).count();
-            (voters == size && status.members.len() == size).then_some(())
+            has_voters(&status, size).then_some(())
         })
         .await;
     }
@@ -374,6 +380,11 @@ impl Cluster {
         })
         .await;
     }
+}
+
+/// Returns whether there are `size` members, all of them voters, and joint consensus has ended.
+fn has_voters(status: &v1::StatusResponse, size: usize) -> bool {
+    status.members.len() == size && status.members.iter().all(|member| member.voter) && !status.voters_change
 }
 
 /// Returns a command that runs `program` with a different hosts file. Uses `exec`, so the process ID is preserved.

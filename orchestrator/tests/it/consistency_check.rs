@@ -18,6 +18,7 @@ async fn follower_replays_its_log_from_the_start_or_a_snapshot() {
     let ledger = Arc::default();
     let _worker = FakeWorker::start(script(&cluster, "a", &ledger));
     check_complete(&cluster, &ledger, 1).await;
+    cluster.check_replicas_agree().await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
     let check = async || cluster.node(follower).check(v1::CheckRequest::default()).await.unwrap().into_inner();
 

@@ -113,7 +113,7 @@ async fn member_without_a_majority_is_live_but_not_ready() {
 
     assert!(reason.contains("no leader contact"), "{reason}");
     assert_eq!(cluster.wait_for_page(survivor, "/healthz").await.0, 200);
-    let status = cluster.status(survivor).await.expect("status needs no majority");
+    let status = cluster.wait_for_status(survivor).await; // needs no majority
     assert_eq!((status.ready, status.not_ready_reason.is_empty()), (false, false));
     for index in (0..3).filter(|index| *index != survivor) {
         cluster.signal(index, Signal::CONT);

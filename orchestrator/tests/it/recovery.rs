@@ -54,8 +54,12 @@ async fn restart_recovers_from_a_snapshot() {
     for name in ["a", "b"] {
         cluster.put_corpus(name).await;
     }
-    let index = snapshot(&cluster, 0).await;
-    assert!(cluster.wait_for_status(0).await.last_log_index <= index, "the snapshot covers the whole log");
+    // The background jobs of a new leader also append entries.
+    eventually("the snapshot covers the whole log", async || {
+        let index = snapshot(&cluster, 0).await;
+        cluster.wait_for_status(0).await.last_log_index <= index
+    })
+    .await;
 
     restart(&mut cluster).await;
 

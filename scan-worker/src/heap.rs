@@ -37,12 +37,22 @@ pub(crate) fn trim() {
 
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
-    use std::{fs::File, hint::black_box, os::unix::fs::FileExt as _};
+    use std::{env, fs::File, hint::black_box, os::unix::fs::FileExt as _, process::Command};
 
     use super::*;
 
+    /// Uses a new process, because the allocations of other tests can keep an arena from shrinking.
     #[test]
     fn memory_that_a_thread_has_freed_is_released() {
+        let mut child = Command::new(env::current_exe().unwrap());
+        let output = child.args(["--ignored", "child_process_frees_memory"]).output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && report.contains(" 1 passed"), "{output:?}");
+    }
+
+    #[test]
+    #[ignore = "started by another test"]
+    fn child_process_frees_memory() {
         configure();
         let pagemap = File::open("/proc/self/pagemap").unwrap();
         let is_resident = |address: usize| {

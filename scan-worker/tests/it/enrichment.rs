@@ -590,12 +590,18 @@ async fn stolen_files_are_scanned_with_the_owners_enrichment() {
 
 /// Writes a tar file with members whose names and contents are the numbers in a range.
 const WRITE_TAR: &str = "
-import io, sys, tarfile
-with tarfile.open(sys.argv[1], 'w', format=tarfile.USTAR_FORMAT) as tar:
-    for name in map(str, range(int(sys.argv[2]), int(sys.argv[3]))):
-        member = tarfile.TarInfo(name)
-        member.size = len(name)
-        tar.addfile(member, io.BytesIO(name.encode()))
+import sys, tarfile
+# Filling in one header is much faster than TarFile.addfile.
+empty = tarfile.TarInfo('').tobuf(tarfile.USTAR_FORMAT)
+with open(sys.argv[1], 'wb') as tar:
+    for number in range(int(sys.argv[2]), int(sys.argv[3])):
+        name, member = b'%d' % number, bytearray(empty + bytes(512))
+        member[:len(name)] = member[512:512 + len(name)] = name
+        member[124:135] = b'%011o' % len(name)  # size
+        member[148:154] = b'%06o' % (int(empty[148:154], 8) + sum(name) + len(name))  # checksum
+        tar.write(member)
+    tar.write(bytes(1024))
+    tar.write(bytes(-tar.tell() % tarfile.RECORDSIZE))
 ";
 
 #[tokio::test]

@@ -20,7 +20,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
 #[tokio::test]
 async fn worker_exports_documented_metrics() {
     let address = free_address();
-    let fixture = Fixture::new(&["--metrics-listen", &address]).await;
+    let fixture = Fixture::new(&["--metrics-listen", &address, "--file-timeout", "1h"]).await;
     for number in 0..8 {
         fixture.write(&format!("f{number}"), "find me");
     }
@@ -65,8 +65,9 @@ async fn worker_exports_documented_metrics() {
 #[tokio::test]
 async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let address = free_address();
-    // On a busy machine, the slow rule takes longer than the default timeout.
-    let mut fixture = Fixture::new(&["--metrics-listen", &address, "--drain-timeout", "120s"]).await;
+    // On a busy machine, the slow rule takes longer than the default timeouts.
+    let mut fixture =
+        Fixture::new(&["--metrics-listen", &address, "--drain-timeout", "120s", "--file-timeout", "1h"]).await;
     eventually("it is ready", async || get(&address, "/readyz").filter(|(status, _)| *status == 200)).await;
     fixture.leader.state().redirect_to = Some("127.0.0.1:1".parse().unwrap());
     fixture.leader.drop_stream();

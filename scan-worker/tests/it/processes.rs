@@ -7,10 +7,10 @@ use testkit::asynchronous::eventually;
 
 use crate::fixture::{Fixture, Segment, kill, target};
 
-/// Returns rules that are CPU-bound on the file `slow` and trivial on all others.
+/// Returns rules that are CPU-bound on the 1-byte file `slow` and trivial on all others.
 fn slow_rule(steps: u64) -> String {
     format!(
-        r#"rule slow {{ condition: filename == "slow" and for all i in (1..{steps}) : (i != 0) }}
+        r#"rule slow {{ condition: filename == "slow" and filesize == 1 and for all i in (1..{steps}) : (i != 0) }}
            rule every {{ condition: true }}"#
     )
 }
@@ -28,7 +28,7 @@ async fn slow_segment(fixture: &Fixture) -> Segment {
 
 #[tokio::test]
 async fn file_is_retried_after_its_scanner_is_killed() {
-    let fixture = Fixture::new(&[]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1h"]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
@@ -129,7 +129,7 @@ async fn a_file_may_be_as_large_as_the_memory_of_its_scanner() {
 
 #[tokio::test]
 async fn a_file_that_changes_while_it_is_scanned_is_scanned_again() {
-    let fixture = Fixture::new(&[]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1h"]).await;
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);

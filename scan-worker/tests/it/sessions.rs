@@ -30,7 +30,7 @@ async fn worker_requests_one_extra_job_and_sends_heartbeats() {
 
 #[tokio::test]
 async fn job_continues_after_stream_is_resumed() {
-    let fixture = Fixture::new(&[]).await;
+    let fixture = Fixture::new(&["--file-timeout", "1h"]).await;
     fixture.write("a", "x");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, SLOW).await;
@@ -133,7 +133,8 @@ async fn a_worker_follows_the_hint_to_the_leader() {
 
 #[tokio::test]
 async fn sigterm_finishes_running_scans_and_ends_the_session() {
-    let mut fixture = Fixture::new(&["--drain-timeout", "120s"]).await; // a busy machine may scan for longer than the usual 20 s
+    // On a busy machine, the slow rule takes longer than the default timeouts.
+    let mut fixture = Fixture::new(&["--drain-timeout", "120s", "--file-timeout", "1h"]).await;
     fixture.write("a", "x");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, SLOW).await;

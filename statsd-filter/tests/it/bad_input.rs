@@ -98,15 +98,16 @@ fn rejects_a_socket_path_in_use_or_not_a_socket() {
 
 #[test]
 fn a_target_that_is_the_filter_itself_is_refused() {
+    let port = testkit::free_port().to_string();
     let output = output(&[
         "--listen-host",
         "0.0.0.0",
         "--listen-port",
-        "45871",
+        &port,
         "--target-host",
         "127.0.0.1",
         "--target-port",
-        "45871",
+        &port,
     ]);
     let error = String::from_utf8(output.stderr).unwrap();
     assert!(!output.status.success() && error.contains("forwarding loop"), "{error}");

@@ -5,7 +5,8 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::path::PathBuf;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output};
 use std::time::Instant;
 
@@ -146,6 +147,13 @@ pub(crate) fn received(mut receive: impl FnMut() -> io::Result<usize>) -> io::Re
             received => return received,
         }
     }
+}
+
+/// Closes the socket at `path`, and waits until it refuses connections. A process that another test is starting holds a
+/// copy of the socket until it calls `exec`.
+pub(crate) fn close_socket(socket: UnixDatagram, path: &Path) {
+    drop(socket);
+    eventually("the socket is closed", || UnixDatagram::unbound().unwrap().connect(path).is_err());
 }
 
 /// A fake metrics agent that receives forwarded lines.

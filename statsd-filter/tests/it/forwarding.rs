@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::filter::{Agent, Client, Filter, output, program, received};
+use crate::filter::{Agent, Client, Filter, close_socket, output, program, received};
 
 #[test]
 fn unwanted_lines_are_dropped_and_the_rest_arrives_in_order() {
@@ -132,7 +132,7 @@ fn listens_and_forwards_over_ipv6() {
 fn listens_and_forwards_over_unix_sockets_and_cleans_up() {
     let dir = tempfile::tempdir().unwrap();
     let (ours, theirs) = (dir.path().join("in.sock"), dir.path().join("agent.sock"));
-    drop(UnixDatagram::bind(&ours).unwrap()); // leaves a stale socket file
+    close_socket(UnixDatagram::bind(&ours).unwrap(), &ours); // leaves a stale socket file
     let agent = UnixDatagram::bind(&theirs).unwrap();
     agent.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let args =

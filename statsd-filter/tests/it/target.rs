@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::filter::{Agent, Client, Filter, received};
+use crate::filter::{Agent, Client, Filter, close_socket, received};
 
 #[test]
 fn counts_errors_while_the_target_is_down_and_recovers() {
@@ -41,7 +41,7 @@ fn reconnects_to_a_recreated_unix_socket() {
         let mut buffer = [0; 100];
         let length = received(|| agent.recv(&mut buffer)).unwrap();
         assert_eq!(&buffer[..length], format!("life{round}:1|c").as_bytes());
-        drop(agent);
+        close_socket(agent, &path);
         std::fs::remove_file(&path).unwrap();
     }
     wait_until_accounted(&mut filter);

@@ -316,12 +316,15 @@ fn verification_is_throttled_low_priority_and_cancellable() {
         |status: &serde_json::Value| status["state"] == "verifying" && status["version"] == second.to_string();
     server.wait_for_status("verification is running", verifying);
     let id = server.process.id();
-    server
-        .process
-        .wait_until("the verification thread is running", || niceness(id).iter().any(|(name, _)| name == "kv-verify"));
-    let threads = niceness(id);
-    let of = |name: &str| threads.iter().find(|(it, _)| it == name).unwrap_or_else(|| panic!("{name}: {threads:?}")).1;
-    assert!(of("kv-verify") > of("kv-loop-0"), "{threads:?}");
+    // The thread has its name before it lowers its priority.
+    server.process.wait_until("verification has a lower priority than the event loop", || {
+        let threads = niceness(id);
+        let of = |name: &str| threads.iter().find(|(it, _)| it == name).map(|(_, nice)| *nice);
+        match (of("kv-verify"), of("kv-loop-0")) {
+            (Some(verify), Some(event_loop)) if verify > event_loop => Ok(()),
+            _ => Err(format!("{threads:?}")),
+        }
+    });
 
     // Every metric has samples now, including the progress of the download.
     let (_, metrics) = http::get(&server.admin, "/metrics").unwrap();

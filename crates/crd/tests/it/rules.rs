@@ -1,10 +1,16 @@
 //! Tests the CEL rules of the schemas: which specs they reject, and with which messages.
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use crd::{AlertDestination, BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
-use kube_core::{CustomResourceExt, cel::Validator};
+use kube_core::{
+    CustomResourceExt,
+    cel::{CompiledSchema, compile_schema, validate_compiled},
+};
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
 
@@ -22,6 +28,14 @@ struct Case {
 thread_local! {
     /// All cases that ran on this thread, so that they can be repeated against an API server.
     static CASES: RefCell<Vec<Case>> = const { RefCell::new(Vec::new()) };
+    /// The compiled schemas by CRD name. Compiling a rule takes much longer than evaluating it.
+    static SCHEMAS: RefCell<BTreeMap<&'static str, CompiledSchema>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+fn compile<K: CustomResourceExt>() -> CompiledSchema {
+    let crd = K::crd();
+    let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
+    compile_schema(&serde_json::to_value(schema).unwrap())
 }
 
 /// Returns the messages with which `spec` is rejected. For an update, `old` is the previous spec.
@@ -36,9 +50,6 @@ fn rejections_with_status<K: CustomResourceExt>(
     old: Option<&Value>,
     status: Option<&Value>,
 ) -> Vec<String> {
-    let crd = K::crd();
-    let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref().unwrap();
-    let schema = serde_json::to_value(schema).unwrap();
     let object = |spec: &Value| {
         let mut object = json!({ "metadata": { "name": name, "namespace": "n" }, "spec": spec });
         if let Some(status) = status {
@@ -46,12 +57,17 @@ fn rejections_with_status<K: CustomResourceExt>(
         }
         object
     };
-    let messages = match Validator::new().validate(&schema, &object(spec), old.map(object).as_ref()) {
+    let (new_object, old_object) = (object(spec), old.map(object));
+    let result = SCHEMAS.with_borrow_mut(|schemas| {
+        let schema = schemas.entry(K::crd_name()).or_insert_with(compile::<K>);
+        validate_compiled(schema, &new_object, old_object.as_ref())
+    });
+    let messages = match result {
         Ok(()) => Vec::new(),
         Err(errors) => errors.iter().map(|error| error.message.clone()).collect(),
     };
     let cases = Case {
-        kind: crd.spec.names.kind,
+        kind: K::api_resource().kind,
         name: name.to_owned(),
         spec: spec.clone(),
         old: old.cloned(),

@@ -340,8 +340,9 @@ async fn accepts_a_key_of_maximum_length() {
 #[tokio::test]
 async fn rejects_a_value_over_512_mib() {
     let fixture = Fixture::new();
-    let mut content = b"key,value\na,".to_vec();
-    content.resize(content.len() + (512 << 20) + 1, b'v');
+    let start = b"key,value\na,";
+    let mut content = vec![b'v'; start.len() + (512 << 20) + 1];
+    content[..start.len()].copy_from_slice(start);
     let path = fixture.write("a.csv", content);
     let message = fixture.build_error(build_config(&path)).await;
     assert!(message.contains("a.csv, row 1: the value has 536870913 bytes, but the limit is 536870912"), "{message}");

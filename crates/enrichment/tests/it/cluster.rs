@@ -45,6 +45,9 @@ impl Cluster {
 
     /// Starts a replica of the second node that keeps serving reads after that node fails.
     async fn start_replica(&self) -> Server {
+        // By default, the first sync waits for 5 s, and `CLUSTER SLOTS` omits a replica until a ping after up to 10 s.
+        let () = self.nodes[1].command(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]).await;
+        let () = self.nodes[1].command(&["CONFIG", "SET", "repl-ping-replica-period", "1"]).await;
         let flags = ["--cluster-allow-reads-when-down", "yes"];
         let replica = Server::start_node(&flags).await;
         replica.meet(&self.nodes[0]).await;

@@ -23,12 +23,29 @@ pub(crate) struct Cluster {
     pub(crate) port: u16,
     /// Environment variables for `up` and the servers that it starts.
     pub(crate) env: Vec<(&'static str, &'static str)>,
+    /// Whether the leader scrubs the object storage. Off by default, because the scrub would repair an object that a
+    /// test has deleted at an arbitrary moment. Losses that clients and workers report are repaired either way.
+    pub(crate) has_scrub: bool,
 }
 
 impl Cluster {
     /// Starts a cluster with one orchestrator and waits until it is ready.
     pub(crate) fn start() -> Self {
         Self::start_with(&["--orchestrators", "1"])
+    }
+
+    /// Like [`Cluster::start`], but calls `configure` first, which can set `env` and `has_scrub`.
+    pub(crate) fn start_configured(configure: impl FnOnce(&mut Self)) -> Self {
+        let mut cluster = Self::unstarted(free_ports(3));
+        configure(&mut cluster);
+        let port = cluster.port.to_string();
+        cluster.up(&["--port", &port, "--scanners", "1", "--orchestrators", "1"]);
+        cluster
+    }
+
+    /// Like [`Cluster::start`], but the leader finds lost objects by itself.
+    pub(crate) fn start_with_scrub() -> Self {
+        Self::start_configured(|cluster| cluster.has_scrub = true)
     }
 
     pub(crate) fn start_with(flags: &[&str]) -> Self {
@@ -47,13 +64,16 @@ impl Cluster {
 
     /// Creates the test directory, for a later call of `up` with this port.
     pub(crate) fn unstarted(port: u16) -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), port, env: Vec::new(), up: None }
+        Self { dir: tempfile::tempdir().unwrap(), port, env: Vec::new(), has_scrub: false, up: None }
     }
 
     /// Starts `up` and waits until it reports that it is ready.
     pub(crate) fn up(&mut self, flags: &[&str]) {
         let mut command = dragnet(&[&["up", "--json", "--dir", self.data().to_str().unwrap()], flags].concat());
         command.current_dir(self.dir.path()).envs(self.env.iter().copied());
+        if !self.has_scrub {
+            command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
+        }
         self.up.insert(Process::spawn(&mut command).stopped_by(Signal::INT)).wait_for_log("\"ready\":true");
     }
 

@@ -26,6 +26,8 @@ impl CorpusFixture {
         let storage = format!("file://{}/objects", dir.path().display());
         let mut command =
             dragnet(&["orchestrator", "--bootstrap", "--dir", "node", "--listen", &address, "--storage", &storage]);
+        // The scrub would repair an object that a test has deleted at an arbitrary moment.
+        command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         let orchestrator = Process::spawn(command.args(flags).current_dir(dir.path()));
         let fixture = Self { _orchestrator: orchestrator, address, dir };
         fs::create_dir(fixture.path("files")).unwrap();

@@ -50,7 +50,7 @@ fn add_corpus(fixture: &CorpusFixture, url: &str, flags: &[&str]) {
 
 #[test]
 fn growing_directory_is_split_and_every_file_is_stored_once() {
-    let fixture = CorpusFixture::start();
+    let fixture = CorpusFixture::start_with(&["--verify-objects-per-s", "5"]);
     let _workers = ["worker-a", "worker-b"].map(|name| worker(&fixture, name, Vec::new()));
     write_files(&fixture.path("files"), 0..12);
     add_corpus(&fixture, "files", &["--list-every", "200ms"]);

@@ -19,8 +19,7 @@ fn chmod(fixture: &CorpusFixture, name: &str) {
 }
 
 fn with_three_files() -> CorpusFixture {
-    // Disable the scrub. It repairs lost hashes with a rescan, which finds a rewrite without a listing's help.
-    let fixture = CorpusFixture::start_with(&["--verify-objects-per-s", "0"]);
+    let fixture = CorpusFixture::start();
     fixture.write("files/rewritten", "clean!");
     fixture.write("files/chmodded", "needle");
     fixture.write("files/untouched", "clean!");

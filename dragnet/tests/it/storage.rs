@@ -22,7 +22,7 @@ struct Fixture {
 impl Fixture {
     /// Sets up a hunt that has scanned the files `a` and `b`, which form one segment.
     fn new(list_every: &str) -> Self {
-        let cluster = Cluster::start();
+        let cluster = Cluster::start_with_scrub();
         let files = cluster.write_dir("files", &[("a", "alpha"), ("b", "alpha beta")]);
         cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", list_every]);
         let fixture = Self { objects: cluster.data().join("objects"), cluster, files };
@@ -215,8 +215,8 @@ fn an_unmounted_corpus_is_reported_although_its_manifests_are_lost() {
 #[test]
 fn files_of_an_unrecoverable_manifest_are_stored_again() {
     let fixture = Fixture::new("1h");
-    fs::write(fixture.only_object("manifests"), "corrupt").unwrap();
     fs::remove_file(fixture.files.join("a")).unwrap();
+    fs::write(fixture.only_object("manifests"), "corrupt").unwrap();
 
     fixture.push(&format!("{RULE} rule never {{ condition: false }}"));
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{Fixture, NEEDLE, THREAD, receiver::Receiver, text};
-use crate::cluster::eventually;
+use crate::cluster::{Cluster, eventually};
 
 fn append(fixture: &Fixture, text: &str) {
     let path = fixture.cluster.dir.path().join("files/log");
@@ -65,7 +65,7 @@ fn unchanged_finding_alerts_once_and_is_replayed_with_the_current_version() {
 
 #[test]
 fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
-    let fixture = Fixture::start();
+    let fixture = Fixture::of(Cluster::start_with_scrub());
     let corpus = || fixture.objects("corpus show files").remove(0);
     fixture.ok("corpus set files --no-compaction");
     fixture.push("words", &[NEEDLE]);
@@ -98,7 +98,7 @@ fn finding_of_a_deleted_file_survives_updates_rescans_repairs_and_merges() {
 
 #[test]
 fn repair_of_a_lost_manifest_keeps_times_and_triage_and_alerts_only_for_changes() {
-    let (mut fixture, receiver) = (Fixture::start(), Receiver::start());
+    let (mut fixture, receiver) = (Fixture::of(Cluster::start_with_scrub()), Receiver::start());
     fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
     fixture.push("words", &[NEEDLE]);
     fixture.add_files("dir", 3, "needle");

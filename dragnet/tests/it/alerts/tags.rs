@@ -22,6 +22,7 @@ use crate::{
 /// Starts a cluster that reaches the bucket through a proxy. The ruleset `gate` gates its corpus.
 fn start(bucket: &VersionedBucket, members: &str, corpus_flags: &str) -> (Fixture, S3Proxy) {
     let (proxy, mut cluster) = (S3Proxy::start(bucket.address()).unwrap(), Cluster::unstarted(free_ports(ALL_PORTS)));
+    cluster.has_scrub = true;
     cluster.env = proxy.environment().into_iter().map(|(name, value)| (name, &*value.leak())).collect();
     cluster.up(&["--port", &cluster.port.to_string(), "--scanners", "1", "--orchestrators", members]);
     let fixture = Fixture { cluster };

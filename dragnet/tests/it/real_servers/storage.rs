@@ -78,6 +78,7 @@ impl Suite {
         server.write(&objects);
 
         let mut cluster = Cluster::unstarted(free_ports(3));
+        cluster.has_scrub = true;
         cluster.env.clone_from(&server.env);
         for word in ["needle", "hay"] {
             let rule = format!(r#"rule {word} {{ strings: $a = "{word}" condition: $a }}"#);

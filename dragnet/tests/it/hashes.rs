@@ -114,8 +114,8 @@ fn repeating_the_setting_hashes_the_files_that_a_backfill_has_missed() {
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let only_entry = |dir: PathBuf| fs::read_dir(dir).ok()?.next()?.ok().map(|entry| entry.path());
     let object = || only_entry(only_entry(cluster.data().join("objects/identities/default"))?);
-    eventually("the identities are stored", || object().is_some());
-    let object = object().unwrap();
+    // An object has a temporary name with a `#` while it is being written.
+    let object = eventually("the identities are stored", || object().filter(|it| !it.to_string_lossy().contains('#')));
     let without_md5 = fs::read(&object).unwrap();
     let is_seen = || stdout(&cluster.run(&["lookup", CLEAN.hashes[0]])).contains("/files/clean");
 

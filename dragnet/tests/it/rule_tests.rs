@@ -58,7 +58,8 @@ fn objects_below(dir: &Path) -> BTreeSet<PathBuf> {
 
 #[test]
 fn test_reports_matches_and_false_positives_and_stores_nothing() {
-    let mut cluster = Cluster::start();
+    // By default, a corpus without a ruleset is hashed after 10 s, which stores objects.
+    let mut cluster = Cluster::start_configured(|cluster| cluster.env.push(("DRAGNET_RULESET_WAIT", "1h")));
     let no_corpus = run(&cluster, RULES, "");
     assert!(stderr(&no_corpus).contains("there is no corpus to test on"), "{no_corpus:?}");
 

@@ -15,7 +15,7 @@ use testkit::{Process, Signal, TIMEOUT, eventually, free_port};
 use types::Digest;
 
 use crate::{
-    cluster::{Cluster, dragnet, stderr, stdout},
+    cluster::{Cluster, dragnet, stderr, stdout, write_atomically},
     faults::children_of,
 };
 
@@ -157,9 +157,9 @@ fn follows_rule_files_within_a_session_and_keeps_the_last_valid_ones() {
         reply.contains("FOUND")
     };
     fs::write(server.path("rules/part.inc"), THREAD).unwrap();
-    fs::write(server.path("rules/b.yar"), "include \"part.inc\"").unwrap();
+    write_atomically(server.path("rules/b.yar"), "include \"part.inc\"");
     eventually("the new file is loaded", || is_found("thread"));
-    fs::write(server.path("rules/part.inc"), "rule broken {").unwrap();
+    write_atomically(server.path("rules/part.inc"), "rule broken {");
     server.process.wait_for_log("rules@2 stays in use");
     assert!(is_found("thread") && is_found("needle"));
     fs::remove_file(server.path("rules/b.yar")).unwrap();

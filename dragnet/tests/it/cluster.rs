@@ -173,6 +173,15 @@ pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
 }
 
+/// Creates or replaces a file in one step, so that a program that polls it never sees it empty or partly written.
+/// `path` must be below the temporary directory.
+pub(crate) fn write_atomically(path: impl AsRef<Path>, content: impl AsRef<[u8]>) {
+    let dir = tempfile::tempdir().unwrap();
+    let staged = dir.path().join("staged");
+    fs::write(&staged, content).unwrap();
+    fs::rename(staged, path).unwrap();
+}
+
 /// Returns whether a process exists and is not a zombie.
 pub(crate) fn is_alive(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))

@@ -12,7 +12,7 @@ use std::{
 
 use protocol::v1::{self, scan_client::ScanClient};
 
-use crate::cluster::{Cluster, dragnet, eventually, stderr, stdout};
+use crate::cluster::{Cluster, dragnet, eventually, stderr, stdout, write_atomically};
 
 const RULES: &str = r#"
 rule says_needle : text
@@ -150,7 +150,7 @@ fn rules_explain_reports_rule_costs() {
 fn changed_and_deleted_files_lose_their_old_findings() {
     let cluster = cluster_with_hunt();
     let files = cluster.dir.path().join("files");
-    fs::write(files.join("one.txt"), "the needle moved, in another haystack").unwrap();
+    write_atomically(files.join("one.txt"), "the needle moved, in another haystack");
     fs::remove_file(files.join(OsStr::from_bytes(b"bad\xff.txt"))).unwrap();
     eventually("the change is listed and scanned", || {
         let shown = cluster.objects(&["corpus", "show", "files"]);

@@ -4,7 +4,10 @@ use std::fs;
 
 use testkit::can_mount_or_skip;
 
-use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
+use crate::{
+    cluster::{eventually, write_atomically},
+    corpus_fixture::CorpusFixture,
+};
 
 fn with_needles(directory: &str, files: u32) -> CorpusFixture {
     let fixture = CorpusFixture::start();
@@ -123,6 +126,6 @@ fn watch_leaves_a_worker_that_lacks_the_volume() {
 
     let _mounted = fixture.worker_with_mount("second", "files");
     eventually("the watch moves", || fixture.corpus()["watched_by"] == "second" && error().is_empty());
-    fixture.write("volume/new", "needle");
+    write_atomically(fixture.path("volume/new"), "needle");
     eventually("the new file matches", || fixture.counts("rules") == [2, 2, 0]);
 }

@@ -1,7 +1,6 @@
 //! The commands of users while their tenant moves, and while a cell is down.
 
 use std::{
-    fs,
     io::{BufRead as _, BufReader},
     process::{Output, Stdio},
 };
@@ -9,7 +8,7 @@ use std::{
 use serde_json::{Value, json};
 
 use super::{hunt::Hunt, site::Site};
-use crate::cluster::{dragnet, stderr, stdout};
+use crate::cluster::{dragnet, stderr, stdout, write_atomically};
 
 #[track_caller]
 fn assert_fails(output: &Output, reason: &str) {
@@ -57,8 +56,8 @@ fn results_without_a_cell_do_not_look_complete() {
     let mut site = Site::start(1, "", "");
     for (tenant, cell) in [("red", "a"), ("blue", "b")] {
         let hunt = Hunt::start(&site, tenant, cell, 1);
-        fs::write(site.path(&format!("{tenant}/{tenant}.big")), vec![0; 2 << 20]).unwrap();
-        hunt.run(&site, &["corpus", "add", "files", tenant, "--max-file-size", "1MiB"]);
+        hunt.run(&site, &["corpus", "add", "files", tenant, "--max-file-size", "1MiB", "--list-every", "1s"]);
+        write_atomically(site.path(&format!("{tenant}/{tenant}.big")), vec![0; 2 << 20]);
     }
     let names = [json!({ "name": "blue.big" }), json!({ "name": "red.big" })];
     site.wait_for("both cells name their exception", || {

@@ -11,7 +11,7 @@ use std::{
 use tempfile::TempDir;
 use testkit::{Process, free_port, free_ports, http};
 
-use crate::cluster::{dragnet, eventually, stderr};
+use crate::cluster::{dragnet, eventually, stderr, write_atomically};
 
 /// A server on a loopback port. It is killed on drop.
 pub(super) struct Server {
@@ -104,7 +104,7 @@ impl Proxy {
     }
 
     pub(super) fn write_file(&self, text: &str) {
-        fs::write(self.server.dir.path().join("dark.yaml"), text).unwrap();
+        write_atomically(self.server.dir.path().join("dark.yaml"), text);
     }
 
     /// Changes `live`, sets `compare` to 0, and waits until the change applies.

@@ -146,10 +146,16 @@ impl Cluster {
 pub(crate) struct Suspended(Pid);
 
 impl Suspended {
+    /// Sends SIGSTOP, and waits until it has taken effect.
     pub(crate) fn new(pid: u32) -> Self {
-        let pid = Pid::from_raw(pid.cast_signed()).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        Self(pid)
+        let suspended = Self(Pid::from_raw(pid.cast_signed()).unwrap());
+        kill_process(suspended.0, Signal::STOP).unwrap();
+        eventually("all its threads are stopped", || {
+            let tasks = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+            let is_stopped = |stat: String| stat.rsplit_once(") ").is_some_and(|(_name, rest)| rest.starts_with('T'));
+            tasks.flatten().all(|task| fs::read_to_string(task.path().join("stat")).is_ok_and(is_stopped))
+        });
+        suspended
     }
 }
 

@@ -9,7 +9,10 @@ use std::{
 use testcluster::S3Server;
 use testkit::Process;
 
-use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
+use crate::{
+    cluster::{Suspended, eventually},
+    corpus_fixture::CorpusFixture,
+};
 
 fn worker(fixture: &CorpusFixture, name: &str, mut env: Vec<(&str, String)>) -> Process {
     env.push(("DRAGNET_RANGE_FILES", "16".to_owned()));
@@ -51,7 +54,7 @@ fn add_corpus(fixture: &CorpusFixture, url: &str, flags: &[&str]) {
 #[test]
 fn growing_directory_is_split_and_every_file_is_stored_once() {
     let fixture = CorpusFixture::start_with(&["--verify-objects-per-s", "5"]);
-    let _workers = ["worker-a", "worker-b"].map(|name| worker(&fixture, name, Vec::new()));
+    let workers = ["worker-a", "worker-b"].map(|name| worker(&fixture, name, Vec::new()));
     write_files(&fixture.path("files"), 0..12);
     add_corpus(&fixture, "files", &["--list-every", "200ms"]);
     assert_stored_after_listing(&fixture, [12, 0]);
@@ -70,8 +73,11 @@ fn growing_directory_is_split_and_every_file_is_stored_once() {
     fs::remove_file(fixture.path("files/a/000")).unwrap();
     fs::hard_link(fixture.path("files/a/004"), fixture.path("link")).unwrap();
     fixture.rename("files", "away");
+    // A listing that has already opened the directory must not see the steps of the rewrite.
+    let suspended = workers.each_ref().map(|worker| Suspended::new(worker.id()));
     fixture.write("away/a.001", "clean!");
     File::options().write(true).open(fixture.path("away/a.001")).unwrap().set_modified(modified).unwrap();
+    drop(suspended);
 
     // Simulate an unmounted volume with an empty directory. No key range may report its files as gone.
     fs::create_dir(fixture.path("files")).unwrap();

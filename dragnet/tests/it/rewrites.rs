@@ -5,9 +5,12 @@ use std::{
     os::unix::fs::PermissionsExt as _,
 };
 
-use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
+use crate::{
+    cluster::{Suspended, eventually},
+    corpus_fixture::CorpusFixture,
+};
 
-/// Replaces a file's content and restores its modification time.
+/// Replaces a file's content and restores its modification time. No listing may run between these steps.
 fn rewrite(fixture: &CorpusFixture, name: &str, content: &str) {
     let modified = fs::metadata(fixture.path(name)).unwrap().modified().unwrap();
     fixture.write(name, content);
@@ -37,12 +40,14 @@ fn assert_only_the_rewritten_file_is_new(fixture: &CorpusFixture) {
 #[test]
 fn rewrite_with_old_mtime_is_rescanned_and_chmod_is_not() {
     let fixture = with_three_files();
-    let _worker = fixture.worker("worker-a");
+    let worker = fixture.worker("worker-a");
     fixture.list_every("100ms");
     fixture.hunt("first");
     fixture.next_listing();
     chmod(&fixture, "files/chmodded");
+    let suspended = Suspended::new(worker.id());
     rewrite(&fixture, "files/rewritten", "needle");
+    drop(suspended);
     assert_only_the_rewritten_file_is_new(&fixture);
 
     fixture.hunt("second");
@@ -85,11 +90,13 @@ fn rewrite_is_noticed_even_if_another_ruleset_scans_the_file_first() {
 #[test]
 fn file_touched_before_its_first_scan_is_stored_once() {
     let fixture = with_three_files();
-    let _worker = fixture.worker("worker-a");
+    let worker = fixture.worker("worker-a");
     fixture.list_every("100ms");
     fixture.next_listing();
     chmod(&fixture, "files/chmodded");
+    let suspended = Suspended::new(worker.id());
     rewrite(&fixture, "files/rewritten", "needle");
+    drop(suspended);
     fixture.next_listing();
     fixture.hunt("first");
     fixture.next_listing();

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use testkit::{Process, free_ports};
 
-use crate::cluster::{Cluster, dragnet, eventually, is_alive, processes_using, stderr};
+use crate::cluster::{Cluster, Suspended, dragnet, eventually, is_alive, processes_using, stderr};
 
 #[test]
 fn rejects_a_second_up_in_the_same_directory() {
@@ -123,15 +123,9 @@ fn cluster_tolerates_and_reports_one_unresponsive_member() {
     let address = follower["address"].as_str().unwrap();
     let number = address.rsplit_once(':').unwrap().1.parse::<u16>().unwrap() - cluster.port + 1;
     let pid = processes_using(&cluster.data().join(format!("orchestrator-{number}")))[0];
-    let signal = |signal| kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
-    signal(Signal::STOP);
-    eventually("all its threads are stopped", || {
-        let tasks = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
-        let is_stopped = |stat: String| stat.rsplit_once(") ").is_some_and(|(_name, rest)| rest.starts_with('T'));
-        tasks.flatten().all(|task| fs::read_to_string(task.path().join("stat")).is_ok_and(is_stopped))
-    });
+    let suspended = Suspended::new(pid);
     let text = cluster.ok(&["status"]);
-    signal(Signal::CONT);
+    drop(suspended);
     assert!(text.contains("2 of 3 voters reachable"), "{text}");
     assert!(text.contains(&format!("{address} is unreachable")), "{text}");
 }

@@ -119,8 +119,10 @@ impl Desktop {
         let desktop = Self { home: tempfile::tempdir().unwrap() };
         symlink(PROGRAM, desktop.path("kubectl-dragnet")).unwrap();
         for (name, script) in [("kubectl", FAKE_KUBECTL), ("browser", FAKE_BROWSER)] {
-            fs::write(desktop.path(name), script).unwrap();
-            fs::set_permissions(desktop.path(name), fs::Permissions::from_mode(0o755)).unwrap();
+            let source = desktop.path("script");
+            fs::write(&source, script).unwrap();
+            fs::set_permissions(&source, fs::Permissions::from_mode(0o755)).unwrap();
+            testcluster::copy_program(&source, &desktop.path(name)).unwrap();
         }
         desktop
     }

@@ -354,7 +354,8 @@ fn unknown_names_are_errors() {
 #[test]
 fn listing_failure_appears_in_every_report() {
     let cluster = cluster_with_hunt();
-    assert!(cluster.ok(&["hunt", "watch", "--timeout", "60s"]).contains("1 hunt caught up"));
+    // Without `--until-caught-up`, the command runs until its timeout.
+    assert!(cluster.ok(&["hunt", "watch", "--timeout", "5s"]).contains("1 hunt caught up"));
     fs::rename(cluster.dir.path().join("files"), cluster.dir.path().join("moved")).unwrap();
     eventually("the listing fails", || cluster.objects(&["receipt"])[0]["listing_error"].is_string());
     assert!(cluster.ok(&["receipt"]).contains("\n  listing failed: "));

@@ -19,7 +19,7 @@ use scanner::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::skip;
+use testkit::{Wait, skip};
 use types::{Digest, RulesetSource};
 
 use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
@@ -338,15 +338,17 @@ fn file_that_changes_once_is_scanned_again_unless_it_matched() {
 #[test]
 fn file_that_keeps_growing_is_not_clean() {
     let dir = setup(&["log"]);
-    let busy = "rule busy { condition: for any i in (0..40000000) : (i + filesize == 0) }";
+    let busy = "rule busy { condition: for any i in (0..20000000) : (i + filesize == 0) }";
     fs::write(dir.path().join("marker.yar"), busy).unwrap();
     let mut command = dragnet(&["scan", "--rules=marker.yar", "--no-cache", "--fail-on=any", "log"]);
     let mut scan = testkit::Process::spawn(command.current_dir(&dir));
     let log = File::options().write(true).open(dir.path().join("log")).unwrap();
-    let status = testkit::eventually("the scan ends", || {
+    // The file must grow during the scan and during each rescan.
+    let wait = Wait { max_pause: Wait::DEFAULT.min_pause, ..Wait::DEFAULT };
+    let status = wait.until("the scan ends", || {
         log.set_len(log.metadata().unwrap().len() + 1).unwrap();
         scan.try_wait()
     });
-    assert_eq!(status.code(), Some(4));
+    assert_eq!(status.unwrap().code(), Some(4));
     assert!(scan.log().contains("failed to scan log: it changed during its scan"), "{}", scan.log());
 }

@@ -9,7 +9,7 @@ use crate::cluster::{dragnet, eventually, stderr, stdout};
 
 /// Rules that take a few milliseconds per file, so that one segment takes seconds.
 const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
-rule slow { condition: for any i in (1..500000) : (i == 0) }"#;
+rule slow { condition: for any i in (1..250000) : (i == 0) }"#;
 
 fn lent_files(metrics: &str) -> u64 {
     let (_, text) = http::get(metrics, "/metrics").unwrap();

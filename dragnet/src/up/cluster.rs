@@ -178,7 +178,8 @@ pub(super) async fn wait_ready(addresses: Vec<String>) {
 async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration>) -> Vec<u16> {
     let mut last_without_quorum = Instant::now();
     loop {
-        let missing = missing_members(&addresses).await;
+        let responses = futures::future::join_all(addresses.iter().map(|address| member_status(address))).await;
+        let missing = missing_members(&addresses, &responses);
         if missing.len() * 2 >= addresses.len() {
             last_without_quorum = Instant::now();
         }
@@ -193,16 +194,17 @@ async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration
 
 /// Returns the numbers of the members that are not ready, or are not voters according to the leader. Members are
 /// numbered from 1.
-async fn missing_members(addresses: &[String]) -> Vec<u16> {
-    let responses = futures::future::join_all(addresses.iter().map(|address| member_status(address))).await;
+///
+/// A member in joint consensus is not ready: the cluster may not yet survive the loss of another one.
+fn missing_members(addresses: &[String], responses: &[Result<v1::StatusResponse>]) -> Vec<u16> {
     let leader = newest_leader(responses.iter().flatten());
     let votes = |address: &String| {
         leader.is_some_and(|leader| leader.members.iter().any(|member| member.voter && member.address == *address))
     };
     let is_missing = |(_, (address, response)): &(u16, (&String, &Result<v1::StatusResponse>))| {
-        !votes(address) || !response.as_ref().is_ok_and(|status| status.ready)
+        !votes(address) || !response.as_ref().is_ok_and(|status| status.ready && !status.voters_change)
     };
-    (1..).zip(addresses.iter().zip(&responses)).filter(is_missing).map(|(member, _)| member).collect()
+    (1..).zip(addresses.iter().zip(responses)).filter(is_missing).map(|(member, _)| member).collect()
 }
 
 /// Waits until a worker has a session with the leader.
@@ -244,4 +246,19 @@ pub(crate) async fn wait_other_leader(addresses: &[String], killed: u16, timeout
 /// Returns a local member's status. Needs no certificate, because local clusters authenticate by Unix user.
 pub(crate) async fn member_status(address: &str) -> Result<v1::StatusResponse> {
     Ok(client::member_status(&Dialer::default(), address).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_in_joint_consensus_is_not_ready() {
+        let addresses = ["a", "b", "c"].map(str::to_owned);
+        let voters = addresses.clone().map(|address| v1::Member { address, voter: true, ..v1::Member::default() });
+        let ready = v1::StatusResponse { leader_id: 1, ready: true, members: voters.into(), ..Default::default() };
+        let responses =
+            [1, 2, 3].map(|node_id| Ok(v1::StatusResponse { node_id, voters_change: node_id == 2, ..ready.clone() }));
+        assert_eq!(missing_members(&addresses, &responses), [2]);
+    }
 }

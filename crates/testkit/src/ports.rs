@@ -3,12 +3,14 @@
 //! A process takes its ports from blocks that it locks until it exits, so concurrent tests never get the same port.
 
 use std::fs::{self, File, Permissions};
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process;
 use std::sync::{Mutex, PoisonError};
+
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 
 /// Directory with one lock file per block. It ignores `TMPDIR`, because all users of a machine share its ports.
 const LOCKS: &str = "/tmp/dragnet-test-ports";
@@ -44,10 +46,18 @@ pub fn free_ports(count: u16) -> u16 {
         };
         let first = unused.start;
         unused.start += count;
-        if (first..unused.start).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()) {
+        if (first..unused.start).all(|port| probe(port).is_ok()) {
             return first;
         }
     }
+}
+
+/// Checks that a server could bind `port`. The socket does not listen: a process that another thread is starting
+/// inherits it until `exec`, and would keep the port busy.
+fn probe(port: u16) -> rustix::io::Result<()> {
+    let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    net::sockopt::set_socket_reuseaddr(&socket, true)?;
+    net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
 }
 
 /// Locks an unused block, and returns the lock and the ports.
@@ -70,6 +80,13 @@ fn lock_block() -> (File, Range<u16>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn port_of_a_listener_is_not_free() {
+        let port = free_port();
+        let _listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert_eq!(probe(port), Err(rustix::io::Errno::ADDRINUSE));
+    }
 
     #[test]
     fn reserved_ports_are_not_handed_out_again() {

@@ -14,14 +14,15 @@ fn main() -> io::Result<()> {
     let profile = env::var("PROFILE").expect("Cargo sets PROFILE");
     println!("cargo::rustc-env=DRAGNET_BUILD_PROFILE={profile}"); // the demo qualifies the speeds of a debug build
     if profile == "debug" {
-        println!("cargo::rustc-link-arg=-no-pie"); // see tools/link.rs
+        // Relocating a large unoptimized program takes 40 ms, and the tests start thousands of them.
+        println!("cargo::rustc-link-arg=-no-pie");
     }
     let Some(archive) = find_archive() else {
         println!("cargo::warning=libstdc++.a was not found, so the program will need libstdc++.so.6 at run time");
         return Ok(());
     };
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets OUT_DIR"));
-    // Otherwise mold takes the half-precision float conversions from libgcc_s, which has them only since GCC 12.
+    // Otherwise the linker may take the half-precision float conversions from libgcc_s, which has them only since GCC 12.
     println!("cargo::rustc-link-lib=static:-bundle=gcc");
     link_archive(&archive, &out)?;
     link_old_glibc(&out)

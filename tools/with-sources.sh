@@ -6,6 +6,7 @@
 # Cargo compares modification times, which mean nothing across checkouts: a fresh clone would recompile everything, and
 # an older checkout would run a newer one's code. This script records the hash and the time of every source. When
 # another checkout takes over the directory, its unchanged files get the recorded times and the others are touched.
+# This relies on no crate compiling a file outside its own directory, which `cargo xtask verify tidy` checks.
 set -euo pipefail
 
 target=${CARGO_TARGET_DIR:?is not set}
@@ -28,10 +29,6 @@ identity() {
     printf '%s\n%s\n' "$(pwd -P)" "$(stat -c '%i %z' target/checkout)"
 }
 
-fingerprints() { # FIND_ARGUMENTS...
-    find "$target" \( -name deps -o -name build -o -name incremental -o -name doc \) -prune -o -path '*/.fingerprint/*' "$@"
-}
-
 save() {
     list >"$record.new"
     mv "$record.new" "$record"
@@ -51,30 +48,27 @@ unchanged() {
 }
 
 take_over() {
-    local previous time path
+    local time path
     sources ! -type l -exec touch {} +
     [ -e "$owner" ] || return 0
-    # Cargo stores absolute paths for inputs outside a package's directory. A 32-bit length precedes each.
-    previous=$(head -n 1 "$owner")
-    # shellcheck disable=SC2016 # Perl expands these variables.
-    FROM=$previous/ TO=$(pwd -P)/ fingerprints -name 'dep-*' -exec perl -0777 -e 'for my $file (@ARGV) {
-        my $growth = length($ENV{TO}) - length($ENV{FROM});
-        open(my $in, "<:raw", $file) or die "$file: $!";
-        $_ = <$in>;
-        s/\x01(..\0\0)\Q$ENV{FROM}\E/"\x01" . pack("V", unpack("V", $1) + $growth) . $ENV{TO}/gse or next;
-        open(my $out, ">:raw", "$file.new") or die "$file: $!";
-        print $out $_;
-        close $out and system("touch", "-r", $file, "$file.new") == 0 and rename("$file.new", $file) or die "$file: $!";
-    }' {} +
-    # A build without this script may have compiled other sources than the recorded ones.
-    [ -z "$(fingerprints -name invoked.timestamp -newer "$record" -print -quit)" ] || return 0
-    unchanged | while IFS=$'\t' read -r time path; do touch -d "@$time" "$path"; done
+    # A build without this script may have compiled other sources than the recorded ones. It leaves newer dep-info files.
+    [ -z "$(find "$target" -name '*.d' -newer "$record" -print -quit)" ] || return 0
+    unchanged | while IFS=$'\t' read -r time path; do
+        # The fuzzer includes private modules of other crates, so each checkout compiles it again.
+        [[ $path == ./fuzz/* ]] || touch -d "@$time" "$path"
+    done
+}
+
+# Clippy's settings lie outside the crates too, so Cargo may be watching the copy in another checkout.
+lint_settings_changed() {
+    [ -e clippy.toml ] && ! grep -qs "^$(md5sum <clippy.toml | cut -c 1-32)" "$record"
 }
 
 mkdir -p "$target"
 exec 9>"$target/sources.lock"
 flock --nonblock 9 || { echo "waiting for another make that uses $target" >&2 && flock 9; }
 [ "$(identity)" = "$(cat "$owner" 2>/dev/null)" ] || take_over
+! lint_settings_changed || sources -name '*.rs' -exec touch {} +
 save
 trap save EXIT
 "$@" 9>&-

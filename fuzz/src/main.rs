@@ -35,6 +35,7 @@ mod replies;
 mod signer;
 mod statements;
 mod statsd;
+#[path = "../../crates/archive/src/format/fuzz_templates.rs"]
 mod templates;
 mod unpack;
 mod vba;

@@ -10,7 +10,7 @@ use crate::workspace::cache;
 
 /// The commits of all releases, oldest first.
 pub(crate) fn releases() -> Vec<&'static str> {
-    let lines = include_str!("../../tools/releases.txt").lines().filter(|line| !line.starts_with('#'));
+    let lines = include_str!("../releases.txt").lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_whitespace().nth(1)).collect()
 }
 

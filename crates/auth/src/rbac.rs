@@ -191,40 +191,17 @@ pub fn rule(path: &str) -> Result<&'static RpcRule, Denied> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{collections::BTreeSet, fs};
+
+    use testkit::package_path;
 
     use super::*;
 
     #[test]
     fn table_lists_every_rpc_exactly_once() {
-        let protos = [
-            include_str!("../../protocol/proto/dragnet/v1/alerts.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/approvals.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/batch.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/cell.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/cluster.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/discovery.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/feeds.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/files.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/on_demand.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/policy.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/raft.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/receipts.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/reports.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/retention.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/rules.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/scan.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/search.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/site.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/storage.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/tables.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/tokens.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/triage.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/users.proto"),
-            include_str!("../../protocol/proto/dragnet/v1/worker.proto"),
-        ];
         let mut declared = BTreeSet::new();
-        for proto in protos {
+        for file in fs::read_dir(package_path("../protocol/proto/dragnet/v1")).unwrap() {
+            let proto = fs::read_to_string(file.unwrap().path()).unwrap();
             let mut service = "";
             for line in proto.lines() {
                 if let Some(rest) = line.strip_prefix("service ") {
@@ -249,7 +226,7 @@ mod tests {
             format!("| `{}` | {} |\n", call.name, call.roles.iter().map(role).collect::<Vec<_>>().join(", "))
         };
         let table: String = RPC_RULES.iter().map(row).collect();
-        let docs = include_str!("../../../docs/reference/rpc-permissions.md");
+        let docs = fs::read_to_string(package_path("../../docs/reference/rpc-permissions.md")).unwrap();
         assert!(docs.contains(&table), "docs/reference/rpc-permissions.md lacks this table:\n{table}");
     }
 

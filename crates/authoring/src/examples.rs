@@ -32,7 +32,7 @@ const fn mask(offset: usize) -> u8 {
 macro_rules! embed {
     ($($path:literal)*) => {
         &[$({
-            const TEXT: &[u8] = include_bytes!(concat!("../../../examples/", $path));
+            const TEXT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/", $path));
             static MASKED: [u8; TEXT.len()] = masked(TEXT);
             EmbeddedFile { path: $path, masked: &MASKED }
         }),*]

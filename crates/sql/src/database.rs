@@ -437,8 +437,8 @@ mod tests {
 
     #[test]
     fn member_columns_are_null_for_the_stored_file() {
-        let bytes = include_bytes!("../../findings/testdata/findings-67ba489.parquet");
-        let stored = findings::decode(bytes.as_slice().into()).unwrap().remove(0);
+        let bytes = std::fs::read(testkit::package_path("../findings/testdata/findings-67ba489.parquet")).unwrap();
+        let stored = findings::decode(bytes.into()).unwrap().remove(0);
         let sha256 = Digest::of(b"abc");
         let member = Some(types::Member::new(vec!["b.tar".to_owned(), "c.exe".to_owned()], 3, sha256));
         let mut database = database();

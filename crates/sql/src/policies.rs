@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn columns_show_suppressions_disabled_rules_and_overridden_severities() {
-        let bytes = include_bytes!("../../findings/testdata/findings-67ba489.parquet");
-        let stored = findings::decode(bytes.as_slice().into()).unwrap().remove(0);
+        let bytes = std::fs::read(testkit::package_path("../findings/testdata/findings-67ba489.parquet")).unwrap();
+        let stored = findings::decode(bytes.into()).unwrap().remove(0);
         let stored = Finding { ruleset: "rules".into(), metadata: "[]".into(), tags: Vec::new(), ..stored };
         let rows = ["plain", "suppressed", "disabled"].map(|rule| Finding { rule: rule.into(), ..stored.clone() });
 

@@ -86,10 +86,8 @@ fn documentation_has_the_port_table() {
         format!("| {port} | {documented_port} | {} | {} |\n", requests.join(", "), audience.description())
     });
     let table: String = rows.collect();
-    assert!(
-        include_str!("../../../docs/operations/network-security.md").contains(&table),
-        "docs/operations/network-security.md lacks this table:\n{table}"
-    );
+    let page = std::fs::read_to_string(testkit::package_path("../docs/operations/network-security.md")).unwrap();
+    assert!(page.contains(&table), "docs/operations/network-security.md lacks this table:\n{table}");
 }
 
 fn start(name: &str, arguments: &[String], variables: &[(&str, &str)]) -> Process {

@@ -80,8 +80,9 @@ mod tests {
 
     #[test]
     fn only_windows_around_matches_in_the_same_content_are_allowed() {
-        let bytes = include_bytes!("../../../crates/findings/testdata/findings-67ba489.parquet");
-        let mut finding = findings::decode(bytes.as_slice().into()).unwrap().remove(0);
+        let bytes =
+            std::fs::read(testkit::package_path("../crates/findings/testdata/findings-67ba489.parquet")).unwrap();
+        let mut finding = findings::decode(bytes.into()).unwrap().remove(0);
         let found = Match { pattern: "$a".to_owned(), offset: 2_000, length: 6, data: Vec::new(), xor_key: None };
         finding.matches = vec![found];
         let is_allowed = |offset, length, sha256, member| {

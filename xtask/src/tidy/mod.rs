@@ -9,6 +9,7 @@ mod layers;
 mod lints;
 mod log_fields;
 mod orphans;
+mod outside_inputs;
 mod scripts;
 mod version;
 
@@ -30,6 +31,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("ARCHITECTURE.md lists every crate", architecture::check),
     ("no log field has a reserved name", log_fields::check),
     ("no program or test contains the checkout's path", checkout_path::check),
+    ("no crate compiles a file outside its directory", outside_inputs::check),
     ("charts and their documentation are current", charts::check),
     ("the changelog, charts and examples have the current version", version::check),
     ("shell scripts have valid syntax", scripts::check),

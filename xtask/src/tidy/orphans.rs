@@ -3,7 +3,7 @@
 //! `#[path]` is deliberately unsupported: a file's location should follow from its module name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -22,21 +22,10 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let fuzz = Workspace::load_separate(fuzz::MANIFEST)?;
     let roots =
         workspace.members().chain(fuzz.members()).flat_map(|package| &package.targets).map(|target| {
-            normalize(target.src_path.strip_prefix(&workspace.workspace_root).unwrap_or(&target.src_path))
+            target.src_path.strip_prefix(&workspace.workspace_root).unwrap_or(&target.src_path).to_owned()
         });
     let orphans = orphans(roots.collect(), &sources);
     Ok(orphans.iter().map(|file| format!("no `mod` declaration includes {}", file.display())).collect())
-}
-
-/// Resolves the `..` in the path of a build script that several packages share.
-fn normalize(path: &Path) -> PathBuf {
-    let mut normal = PathBuf::new();
-    for component in path.components() {
-        if component != Component::ParentDir || !normal.pop() {
-            normal.push(component);
-        }
-    }
-    normal
 }
 
 /// Follows `mod` declarations from `roots`, and returns the files in `sources` that are never reached. The roots are
@@ -95,11 +84,6 @@ fn path(open: &[Option<&str>], name: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn shared_build_script_has_one_path() {
-        assert_eq!(normalize(Path::new("operator/../tools/link.rs")), Path::new("tools/link.rs"));
-    }
 
     #[test]
     fn a_file_without_a_mod_is_an_orphan() {

@@ -9,7 +9,8 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// A program that prints its own text, a file outside its package, and the number of files in a directory.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 8] = [
+    ("clippy.toml", ""),
     ("Cargo.toml", "[workspace]\nresolver = '3'\nmembers = ['app']"),
     ("outside.txt", "old"),
     ("app/Cargo.toml", "[package]\nname = 'app'\nedition = '2024'"),
@@ -17,11 +18,13 @@ const FILES: [(&str, &str); 7] = [
     ("app/src/text.txt", "old"),
     (
         "app/src/main.rs",
-        r#"fn main() { print!("{} {} {}", include_str!("text.txt"), include_str!("../../outside.txt"), env!("N")) }"#,
+        r#"fn main() { print!("{} {} {}", include_str!("text.txt"), env!("OUTSIDE"), env!("N")) }"#,
     ),
     (
         "app/build.rs",
         r#"fn main() {
+            println!("cargo::rerun-if-changed=../outside.txt");
+            println!("cargo::rustc-env=OUTSIDE={}", std::fs::read_to_string("../outside.txt").unwrap());
             println!("cargo::rerun-if-changed=data");
             println!("cargo::rustc-env=N={}", std::fs::read_dir("data").unwrap().count());
         }"#,
@@ -104,4 +107,12 @@ fn build_without_the_script_is_not_trusted() {
     fs::write(first.join("app/src/text.txt"), "new").unwrap();
     assert_eq!(machine.run(&mut Command::new("cargo"), &first).0, "new old 1");
     assert_eq!(machine.make(&machine.checkout("clone", &[])).0, "old old 1");
+}
+
+#[test]
+fn changed_lint_settings_invalidate_the_build() {
+    let machine = Machine::new();
+    machine.make(&machine.checkout("first", &[]));
+    let clone = machine.checkout("clone", &[("clippy.toml", "msrv = '1.95'")]);
+    assert_eq!([machine.make(&clone).1, machine.make(&clone).1], [true, false]);
 }

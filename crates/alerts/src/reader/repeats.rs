@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn suppressed_finding_does_not_make_the_next_one_a_repeat() {
-        let bytes = include_bytes!("../../../findings/testdata/findings-67ba489.parquet");
-        let old = [findings::decode(bytes.as_slice().into()).unwrap().remove(0)];
+        let bytes = std::fs::read(testkit::package_path("../findings/testdata/findings-67ba489.parquet")).unwrap();
+        let old = [findings::decode(bytes.into()).unwrap().remove(0)];
         let files = BTreeSet::from([old[0].file]);
         let reported =
             |sha256| reported_fingerprints(&old, &files, &Matcher::of_target(SuppressionTarget::Hash(sha256))).len();

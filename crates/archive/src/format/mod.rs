@@ -2,7 +2,6 @@
 
 mod ends;
 #[cfg(test)]
-#[path = "../../../../fuzz/src/templates.rs"]
 mod fuzz_templates;
 mod signatures;
 mod table;

@@ -220,7 +220,8 @@ fn empty_program_matches_nothing() {
 #[test]
 #[cfg(feature = "bundled-libyara")]
 fn notice_names_the_bundled_libyara_version() {
-    assert!(include_str!("../../../../NOTICE").contains(&format!("libyara {},", engine_version())));
+    let notice = std::fs::read_to_string(testkit::package_path("../../NOTICE")).unwrap();
+    assert!(notice.contains(&format!("libyara {},", engine_version())));
 }
 
 /// Returns a 4 KiB 64-bit ELF executable with `marked` at its entry point, which is at offset `entry`.

@@ -29,9 +29,8 @@ const CONTAINER: &[u8] = b"\x78\xda\xcb\xc9\x2f\x4a\xcd\x55\xc8\x2c\x28\x2e\xcd\
 
 /// Builds the last release unless it is cached. Returns the directory with its programs and charts.
 fn build_last_release(checkout: &Checkout) -> Result<PathBuf> {
-    let tools = checkout.repository().join("tools");
-    let releases = fs::read_to_string(tools.join("releases.txt"))?;
-    let mut command = Command::new(tools.join("build-release.sh"));
+    let releases = fs::read_to_string(checkout.repository().join("xtask/releases.txt"))?;
+    let mut command = Command::new(checkout.repository().join("tools/build-release.sh"));
     command.arg(releases.split_whitespace().last().context("releases.txt is empty")?);
     Ok(testcluster::run(command, None)?.trim_end().into())
 }

@@ -3,8 +3,7 @@
 //! The fuzzer has no seeds, and cannot guess long signatures or reach distant offsets. A template therefore provides
 //! the headers, and escape sequences in the input provide keywords and padding.
 //!
-//! A test in the `archive` crate includes this file to check that every opened format has a template, so it uses only
-//! the standard library.
+//! The fuzzer includes this file, so it uses only the standard library.
 
 /// The name of every file. It is a hint for Brotli.
 pub(crate) const NAME: &str = "input.br";

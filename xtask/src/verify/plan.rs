@@ -6,10 +6,11 @@ use super::cost::Machine;
 use crate::seed::Seed;
 use crate::steps::Step;
 
-/// Sorts the steps that test one of the `changed` paths to the front. The seed decides the rest of the order.
+/// Puts the system tests first, because they cover the most code, and then the steps that test one of the `changed`
+/// paths. The seed decides the rest of the order.
 pub(super) fn order(steps: &mut [Step], changed: &[String], seed: Seed) {
     let is_touched = |step| changed.iter().any(|path| subjects(step).iter().any(|prefix| path.starts_with(prefix)));
-    steps.sort_by_cached_key(|step| (!is_touched(*step), seed.rank(&step.to_string())));
+    steps.sort_by_cached_key(|step| (*step != Step::System, !is_touched(*step), seed.rank(&step.to_string())));
 }
 
 /// Returns the first of the `pending` steps that can end in the time that is `left`.
@@ -27,8 +28,7 @@ pub(super) fn next(pending: &[Step], left: Duration, machine: &Machine) -> Optio
 fn subjects(step: Step) -> &'static [&'static str] {
     match step {
         Step::Bench => &["bench/"],
-        Step::Upgrade => &["tools/releases.txt", "orchestrator/src/raft/", "crates/scheduling/", "crates/protocol/"],
-        Step::System => &["charts/", "kv-server/", "crates/store/", "crates/formats/", "crates/discovery/"],
+        Step::Upgrade => &["xtask/releases.txt", "orchestrator/src/raft/", "crates/scheduling/", "crates/protocol/"],
         Step::Spark => &["examples/spark/", "crates/dataset/"],
         Step::Browser => &["web/"],
         Step::Schemathesis => &["web/src/", "web/openapi.json", "web/tests/"],
@@ -38,7 +38,7 @@ fn subjects(step: Step) -> &'static [&'static str] {
             &["crates/scheduling/", "crates/site/", "orchestrator/src/leader/", "orchestrator/src/raft/"]
         }
         Step::Fuzz => &["fuzz/", "crates/archive/", "crates/corpus/", "crates/resp/", "crates/rules/"],
-        _required => &[],
+        _others => &[],
     }
 }
 
@@ -65,16 +65,19 @@ mod tests {
     }
 
     #[test]
-    fn touched_steps_go_first() {
+    fn system_tests_and_touched_steps_go_first() {
         for seed in 0..50 {
-            assert_eq!(ordered(&["README.md", "examples/spark/dragnet_spark.py"], seed)[0], Step::Spark);
+            assert_eq!(
+                ordered(&["README.md", "examples/spark/dragnet_spark.py"], seed)[..2],
+                [Step::System, Step::Spark]
+            );
         }
     }
 
     #[test]
-    fn every_step_goes_first_for_some_commit() {
-        let first: BTreeSet<String> = (0..200).map(|seed| ordered(&[], seed)[0].to_string()).collect();
-        assert_eq!(first.len(), optional().len());
+    fn every_other_step_goes_second_for_some_commit() {
+        let second: BTreeSet<String> = (0..200).map(|seed| ordered(&[], seed)[1].to_string()).collect();
+        assert_eq!(second.len(), optional().len() - 1);
         assert_eq!(ordered(&[], 3), ordered(&[], 3));
     }
 
@@ -106,7 +109,7 @@ mod tests {
     #[test]
     fn every_optional_step_has_subjects_that_exist() {
         for step in optional() {
-            assert!(!subjects(step).is_empty(), "{step}");
+            assert_eq!(subjects(step).is_empty(), step == Step::System, "{step}");
             for prefix in subjects(step) {
                 assert!(Path::new("..").join(prefix).exists(), "{prefix}");
             }

@@ -5,7 +5,8 @@
 #   package.sh install PROGRAM PREFIX   the program with its other names, manual pages, completions, units for systemd and licences.
 #                                       With DESTDIR below that folder, as packagers need it
 #   package.sh check PREFIX             whether it can be installed there, before somebody builds it for that
-#   package.sh dist PROGRAM FOLDER      the same as FOLDER/dragnet-VERSION-MACHINE.tar.gz, and on Debian and its kin also as .deb
+#   package.sh dist PROGRAM FOLDER      the same as FOLDER/dragnet-VERSION-MACHINE.tar.gz, and on Debian and its kin also as .deb.
+#                                       The symbols go to FOLDER/dragnet-VERSION-MACHINE.debug.gz instead
 set -euo pipefail
 umask 022 # everybody reads what is installed, however private the files of whoever builds it are
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -22,13 +23,18 @@ check() { # PREFIX
  and have root install the package that it names"
 }
 
+# Function names are a quarter of the program. Backtraces, debuggers and profilers find them in .debug/dragnet.debug,
+# in the program's directory.
+split_symbols() {
+    objcopy --only-keep-debug "$program" "$work/dragnet.debug"
+    objcopy --strip-all --add-gnu-debuglink="$work/dragnet.debug" "$program" "$work/dragnet"
+}
+
 # install_to ROOT PREFIX [ZSH]: below ROOT, for programs that will find themselves below PREFIX
 install_to() {
     local to=$1$2 name
     mkdir -p "$to/bin" "$to/share/man/man1" "$to/lib/systemd/system" "$to/share/doc/dragnet"
-    # Functions keep their names, for traces back; lines of sources are half of the file.
-    strip --strip-debug -o "$to/bin/dragnet.new" "$program"
-    chmod 0755 "$to/bin/dragnet.new"
+    install -m 0755 "$work/dragnet" "$to/bin/dragnet.new"
     mv "$to/bin/dragnet.new" "$to/bin/dragnet" # one that runs stays as it is
     for name in "${links[@]}"; do ln -sfn dragnet "$to/bin/$name"; done
 
@@ -100,6 +106,8 @@ archive() { # FOLDER
     rm -r "${work:?}/$name/usr"
     tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$1/$name.tar.gz" "$name"
     echo "$1/$name.tar.gz"
+    gzip -n <"$work/dragnet.debug" >"$1/$name.debug.gz"
+    echo "$1/$name.debug.gz"
 }
 
 if [[ $# == 2 && $1 == check ]]; then
@@ -114,9 +122,11 @@ version=$(sed -n '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/\1/p' "$ro
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 write_papers
+split_symbols
 case $1 in
     install)
         install_to "${DESTDIR:-}" "${3%/}"
+        install -D -m 0644 -t "${DESTDIR:-}$3/bin/.debug" "$work/dragnet.debug"
         echo "installed to ${DESTDIR:-}${3%/}/bin"
         case :$PATH: in
             *":${3%/}/bin:"*) ;;

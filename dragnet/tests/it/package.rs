@@ -190,6 +190,10 @@ fn install_puts_all_files_in_standard_locations() {
     let read = |path: &str| fs::read_to_string(prefix.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
     let mode = fs::metadata(prefix.join("bin/dragnet")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o755);
+    let sections = |path: &str| ok(Command::new("readelf").args(["--wide", "--sections"]).arg(prefix.join(path)));
+    let program = sections("bin/dragnet");
+    assert!(program.contains(".gnu_debuglink") && !program.contains(".symtab"), "{program}");
+    assert!(sections("bin/.debug/dragnet.debug").contains(".symtab"));
     assert_eq!(fs::read_link(prefix.join("bin/scan-worker")).unwrap(), Path::new("dragnet"));
     assert!(read("lib/systemd/system/dragnet.service").contains("\nExecStart=/opt/dragnet/bin/dragnet up "));
     assert!(

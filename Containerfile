@@ -10,7 +10,7 @@
 
 FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
-        git libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev mold pkg-config zlib1g-dev \
+        git libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev pkg-config zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /dragnet
 COPY . .
@@ -20,6 +20,7 @@ ARG LIBYARA=
 # `dragnet` contains the other servers.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/build \
     export XDG_CACHE_HOME=/build CARGO_TARGET_DIR=/build DRAGNET_REVISION="$REVISION" \
+        CARGO_BUILD_JOBS="$(tools/resources.sh jobs)" \
     && tools/rocksdb.sh \
     && ROCKSDB_LIB_DIR="$(tools/rocksdb.sh --where)" ROCKSDB_STATIC=1 \
         tools/libyara.sh cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter \

@@ -7,14 +7,7 @@ BIN := $(CARGO_TARGET_DIR)/release
 ifeq ($(shell uname -s),Linux)
 export ROCKSDB_LIB_DIR ?= $(shell tools/rocksdb.sh --where)
 export ROCKSDB_STATIC ?= 1
-endif
-
-# Incremental compilation writes gigabytes and adds up to 10% to a first build. CI does without it, unless the build
-# directory already uses it: changing the setting recompiles the whole workspace.
-ifdef CI
-ifeq ($(wildcard $(CARGO_TARGET_DIR)/debug/incremental/dragnet-*),)
-export CARGO_INCREMENTAL ?= 0
-endif
+export CARGO_BUILD_JOBS ?= $(shell tools/resources.sh jobs)
 endif
 
 # Makes Cargo compile exactly the files that differ from the last build, in whichever checkout that was.
@@ -25,7 +18,7 @@ export LIBYARA
 BUILD := tools/libyara.sh $(CARGO) build --locked $(if $(LIBYARA),--no-default-features --features dragnet/system-libyara)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults servers after-test cluster bench setup build dist image install env
+.PHONY: help demo test check e2e faults servers after-test cluster bench setup build dist image install xtask env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -126,7 +119,12 @@ install: ## install dragnet in PREFIX (default: ~/.local)
 	@$(BUILD) --release --package dragnet
 	@tools/libyara.sh tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
-env: ## print the environment variables for running cargo directly
+xtask: ## run `cargo xtask ARGS` in the build directory of make, as in ARGS='test web login'
+	@tools/setup.sh build
+	@$(CARGO) --locked xtask $(ARGS)
+
+env: ## print the environment variables with which cargo shares the build of make
 	@tools/with-sources.sh true
 	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' \
+		$(if $(CARGO_BUILD_JOBS),CARGO_BUILD_JOBS '$(CARGO_BUILD_JOBS)') \
 		$(if $(ROCKSDB_LIB_DIR),ROCKSDB_LIB_DIR '$(ROCKSDB_LIB_DIR)' ROCKSDB_STATIC '$(ROCKSDB_STATIC)')

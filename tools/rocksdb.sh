@@ -15,9 +15,13 @@ flags=(-std=c++20 -fPIC -ffunction-sections -fdata-sections -w -include cstdint 
     -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
     -DSNAPPY -DLZ4 -DZSTD -DZLIB -DBZIP2)
 
+# Features that Dragnet does not use. Only unused functions of the C API refer to them, which the linker discards.
+omitted='^tools/|^test_util/transaction|^utilities/transactions/(lock/|optimistic_|pessimistic_|transaction_|write_)'
+omitted+='|^utilities/(agg_merge|blob_db|cache_dump|cassandra|fault_injection|persistent_cache|simulator_cache|sorted_run)'
+
 # Sources that are compiled without optimization: compaction, live writes, opening and repairing a database, option
 # parsing, and utilities. Lookups, iteration and writing SST files must stay out of this list.
-unoptimized='^(utilities|tools|test_util|logging|db/compaction)/|^trace_replay/trace_'
+unoptimized='^(utilities|test_util|logging|db/compaction)/|^trace_replay/trace_'
 unoptimized+='|^db/db_impl/db_impl_(compaction_flush|debug|experimental|files|follower|open|secondary|write)'
 unoptimized+='|^db/(builder|db_filesnapshot|db_info_dumper|error_handler|event_helpers|experimental|external_sst|flush_)'
 unoptimized+='|^db/(forward_iterator|import_|internal_stats|repair|transaction_log|version_builder|version_edit|wal_|write_thread)'
@@ -27,7 +31,7 @@ unoptimized+='|^options/(cf_|configurable|db_|options_)|^memtable/(hash_|vectorr
 unoptimized+='|^table/(cuckoo/|plain/|external_table|sst_file_dumper)'
 
 version=$(sed -n '/^name = "librocksdb-sys"/{n;s/^version = "\(.*\)"/\1/p}' Cargo.lock)
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/rocksdb/$version-$(sha256sum <<<"${flags[*]} $unoptimized" | cut -c1-8)
+folder=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/rocksdb/$version-$(sha256sum <<<"${flags[*]} $omitted $unoptimized" | cut -c1-8)
 if [ "${1:-}" = --where ]; then
     echo "$folder"
     exit
@@ -38,10 +42,9 @@ exec 9>"$folder/lock"
 flock 9
 [ ! -e "$folder/librocksdb.a" ] || exit 0
 
-cores=$(nproc)
-parts=$((cores * 4)) # half of them are optimized
-# Each needs up to two gigabytes of memory.
-at_a_time=$(awk -v cores="$cores" '/^MemTotal/ { fit = int($2 / 2097152); print fit < 1 ? 1 : fit < cores ? fit : cores }' /proc/meminfo)
+at_a_time=$(tools/resources.sh jobs)
+# Half of the parts are optimized. With fewer than 8, each would need too much memory.
+parts=$((at_a_time < 2 ? 8 : at_a_time * 4))
 echo "setup: building RocksDB, which takes some minutes"
 work=$(mktemp -d "$folder/build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
@@ -53,13 +56,12 @@ sources_of() { # CRATE
 crate=$(sources_of librocksdb-sys) lz4=$(sources_of lz4-sys) zstd=$(sources_of zstd-sys)
 headers=(-I"$crate/snappy" -I"$lz4/liblz4/lib" -I"$zstd/zstd/lib" -I"$crate/rocksdb/include" -I"$crate/rocksdb" -I"$crate")
 
-sed 's|^util/build_version|build_version|' "$crate/rocksdb_lib_sources.txt" >"$work/sources"
+sed 's|^util/build_version|build_version|' "$crate/rocksdb_lib_sources.txt" | grep -vE "$omitted" >"$work/sources"
 # Reads source paths and writes the parts that include them, named part-GROUP-*.cc.
 write_parts() { # GROUP
     sed 's|.*|#include "&"|' >"$work/includes"
     split --number="l/$((parts / 2))" --additional-suffix=.cc "$work/includes" "$work/part-$1-"
 }
-# The optimized parts sort first in the archive, because mold keeps the first copy of an inline function.
 grep -vE "$unoptimized" "$work/sources" | write_parts optimized
 grep -E "$unoptimized" "$work/sources" | write_parts unoptimized
 # One part: says how many are done, since the whole takes minutes.
@@ -71,5 +73,8 @@ compile='
         echo "setup: RocksDB, $(find "${part%/*}" -name "part-*.o" | wc -l) of $parts parts"'
 printf '%s\0' "$work"/part-*.cc |
     xargs -0 -P "$at_a_time" -I {} sh -c "$compile" sh {} "$parts" g++ "${flags[@]}" "${headers[@]}"
-ar crs "$work/librocksdb.a" "$work"/part-*.o
+# A linker keeps the first copy of an inline function, but reads the members of an archive in any order. Merging the
+# parts here keeps the optimized copies.
+ld --relocatable --unique -o "$work/rocksdb.o" "$work"/part-optimized-*.o "$work"/part-unoptimized-*.o
+ar crs "$work/librocksdb.a" "$work/rocksdb.o"
 mv "$work/librocksdb.a" "$folder/"

@@ -40,7 +40,6 @@ find_missing() {
     have g++ || missing+=(g++)
     have make || missing+=(make)
     have pkg-config || missing+=(pkg-config)
-    have mold || missing+=(mold)
     have_openssl_headers || missing+=(libssl-dev)
     have_archive magic || missing+=(libmagic-dev)
     have_archive z || missing+=(zlib1g-dev)
@@ -309,6 +308,11 @@ case ${1:-everything} in
     build | package | test | check | servers | everything) for=${1:-everything} ;;
     *) fail "usage: tools/setup.sh [build|package|test|check|servers]" ;;
 esac
+case $for in
+    build | package) build_gib=5 ;;
+    *) build_gib=15 ;;
+esac
+[ "$(uname -s)" != Linux ] || tools/resources.sh check "$build_gib"
 find_missing
 if [ "${#missing[@]}" -gt 0 ]; then
     have apt-get || fail "missing (named as on Debian; please install them your system's way): ${missing[*]}"

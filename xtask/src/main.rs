@@ -55,14 +55,7 @@ enum Command {
         deadline: Option<u64>,
     },
     /// Run the tests of one package, reusing the dependencies that `make test` built
-    Test {
-        package: String,
-        /// Run only the tests whose names contain this text
-        filter: Option<String>,
-        /// Run the tests marked `#[ignore]` instead
-        #[arg(long)]
-        ignored: bool,
-    },
+    Test(test_package::Args),
     /// Format the code, apply clippy's fixes and regenerate files
     Fix {
         /// Only regenerate CRDs, charts and reference docs
@@ -92,7 +85,7 @@ enum Command {
     },
     /// Test mixed-version clusters of this checkout and earlier releases
     Upgrade {
-        /// Commits of the earlier releases [default: those in tools/releases.txt]
+        /// Commits of the earlier releases [default: those in xtask/releases.txt]
         commits: Vec<String>,
     },
 }
@@ -103,7 +96,7 @@ fn main() -> ExitCode {
             steps.extend(suite.into_iter().flat_map(Suite::steps));
             verify::run(&steps, deadline)
         }
-        Command::Test { package, filter, ignored } => test_package::run(&package, filter.as_deref(), ignored),
+        Command::Test(args) => test_package::run(&args),
         Command::Fix { generated } => fix::run(generated),
         Command::Prefilter { times } => prefilter::run(times),
         Command::Sim { seed, seeds } => {

@@ -3,6 +3,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -31,6 +32,11 @@ impl Process {
     pub(crate) fn with_env(mut self, name: &str, value: &str) -> Self {
         self.command.env(name, value);
         self.display = format!("{name}='{value}' {}", self.display);
+        self
+    }
+
+    pub(crate) fn in_dir(mut self, dir: &Path) -> Self {
+        self.command.current_dir(dir);
         self
     }
 

@@ -37,8 +37,8 @@ impl Seed {
         hasher.finish()
     }
 
-    /// Returns the shell command that runs `cargo xtask ARGUMENTS` with this seed.
+    /// Returns the shell command that runs `cargo xtask ARGUMENTS` with this seed, in the build directory of `make`.
     pub(crate) fn command(self, arguments: &str) -> String {
-        format!("{VARIABLE}={} cargo xtask {arguments}", self.0)
+        format!("{VARIABLE}={} make xtask ARGS='{arguments}'", self.0)
     }
 }

@@ -29,8 +29,7 @@ pub(crate) fn run(first: u64, seeds: u64) -> Result<()> {
 /// Simulates more seeds than the test suite, with its build.
 pub(crate) fn step(run: &mut Run) -> Result<()> {
     let tests = test_steps::nextest(&["--filterset", &format!("package(orchestrator) & test({SIMULATIONS})")])?;
-    let repeat = |seed, package: &str, test: &str| {
-        format!("DRAGNET_SIM_SEEDS={STEP_SEEDS} {}", test_package::command(seed, package, test))
-    };
-    summary::run(vec![tests.with_env("DRAGNET_SIM_SEEDS", &STEP_SEEDS.to_string())], repeat, run)
+    let repeat =
+        |seed, test: &summary::Test| format!("DRAGNET_SIM_SEEDS={STEP_SEEDS} {}", test_package::command(seed, test));
+    summary::run(vec![tests.with_env("DRAGNET_SIM_SEEDS", &STEP_SEEDS.to_string()).into()], 1, repeat, run)
 }

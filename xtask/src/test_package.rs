@@ -7,13 +7,30 @@ use anyhow::{Context, Result};
 
 use crate::process::{cargo, program};
 use crate::seed::Seed;
+use crate::summary::Test;
 use crate::workspace::{Package, Workspace, tool};
 
 /// Packages whose tests start `dragnet` or `orchestrator`, which Cargo does not build for them.
 const START_OTHER_PROGRAMS: &[&str] = &["e2e", "kv-server", "operator", "scan-worker"];
 
-/// Runs the tests of the package `name` whose names contain `filter`. `ignored` selects those marked `#[ignore]`.
-pub(crate) fn run(name: &str, filter: Option<&str>, ignored: bool) -> Result<()> {
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    package: String,
+    /// Run only the tests whose names contain this text
+    filter: Option<String>,
+    /// Run only the test whose whole name is FILTER, even if it is marked `#[ignore]`
+    #[arg(long, requires = "filter", conflicts_with = "ignored")]
+    exact: bool,
+    /// Run the tests marked `#[ignore]` instead
+    #[arg(long)]
+    ignored: bool,
+    /// Run the examples in the documentation instead
+    #[arg(long)]
+    doc: bool,
+}
+
+pub(crate) fn run(args: &Args) -> Result<()> {
+    let name = args.package.as_str();
     let workspace = Workspace::load()?;
     let package = workspace.members().find(|package| package.name == name);
     let package = package.with_context(|| format!("there is no package {name}; ARCHITECTURE.md lists them"))?;
@@ -22,25 +39,30 @@ pub(crate) fn run(name: &str, filter: Option<&str>, ignored: bool) -> Result<()>
         let programs = if name == "e2e" { &["--bins"][..] } else { &only_two };
         cargo(&[&["build", "--locked"], &crate::test_steps::PACKAGES[..], programs].concat()).run()?;
     }
-    let mut arguments = selection(package);
-    arguments.extend(filter);
+    let mut arguments =
+        if args.doc { vec!["--package", "dragnet", "--package", name, "--doc"] } else { selection(package) };
+    arguments.push("--");
+    arguments.extend(args.filter.as_deref());
+    arguments.extend(args.exact.then_some(["--exact", "--include-ignored"]).into_iter().flatten());
+    arguments.extend(args.ignored.then_some("--ignored"));
     let process = match tool("cargo-nextest") {
         // The Kubernetes tests have their own harness.
-        Ok(nextest) if name != "e2e" => {
-            arguments.extend(ignored.then_some("--run-ignored=only"));
+        Ok(nextest) if name != "e2e" && !args.doc => {
             program(&nextest, &[&["nextest", "run", "--locked"], &arguments[..]].concat())
         }
-        _ => {
-            arguments.extend(ignored.then_some(["--", "--ignored"]).into_iter().flatten());
-            cargo(&[&["test", "--locked"], &arguments[..]].concat())
-        }
+        _ => cargo(&[&["test", "--locked"], &arguments[..]].concat()),
     };
     Seed::current().apply(process).run()
 }
 
 /// Returns the shell command that runs one test with `seed`.
-pub(crate) fn command(seed: Seed, package: &str, test: &str) -> String {
-    seed.command(&format!("test {package} {test}"))
+pub(crate) fn command(seed: Seed, Test { package, name }: &Test) -> String {
+    // The name of an example starts with its file, and has spaces, at which rustdoc would split a filter.
+    seed.command(&match name.split_once(" - ") {
+        Some((file, _)) => format!("test {package} {file} --doc"),
+        None if name.is_empty() => format!("test {package}"),
+        None => format!("test {package} {name} --exact"),
+    })
 }
 
 /// Returns Cargo's arguments for the test targets of `package`.

@@ -1,9 +1,10 @@
 //! The steps of `verify` that build and run Rust tests.
 //!
-//! cargo-nextest runs the tests, as configured in `.config/nextest.toml`. `make test` falls back to `cargo test` if it
-//! is not installed. Every command selects the whole workspace, because selecting fewer packages would enable other
+//! cargo-nextest runs the tests, as configured in `.config/nextest.toml`. If it is not installed, `make test` starts the
+//! test programs itself. Every command selects the whole workspace, because selecting fewer packages would enable other
 //! features and recompile dependencies. Only `bench` is left out, which has a step of its own.
 
+use std::path::Path;
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
@@ -11,7 +12,8 @@ use serde_json::Value;
 
 use crate::process::{Process, cargo, program};
 use crate::steps::Run;
-use crate::workspace::tool;
+use crate::summary::TestCommand;
+use crate::workspace::{Workspace, path, tool};
 use crate::{summary, test_package};
 
 /// The packages of `make test`.
@@ -21,9 +23,17 @@ pub(crate) const PACKAGES: [&str; 3] = ["--workspace", "--exclude", "bench"];
 const BINARIES: &str = "target/test-binaries.json";
 const METADATA: &str = "target/cargo-metadata.json";
 
+const BUILD: [&str; 4] = ["build", "--locked", "--bins", "--tests"];
+
+/// `cargo test` runs one program at a time, so the cores idle while its last tests wait.
+const PROGRAMS_AT_ONCE: usize = 2;
+
+/// The packages with the longest tests, which must not start last.
+const LONGEST: [&str; 4] = ["dragnet", "orchestrator", "scan-worker", "scheduling"];
+
 /// Builds all programs and tests.
 pub(crate) fn build() -> Result<()> {
-    cargo(&[&["build", "--locked", "--bins", "--tests"], &PACKAGES[..]].concat()).run()?;
+    cargo(&[&BUILD[..], &PACKAGES].concat()).run()?;
     let Ok(nextest) = tool("cargo-nextest") else { return Ok(()) };
     let list =
         [&["nextest", "list", "--tests", "--list-type", "binaries-only", "--message-format", "json"], &PACKAGES[..]];
@@ -37,24 +47,47 @@ pub(crate) fn build() -> Result<()> {
 }
 
 pub(crate) fn default_tests(run: &mut Run) -> Result<()> {
-    let cargo_test = [&["test", "--locked", "--no-fail-fast"], &PACKAGES[..]].concat();
-    let commands = if tool("cargo-nextest").is_ok() {
-        vec![nextest(&["--test-threads", &threads(3)?])?, cargo(&[&cargo_test[..], &["--doc"]].concat())]
-    } else {
-        vec![cargo(&cargo_test).with_env("RUST_TEST_THREADS", &threads(3)?)]
+    let (mut commands, at_once) = match tool("cargo-nextest") {
+        Ok(_) => (vec![nextest(&["--test-threads", &(cores()? + 3).to_string()])?.into()], 1),
+        Err(_) => (test_programs(cores()? / PROGRAMS_AT_ONCE + 2)?, PROGRAMS_AT_ONCE),
     };
-    summary::run(commands, test_package::command, run)
+    commands.push(cargo(&[&["test", "--locked", "--no-fail-fast", "--doc"], &PACKAGES[..]].concat()).into());
+    summary::run(commands, at_once, test_package::command, run)
+}
+
+/// Returns a command for each test program.
+fn test_programs(threads: usize) -> Result<Vec<TestCommand>> {
+    let messages = cargo(&[&BUILD[..], &PACKAGES, &["--quiet", "--message-format=json"]].concat()).output()?;
+    let messages = serde_json::Deserializer::from_slice(&messages).into_iter().collect::<Result<Vec<Value>, _>>();
+    let messages = messages.context("failed to parse the output of cargo build")?;
+    let workspace = Workspace::load()?;
+    let mut programs = Vec::new();
+    for message in messages.iter().filter(|message| message["profile"]["test"] == true) {
+        let manifest = message["manifest_path"].as_str().map(Path::new);
+        let package = workspace.members().find(|package| Some(&*package.manifest_path) == manifest);
+        let program = package.zip(message["executable"].as_str());
+        programs.push(program.with_context(|| format!("cargo built an unknown test program: {message}"))?);
+    }
+    programs.sort_by_key(|(package, file)| (!LONGEST.contains(&package.name.as_str()), &package.name, *file));
+    let commands = programs.into_iter().map(|(package, file)| {
+        let dir = workspace.workspace_root.join(workspace.dir(package));
+        let process = program(file, &[]).in_dir(&dir).with_env("CARGO_MANIFEST_DIR", &path(&dir)?);
+        let process = process.with_default_env("RUST_TEST_THREADS", &threads.to_string());
+        Ok(TestCommand { process, package: Some(package.name.clone()) })
+    });
+    commands.collect()
 }
 
 pub(crate) fn system_tests(run: &mut Run) -> Result<()> {
-    let tests = nextest(&["--profile", "system", "--run-ignored", "only", "--test-threads", &threads(1)?])?;
-    summary::run(vec![tests], |seed, package, test| test_package::command(seed, package, test) + " --ignored", run)
+    let tests =
+        nextest(&["--profile", "system", "--run-ignored", "only", "--test-threads", &(cores()? + 1).to_string()])?;
+    summary::run(vec![tests.into()], 1, test_package::command, run)
 }
 
 /// Builds and runs the tests of the benchmarks.
 pub(crate) fn bench_tests(run: &mut Run) -> Result<()> {
     let arguments = ["nextest", "run", "--locked", "--workspace", "--bin", "bench"];
-    summary::run(vec![program(&tool("cargo-nextest")?, &arguments)], test_package::command, run)
+    summary::run(vec![program(&tool("cargo-nextest")?, &arguments).into()], 1, test_package::command, run)
 }
 
 /// A group of Kubernetes tests.
@@ -88,8 +121,8 @@ pub(crate) fn nextest(arguments: &[&str]) -> Result<Process> {
     Ok(program(&tool("cargo-nextest")?, &[&run, arguments].concat()))
 }
 
-/// Returns the number of cores plus `extra`. The extra threads keep the CPU busy while some tests wait for a process, a
-/// timer or the disk.
-fn threads(extra: usize) -> Result<String> {
-    Ok((thread::available_parallelism().context("failed to count the cores")?.get() + extra).to_string())
+/// Returns the number of cores. Tests get a few more threads, which keep the CPU busy while some tests wait for a
+/// process, a timer or the disk.
+fn cores() -> Result<usize> {
+    Ok(thread::available_parallelism().context("failed to count the cores")?.get())
 }

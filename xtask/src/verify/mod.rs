@@ -122,7 +122,7 @@ mod tests {
 == clippy           2.0 s
 == fuzz             2.0 s  FAILED
 == all steps        4.0 s
-== to repeat the step: DRAGNET_SEED=7 cargo xtask verify build fuzz
+== to repeat the step: DRAGNET_SEED=7 make xtask ARGS='verify build fuzz'
 == a note
 == not run before the deadline: spark
 == not run before the deadline: faults

@@ -308,9 +308,10 @@ case ${1:-everything} in
     build | package | test | check | servers | everything) for=${1:-everything} ;;
     *) fail "usage: tools/setup.sh [build|package|test|check|servers]" ;;
 esac
+# These include downloads and the temporary files of tests.
 case $for in
-    build | package) build_gib=5 ;;
-    *) build_gib=15 ;;
+    build | package) build_gib=6 ;;
+    *) build_gib=12 ;;
 esac
 [ "$(uname -s)" != Linux ] || tools/resources.sh check "$build_gib"
 find_missing

@@ -54,8 +54,10 @@ fn header(length: usize, max_bytes: usize) -> Result<[u8; HEADER_BYTES], Error> 
 /// Received bytes and descriptors that have not been consumed yet.
 #[derive(Debug)]
 struct Inbox {
+    /// Holds data in `consumed..filled`. The rest is kept, so that it is not zeroed before every read.
     bytes: Vec<u8>,
     consumed: usize,
+    filled: usize,
     descriptors: VecDeque<OwnedFd>,
     /// Maximum frame size in bytes.
     max_frame_bytes: usize,
@@ -63,7 +65,7 @@ struct Inbox {
 
 impl Inbox {
     fn new(max_frame_bytes: usize) -> Self {
-        Self { bytes: Vec::new(), consumed: 0, descriptors: VecDeque::new(), max_frame_bytes }
+        Self { bytes: Vec::new(), consumed: 0, filled: 0, descriptors: VecDeque::new(), max_frame_bytes }
     }
 
     /// Reads from the socket once. Returns 0 if the peer has closed it.
@@ -75,21 +77,25 @@ impl Inbox {
         flags: RecvFlags,
         mut control: RecvAncillaryBuffer<'_>,
     ) -> Result<usize, Errno> {
-        self.bytes.drain(..self.consumed);
-        self.consumed = 0;
-        let buffered = self.bytes.len();
+        let buffered = self.filled - self.consumed;
+        if self.consumed > 0 {
+            self.bytes.copy_within(self.consumed..self.filled, 0);
+            (self.consumed, self.filled) = (0, buffered);
+        }
         // A large frame is read in steps of the socket buffer's size.
         let missing = self.frame_length().map_or(0, |length| (HEADER_BYTES + length).saturating_sub(buffered));
-        self.bytes.reserve(missing + READ_BYTES);
-        self.bytes.resize(buffered + missing.clamp(READ_BYTES, 4 * READ_BYTES), 0);
+        let end = buffered + missing.clamp(READ_BYTES, 4 * READ_BYTES);
+        if end > self.bytes.len() {
+            self.bytes.reserve(buffered + missing + READ_BYTES - self.bytes.len());
+            self.bytes.resize(end, 0);
+        }
         let result = recvmsg(
             socket,
-            &mut [IoSliceMut::new(&mut self.bytes[buffered..])],
+            &mut [IoSliceMut::new(&mut self.bytes[buffered..end])],
             &mut control,
             flags | RecvFlags::CMSG_CLOEXEC,
         );
-        let read = result.as_ref().map_or(0, |message| message.bytes);
-        self.bytes.truncate(buffered + read);
+        self.filled += result.as_ref().map_or(0, |message| message.bytes);
         for message in control.drain() {
             if let RecvAncillaryMessage::ScmRights(descriptors) = message {
                 self.descriptors.extend(descriptors);
@@ -99,7 +105,7 @@ impl Inbox {
     }
 
     fn frame_length(&self) -> Option<usize> {
-        let header = self.bytes[self.consumed..].first_chunk::<HEADER_BYTES>()?;
+        let header = self.bytes[self.consumed..self.filled].first_chunk::<HEADER_BYTES>()?;
         Some(u32::from_le_bytes(*header) as usize)
     }
 
@@ -109,12 +115,13 @@ impl Inbox {
             return Err(Error::TooLong { bytes: length });
         }
         let start = self.consumed + HEADER_BYTES;
-        let Some(frame) = self.bytes.get(start..start + length) else { return Ok(None) };
+        let Some(frame) = self.bytes[..self.filled].get(start..start + length) else { return Ok(None) };
         let value = rmp_serde::from_slice(frame)?;
         self.consumed = start + length;
         // Free the buffer: rules arrive in a frame of many megabytes, and memory use peaks while compiling them.
         if length > 16 * READ_BYTES {
-            self.bytes = self.bytes.split_off(std::mem::take(&mut self.consumed));
+            self.bytes = self.bytes[self.consumed..self.filled].to_vec();
+            (self.consumed, self.filled) = (0, self.bytes.len());
         }
         Ok(Some(value))
     }

@@ -143,11 +143,11 @@ impl ReadWindow<'_, '_> {
         }
         self.buffer.copy_within(*self.at..*self.filled, 0);
         (*self.at, *self.filled) = (0, buffered);
-        let size = needed.max(self.capacity);
+        let remaining = usize::try_from(self.end - *self.next).unwrap_or(usize::MAX);
+        let size = needed.max(self.capacity).min(buffered.saturating_add(remaining));
         if self.buffer.len() < size {
             self.buffer.resize(size, 0);
         }
-        let remaining = usize::try_from(self.end - *self.next).unwrap_or(usize::MAX);
         let to_read = (self.buffer.len() - buffered).min(remaining);
         self.run.read_at(&mut self.buffer[buffered..buffered + to_read], *self.next)?;
         *self.next += to_read as u64;

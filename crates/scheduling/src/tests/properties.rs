@@ -9,7 +9,7 @@ use std::{
 use proptest::{
     prelude::*,
     strategy::ValueTree,
-    test_runner::{RngAlgorithm, TestCaseError, TestRunner},
+    test_runner::{TestCaseError, TestRunner},
 };
 
 use super::{
@@ -116,13 +116,7 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
 
 /// Returns the configuration for properties of histories. `PROPTEST_*` variables override it.
 pub(super) fn config() -> ProptestConfig {
-    ProptestConfig {
-        cases: 300,
-        failure_persistence: None,
-        // Every step seeds several generators. With unoptimized ChaCha, that takes as long as checking the step.
-        rng_algorithm: RngAlgorithm::XorShift,
-        ..ProptestConfig::default()
-    }
+    ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {

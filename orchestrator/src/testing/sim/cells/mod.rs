@@ -70,7 +70,8 @@ fn every_step_of_a_move_is_interrupted_and_every_event_occurs() {
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();
     expected.extend(names.iter().map(String::as_str));
     tally::reset();
-    for seed in 1..=MAX_SEEDS {
+    // The first 4 seeds trigger the traps. The next 2 have the rarest events; trying them early only saves time.
+    for seed in [1, 2, 3, 4, 7, 17].into_iter().chain(5..=MAX_SEEDS) {
         let missing = tally::missing(&expected);
         if missing.is_empty() {
             break;

@@ -93,7 +93,7 @@ impl Contents {
 
 #[test]
 fn ranges_events_merges_and_indexes_all_occur() {
-    // Few seeds lose a worker during a range listing or a merge. Trying two that do first only saves time.
-    let seeds = [67, 175].into_iter().chain(1..=super::MAX_SEEDS).filter(|seed| is_enabled(*seed));
+    // Few seeds lose a worker during a range listing or a merge. Trying some that do first only saves time.
+    let seeds = [79, 23, 175].into_iter().chain(1..=super::MAX_SEEDS).filter(|seed| is_enabled(*seed));
     super::tally::assert_all_occur_in(seeds, &[checks::EVENTS, client::EVENTS, listing::EVENTS].concat());
 }

@@ -2,13 +2,15 @@
 # Compares the memory and disk space of this machine with what a build needs.
 #
 #   resources.sh jobs       print how many compilers fit in memory, at most one per core
-#   resources.sh check GIB  fail unless one compiler fits, and the build directory can grow to GIB
+#   resources.sh check GIB  fail unless one compiler fits, and the disk has GIB for the build and its downloads
 #
 # DRAGNET_BUILD_MEMORY_MIB replaces the detected memory.
 set -euo pipefail
 
 # The two largest crates can compile at the same time. The others need much less.
 large_job_mib=3072 other_job_mib=1536
+# The part of GIB for crates, system packages and RocksDB, which are outside the build directory.
+downloads_mib=2048
 
 fail() { printf 'setup: %s\n' "$*" >&2; exit 1; }
 
@@ -37,9 +39,10 @@ check() { # GIB
             "Add memory, or add swap space and set DRAGNET_BUILD_MEMORY_MIB=4096"
     local target=${CARGO_TARGET_DIR:-target} needed=$(($1 * 1024)) free used
     mkdir -p "$target"
-    free=$(df -Pm "$target" | awk 'NR == 2 { print $4 }')
+    free=$(df -m --output=avail "$target" | awk 'NR == 2 { print $1 }')
     ((free < needed)) || return 0
     used=$(du -sm "$target/" 2>/dev/null | cut -f 1) || true # another build may remove files meanwhile
+    ((used <= 1)) || used=$((used + downloads_mib)) # an earlier build has already stored them
     ((free + used >= needed)) ||
         fail "the build needs $1 GiB in $target, which has room for $(((free + used) / 1024))." \
             "Free some space, or set CARGO_TARGET_DIR to a directory on another disk"

@@ -52,7 +52,7 @@ take_over() {
     sources ! -type l -exec touch {} +
     [ -e "$owner" ] || return 0
     # A build without this script may have compiled other sources than the recorded ones. It leaves newer dep-info files.
-    [ -z "$(find "$target" -name '*.d' -newer "$record" -print -quit)" ] || return 0
+    [ -z "$(find "$target/" -name '*.d' -newer "$record" -print -quit)" ] || return 0
     unchanged | while IFS=$'\t' read -r time path; do
         # The fuzzer includes private modules of other crates, so each checkout compiles it again.
         [[ $path == ./fuzz/* ]] || touch -d "@$time" "$path"

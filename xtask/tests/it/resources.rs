@@ -31,3 +31,16 @@ fn too_little_memory_or_disk_space_is_refused() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn earlier_build_and_its_downloads_count_as_room() {
+    let target = tempfile::tempdir().unwrap();
+    let fits = |free_mib: u32, used_mib: u32| {
+        let disk = format!("df() {{ echo Avail; echo {free_mib}; }}; du() {{ echo {used_mib}; }}");
+        let mut script = Command::new("bash");
+        script.args(["-c", &format!("{disk}; source ../tools/resources.sh check 12")]);
+        script.env("DRAGNET_BUILD_MEMORY_MIB", "4096").env("CARGO_TARGET_DIR", target.path());
+        script.output().unwrap().status.success()
+    };
+    assert_eq!([fits(12_288, 1), fits(12_000, 1), fits(6_300, 4_000), fits(6_000, 4_000)], [true, false, true, false]);
+}

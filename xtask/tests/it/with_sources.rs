@@ -97,6 +97,8 @@ fn edit_outside_a_package_is_compiled_in_a_clone() {
 #[test]
 fn build_without_the_script_is_not_trusted() {
     let machine = Machine::new();
+    fs::create_dir(machine.0.path().join("other disk")).unwrap();
+    std::os::unix::fs::symlink("other disk", machine.0.path().join("shared")).unwrap();
     let first = machine.checkout("first", &[]);
     machine.make(&first);
     fs::write(first.join("app/src/text.txt"), "new").unwrap();

@@ -137,16 +137,13 @@ pub(super) fn names(dir: &Path) -> Vec<String> {
 /// Returns deterministic, incompressible text.
 fn noise(seed: usize, bytes: usize) -> String {
     let mut state = seed as u64 + 1;
-    let mut text = Vec::with_capacity(bytes + 8);
-    while text.len() < bytes {
+    let mut next = || {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        // Eight characters from `@` to `_`.
-        text.extend_from_slice(&(state & 0x1f1f_1f1f_1f1f_1f1f | 0x4040_4040_4040_4040).to_le_bytes());
-    }
-    text.truncate(bytes);
-    String::from_utf8(text).unwrap()
+        char::from(b'a' + u8::try_from(state % 26).unwrap())
+    };
+    (0..bytes).map(|_| next()).collect()
 }
 
 /// A server process; killed when dropped.

@@ -171,6 +171,22 @@ pub(crate) fn dragnet(args: &[&str]) -> Command {
     command
 }
 
+/// Returns a command that receives SIGINT even if the tests ignore it, as the background jobs of a script do.
+pub(crate) fn interruptible(command: &Command) -> Command {
+    let mut wrapper = Command::new("env");
+    wrapper.arg("--default-signal=INT").arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => wrapper.env(name, value),
+            None => wrapper.env_remove(name),
+        };
+    }
+    if let Some(dir) = command.get_current_dir() {
+        wrapper.current_dir(dir);
+    }
+    wrapper
+}
+
 pub(crate) fn stdout(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
 }

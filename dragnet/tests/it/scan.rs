@@ -14,7 +14,7 @@ use rustix::{
 };
 use serde_json::Value;
 
-use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
+use crate::cluster::{Cluster, PROGRAM, dragnet, interruptible, stderr, stdout};
 
 fn setup() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
@@ -166,7 +166,8 @@ fn start_endless_scan(fixture: &Path) -> Child {
     fs::write(fixture.join("my-rules/slow.yar"), slow).unwrap();
     fs::write(fixture.join("for-ever.slow"), "slow").unwrap();
     let files = ["in/a.txt", "for-ever.slow", "in/clean.txt"];
-    let mut scan = dragnet(&[&["scan", "--json", "--threads", "1", "--rules", "my-rules"][..], &files].concat());
+    let scan = dragnet(&[&["scan", "--json", "--threads", "1", "--rules", "my-rules"][..], &files].concat());
+    let mut scan = interruptible(&scan);
     scan.current_dir(fixture).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).spawn().unwrap()
 }
 

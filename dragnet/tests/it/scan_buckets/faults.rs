@@ -15,7 +15,7 @@ use super::{
     fake::{listing, replaced, serve, unchanged},
     parse,
 };
-use crate::cluster::{PROGRAM, stderr, stdout};
+use crate::cluster::{PROGRAM, interruptible, stderr, stdout};
 
 #[test]
 fn scans_google() {
@@ -103,7 +103,7 @@ fn stalled_download_delays_neither_other_objects_nor_ctrl_c() {
         "/samples/b" => unchanged(MARKER),
         _ => listing(&[("a-stalled", 1), ("b", MARKER.len())], false),
     });
-    let mut command = fixture.scan_command(&["--json", "s3://samples"]);
+    let mut command = interruptible(&fixture.scan_command(&["--json", "s3://samples"]));
     let mut scan = command.env("AWS_READ_TIMEOUT", "1h").stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(scan.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.next().unwrap().contains("s3://samples/b"));

@@ -172,6 +172,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if let (None, Some(kept)) = (args.engine, before.as_ref().map(|feed| feed.settings.engine).or(engine_before)) {
         settings.engine = kept;
     }
+    let ruleset = ctx.cluster.ruleset(name).await?;
+    let version_before = ruleset.and_then(|ruleset| Some(ruleset.versions.last()?.version.as_ref()?.number));
     let put = PutFeed { credentials, request_approval: args.request_approval, ..PutFeed::new(settings) };
     let SavedFeed { feed, created, changed } = ctx.cluster.put_feed(name, put).await?;
     if feed.settings.source.url().starts_with("http://") {
@@ -208,7 +210,8 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         ctx.out.flush()?;
     }
     if feed.approval.is_some() && !args.no_wait {
-        return poll::run(name, None, ctx).await.context("the feed was saved, but the ruleset was not updated");
+        let polled = poll::run_since(name, version_before, ctx).await;
+        return polled.context("the feed was saved, but the ruleset was not updated");
     }
     if ctx.out.is_json() { ctx.out.value(&show::to_json(&feed)) } else { Ok(()) }
 }

@@ -23,6 +23,18 @@ pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) ->
     report(outcome, feed, &[], ctx).await
 }
 
+/// Like [`run`], for a feed that was just saved while its ruleset had the version `before`.
+pub(super) async fn run_since(name: &Name, before: Option<u32>, ctx: &mut Context) -> Result<()> {
+    let (outcome, feed) = ctx.cluster.poll_feed(name, None).await?;
+    let applied = feed.applied.as_ref().map(|applied| applied.version);
+    report(outcome_since(outcome, before, applied), feed, &[], ctx).await
+}
+
+/// Includes an update by the leader's own poll of a saved feed, which can finish before the client's poll starts.
+fn outcome_since(polled: PollOutcome, before: Option<u32>, applied: Option<u32>) -> PollOutcome {
+    if polled == PollOutcome::Unchanged && applied > before { PollOutcome::Updated } else { polled }
+}
+
 /// Prints the outcome of a poll, and the rules that were disabled before it. Fails as [`run`] does.
 pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef], ctx: &mut Context) -> Result<()> {
     let name = &feed.ruleset;
@@ -91,4 +103,18 @@ pub(super) fn describe_blocked(feed: &Feed) -> Option<String> {
         let hint = if can_skip { ", such as --skip-invalid" } else { "" };
         format!("revision {revision} was rejected: {reason}\nfix the source, or add the feed with other options{hint}")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_from_an_earlier_poll_is_an_update() {
+        use PollOutcome::{Held, Unchanged, Updated};
+
+        let outcomes = [None, Some(1), Some(2), Some(3)].map(|before| outcome_since(Unchanged, before, Some(2)));
+        assert_eq!(outcomes, [Updated, Updated, Unchanged, Unchanged]);
+        assert_eq!(outcome_since(Held, None, Some(1)), Held);
+    }
 }

@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 
 use aws_lc_rs::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use hashing::{Hashes, Stitched};
 use md5::{Digest as _, Md5};
 use rules::Precondition;
 use types::{Digest, FileHash, HashKind};
@@ -24,6 +25,19 @@ impl<'f> FileHashes<'f> {
             HashKind::Sha1 => FileHash::Sha1(self.digest(&SHA1_FOR_LEGACY_USE_ONLY)),
             HashKind::Sha256 => FileHash::Sha256(Digest::from_bytes(self.digest(&SHA256))),
         })
+    }
+
+    /// Computes all kinds at once, if that is faster than computing `kinds` one by one.
+    fn prepare(&self, kinds: &[HashKind]) {
+        if kinds.len() > 1
+            && kinds.contains(&HashKind::Md5)
+            && self.computed[HashKind::Md5.index()].get().is_none()
+            && let Some(Hashes { md5, sha1, sha256 }) = Stitched::detect().and_then(|it| it.hash(self.file, &|| false))
+        {
+            for hash in [FileHash::Md5(md5), FileHash::Sha1(sha1), FileHash::Sha256(Digest::from_bytes(sha256))] {
+                self.computed[hash.kind().index()].get_or_init(|| hash);
+            }
+        }
     }
 
     /// Hashes with AWS-LC, which has vector code for CPUs without SHA instructions.
@@ -68,6 +82,7 @@ impl HashTriggers {
 
     /// Appends each unit once for every hash of `file` that it lists.
     pub(crate) fn append_units(&self, file: &FileHashes<'_>, units: &mut Vec<usize>) {
+        file.prepare(&self.kinds);
         for wanted in self.kinds.iter().map(|kind| file.get(*kind)) {
             let first = self.units.partition_point(|(hash, _)| *hash < wanted);
             units.extend(self.units[first..].iter().take_while(|(hash, _)| *hash == wanted).map(|(_, unit)| *unit));
@@ -78,6 +93,17 @@ impl HashTriggers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finds_a_file_by_each_kind_of_a_mixed_list() {
+        let sha256 = Digest::of(b"abc").to_string();
+        let listed = ["900150983cd24fb0d6963f7d28e17f72", "a9993e364706816aba3e25717850c26c9cd0d89d", &sha256];
+        let listed = listed.map(|hash| Precondition::FileHash(Box::new(hash.parse().unwrap())));
+        let mut units = Vec::new();
+        HashTriggers::new(listed.iter().enumerate()).append_units(&FileHashes::new(b"abc"), &mut units);
+        units.sort_unstable();
+        assert_eq!(units, [0, 1, 2]);
+    }
 
     #[test]
     fn computes_only_the_listed_kinds() {

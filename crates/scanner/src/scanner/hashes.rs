@@ -1,13 +1,14 @@
 //! Computes the hashes of files and members, and lists the members of an archive.
 //!
-//! SHA-1 and SHA-256 come from AWS-LC. On CPUs without SHA instructions, its assembly is 2 to 3 times as fast as the
-//! crates `sha1` and `sha2`. Hashing with it makes no system calls.
+//! [`hashing`] computes all three hashes together. Otherwise SHA-1 and SHA-256 come from AWS-LC. On CPUs without SHA
+//! instructions, its assembly is 2 to 3 times as fast as the crates `sha1` and `sha2`. Neither makes system calls.
 
 use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use corpus::{MemberBudget, MemberIdentity};
 use engine::TimeLimit;
+use hashing::Stitched;
 use md5::{Digest as _, Md5};
 use tokio::time::Instant;
 use types::{ContentHashes, Digest, FileHash};
@@ -54,6 +55,7 @@ pub(super) struct Hasher<'a> {
     policy: HashPolicy,
     deadline: Instant,
     limit: &'a TimeLimit,
+    stitched: Option<Stitched>,
 }
 
 impl<'a> Hasher<'a> {
@@ -64,10 +66,10 @@ impl<'a> Hasher<'a> {
     pub(super) fn new(policy: HashPolicy, limit: &'a TimeLimit) -> Self {
         let timeout = limit.timeout();
         let hung_after = supervision::Limits::for_file_timeout(timeout).progress_timeout;
-        Self { policy, deadline: Instant::now() + (timeout + hung_after) / 2, limit }
+        Self { policy, deadline: Instant::now() + (timeout + hung_after) / 2, limit, stitched: Stitched::detect() }
     }
 
-    /// Returns the requested hashes of `content`, and computes only those that are not `known`.
+    /// Returns the requested hashes of `content`, and spends no extra time on those that are `known`.
     ///
     /// One pass computes them all, so that each chunk is loaded into the CPU cache once.
     pub(super) fn hashes(self, content: &[u8], known: &[FileHash], is_matched: bool) -> ContentHashes {
@@ -83,10 +85,18 @@ impl<'a> Hasher<'a> {
                 FileHash::Sha256(_) => sha256 = None,
             }
         }
+        let is_abandoned = || Instant::now() >= self.deadline && self.limit.is_expired();
+        if let (None, Some(stitched)) = (known_md5, self.stitched) {
+            return stitched.hash(content, &is_abandoned).map_or_else(only_sha256, |all| ContentHashes {
+                sha256: Digest::from_bytes(all.sha256),
+                md5: Some(all.md5),
+                sha1: Some(all.sha1),
+            });
+        }
         let mut md5 = known_md5.is_none().then(Md5::new);
         let mut sha1 = known_sha1.is_none().then(|| Context::new(&SHA1_FOR_LEGACY_USE_ONLY));
         for chunk in content.chunks(CHUNK_BYTES) {
-            if Instant::now() >= self.deadline && self.limit.is_expired() {
+            if is_abandoned() {
                 (md5, sha1, known_md5, known_sha1) = (None, None, None, None);
             }
             md5.iter_mut().for_each(|md5| md5.update(chunk));
@@ -139,12 +149,14 @@ mod tests {
         let content = vec![b'a'; 1_000_000];
         let sha256 = Digest::of(&content);
         let (ample, passed) = (TimeLimit::new(Duration::from_secs(600)), TimeLimit::new(Duration::ZERO));
-        let hasher = Hasher::new(HashPolicy::Always, &ample);
-        let known: Vec<_> = hasher.hashes(&content, &[], false).known().map(|hash| hash.to_string()).collect();
-        assert_eq!(known[..2], ["7707d6ae4e027c70eea2a935c2296f21", "34aa973cd4c4daa4f61eeb2bdbad27316534016f"]);
-        assert_eq!(known[2], sha256.to_string());
-        let expired = Hasher { deadline: Instant::now(), limit: &passed, ..hasher };
-        assert_eq!(expired.hashes(&content, &[], true), ContentHashes::new(sha256));
+        for stitched in [None, Stitched::detect()] {
+            let hasher = Hasher { stitched, ..Hasher::new(HashPolicy::Always, &ample) };
+            let known: Vec<_> = hasher.hashes(&content, &[], false).known().map(|hash| hash.to_string()).collect();
+            assert_eq!(known[..2], ["7707d6ae4e027c70eea2a935c2296f21", "34aa973cd4c4daa4f61eeb2bdbad27316534016f"]);
+            assert_eq!(known[2], sha256.to_string());
+            let expired = Hasher { deadline: Instant::now(), limit: &passed, ..hasher };
+            assert_eq!(expired.hashes(&content, &[], true), ContentHashes::new(sha256));
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub(crate) mod hash_index;
 pub(crate) mod hints;
 mod identities;
 pub(crate) mod job;
+mod lane;
 mod listing;
 pub(crate) mod moves;
 pub(crate) mod on_demand;

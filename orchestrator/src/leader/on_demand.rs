@@ -2,8 +2,11 @@
 //!
 //! Each worker reserves one scanner for these requests, and registers the scanner on a dedicated stream. Assignments
 //! are kept only in the leader's memory, so clients retry unfinished scans after a change of leader.
+//!
+//! Each [`Lane`] has its own slots and its own limit of waiting callers.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -16,9 +19,12 @@ use tokio::{
 };
 use types::{Digest, Tenant};
 
-use super::demand::{Demand, Pool};
+use super::{
+    demand::{Demand, Pool},
+    lane::Lane,
+};
 
-/// Maximum number of callers waiting for a worker. Further callers are rejected as busy.
+/// Maximum number of callers waiting in one lane. Further callers are rejected as busy.
 const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
@@ -53,6 +59,24 @@ enum Need<'r> {
     /// Like `Scan`, but some of the rulesets use YARA-X.
     YaraXScan(&'r [Digest]),
     Order(v1::OrderKind),
+    /// Like `Order`, but in a given lane.
+    InLane(v1::OrderKind, Lane),
+}
+
+impl Need<'_> {
+    fn lane(self) -> Lane {
+        if let Self::InLane(_, lane) = self { lane } else { Lane::Main }
+    }
+
+    /// Returns whether the request may open archives.
+    fn unpacks(self) -> bool {
+        match self {
+            Self::Scan(_) | Self::YaraXScan(_) => true,
+            Self::Order(kind) | Self::InLane(kind, _) => {
+                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent)
+            }
+        }
+    }
 }
 
 #[derive(Default)]
@@ -64,7 +88,7 @@ pub(crate) struct Dispatcher {
 #[derive(Default)]
 struct Inner {
     last_id: u64,
-    waiting: usize,
+    waiting: BTreeMap<Lane, usize>,
     /// Workers, keyed by stream ID.
     workers: BTreeMap<u64, Worker>,
     demand: Demand,
@@ -77,7 +101,7 @@ impl Inner {
 
     /// Returns the on-demand request with the ID `order`, if the worker on `stream` is still executing that request.
     fn current(&mut self, stream: u64, order: u64) -> Option<&mut ActiveOrder> {
-        self.workers.get_mut(&stream)?.current.as_mut().filter(|current| current.order == order)
+        self.workers.get_mut(&stream)?.active.get_mut(&order)
     }
 }
 
@@ -90,16 +114,17 @@ struct Worker {
     /// The supported values of [`v1::OrderKind`].
     kinds: Vec<i32>,
     orders: OrderSender,
-    current: Option<ActiveOrder>,
-    /// The ID of the background order that runs beside `current`, and the channel for its result.
+    /// The running orders, by ID.
+    active: BTreeMap<u64, ActiveOrder>,
+    /// The ID of the background order that runs beside `active`, and the channel for its result.
     background: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
     /// Digests of the rulesets that the worker's scanner has compiled.
     rules: Vec<Digest>,
 }
 
-/// The on-demand request that a worker is currently executing.
+/// An on-demand request that a worker is currently executing.
 struct ActiveOrder {
-    order: u64,
+    lane: Lane,
     tenant: Tenant,
     reply: oneshot::Sender<v1::scan_done_report::Result>,
     /// The channel for the chunks of a download.
@@ -115,8 +140,17 @@ impl Worker {
         match need {
             Need::Scan(_) => true,
             Need::YaraXScan(_) => self.supports(Need::Order(v1::OrderKind::YaraX)),
-            Need::Order(kind) => self.kinds.contains(&kind.into()),
+            Need::Order(kind) | Need::InLane(kind, _) => self.kinds.contains(&kind.into()),
         }
+    }
+
+    fn lane_for(&self, need: Need<'_>) -> Lane {
+        if self.supports(Need::Order(v1::OrderKind::Lanes)) { need.lane() } else { Lane::Main }
+    }
+
+    fn has_free_slot(&self, need: Need<'_>) -> bool {
+        let lane = self.lane_for(need);
+        self.active.values().filter(|order| order.lane == lane).count() < lane.slots()
     }
 }
 
@@ -170,7 +204,7 @@ impl Dispatcher {
     /// counts.
     pub(crate) fn demand(&self, only: Option<&Tenant>) -> u64 {
         let inner = self.lock();
-        let running = inner.workers.values().filter_map(|worker| Some(&worker.current.as_ref()?.tenant));
+        let running = inner.workers.values().flat_map(|worker| worker.active.values()).map(|order| &order.tenant);
         let tenants: BTreeSet<_> = inner.demand.tenants(Instant::now()).chain(running).collect();
         tenants.into_iter().filter(|tenant| only.is_none_or(|own| own == *tenant)).count() as u64
     }
@@ -198,7 +232,7 @@ impl Dispatcher {
             archive_formats,
             kinds,
             orders,
-            current: None,
+            active: BTreeMap::new(),
             background: None,
             rules: Vec::new(),
         };
@@ -228,18 +262,19 @@ impl Dispatcher {
         self.acquire(tenant, Need::YaraXScan(rules), ACQUIRE_TIMEOUT).await
     }
 
-    /// Waits for a free worker that serves the tenant and supports this kind of on-demand request.
+    /// Waits for a free slot in `lane`, on a worker that serves the tenant and supports this kind of on-demand request.
     pub(crate) async fn assign_order(
         &self,
         tenant: &Tenant,
         kind: v1::OrderKind,
+        lane: Lane,
     ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
-        self.acquire(tenant, Need::Order(kind), CONNECT_TIMEOUT).await
+        self.acquire(tenant, Need::InLane(kind, lane), CONNECT_TIMEOUT).await
     }
 
     /// Reserves a worker for this kind of on-demand request if one is free and no caller is waiting for a worker.
     pub(crate) fn assign_idle(&self, tenant: &Tenant, kind: v1::OrderKind) -> Option<(Assignment<'_>, ResultReceiver)> {
-        let has_waiters = self.lock().waiting > 0;
+        let has_waiters = self.lock().waiting.values().any(|callers| *callers > 0);
         if has_waiters { None } else { self.try_assign(tenant, Need::Order(kind)) }
     }
 
@@ -288,7 +323,7 @@ impl Dispatcher {
         connect_timeout: Duration,
     ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
         let pool = self.wake(tenant);
-        let _waiting = WaitGuard::new(self).map_err(|busy| autoscaler_error(pool).unwrap_or(busy))?;
+        let _waiting = WaitGuard::new(self, need.lane()).map_err(|busy| autoscaler_error(pool).unwrap_or(busy))?;
         let connect_timeout = if autoscaler_error(pool).is_some() { CONNECT_TIMEOUT } else { connect_timeout };
         let started = Instant::now();
         loop {
@@ -317,21 +352,21 @@ impl Dispatcher {
         let opens_archives = inner.workers.values().any(|worker| worker.opens_archives && worker.serves(tenant));
         let is_able = |worker: &Worker| worker.serves(tenant) && worker.supports(need);
         // Other orders may use any release, so that they do not all go to the first upgraded worker.
-        let unpacks = matches!(
-            need,
-            Need::Scan(_) | Need::YaraXScan(_) | Need::Order(v1::OrderKind::ReadFile | v1::OrderKind::ReadContent)
-        );
+        let unpacks = need.unpacks();
         let newest = inner.workers.values().filter(|it| unpacks && is_able(it)).map(|it| it.archive_formats).max();
         let is_eligible = |worker: &Worker| {
             is_able(worker) && worker.opens_archives == opens_archives && Some(worker.archive_formats) >= newest
         };
-        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && is_eligible(worker));
+        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.has_free_slot(need) && is_eligible(worker));
         let has_rules =
             |worker: &Worker| matches!(need, Need::Scan(rules) | Need::YaraXScan(rules) if worker.rules == rules);
-        let rank = |worker: &Worker| (has_rules(worker), worker.tenant.is_some(), worker.rules.is_empty());
+        let rank = |worker: &Worker| {
+            (has_rules(worker), worker.tenant.is_some(), Reverse(worker.active.len()), worker.rules.is_empty())
+        };
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
         let (reply, receiver) = oneshot::channel();
-        worker.current = Some(ActiveOrder { order, tenant: tenant.clone(), reply, chunks: None });
+        let lane = worker.lane_for(need);
+        worker.active.insert(order, ActiveOrder { lane, tenant: tenant.clone(), reply, chunks: None });
         if let Need::Scan(rules) | Need::YaraXScan(rules) = need {
             worker.rules = rules.to_vec();
         }
@@ -356,22 +391,26 @@ fn autoscaler_error(pool: Pool) -> Option<NoWorker> {
     }
 }
 
-struct WaitGuard<'d>(&'d Dispatcher);
+struct WaitGuard<'d> {
+    dispatcher: &'d Dispatcher,
+    lane: Lane,
+}
 
 impl<'d> WaitGuard<'d> {
-    fn new(dispatcher: &'d Dispatcher) -> Result<Self, NoWorker> {
+    fn new(dispatcher: &'d Dispatcher, lane: Lane) -> Result<Self, NoWorker> {
         let mut inner = dispatcher.lock();
-        if inner.waiting >= MAX_WAITING {
+        let waiting = inner.waiting.entry(lane).or_default();
+        if *waiting >= MAX_WAITING {
             return Err(NoWorker::Busy);
         }
-        inner.waiting += 1;
-        Ok(Self(dispatcher))
+        *waiting += 1;
+        Ok(Self { dispatcher, lane })
     }
 }
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().waiting -= 1;
+        self.dispatcher.lock().waiting.entry(self.lane).and_modify(|waiting| *waiting -= 1);
     }
 }
 
@@ -388,7 +427,7 @@ impl Registration<'_> {
         let v1::ScanDoneReport { order, result } = report;
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        let current = worker.current.take_if(|current| current.order == order).map(|current| current.reply);
+        let current = worker.active.remove(&order).map(|current| current.reply);
         if let Some(reply) = current.or_else(|| worker.background.take_if(|it| it.0 == order).map(|it| it.1)) {
             drop(inner);
             if let Some(result) = result {
@@ -425,11 +464,13 @@ impl Drop for Assignment<'_> {
     fn drop(&mut self) {
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if worker.current.take_if(|current| current.order == self.order).is_none() {
+        let Some(ActiveOrder { lane, .. }) = worker.active.remove(&self.order) else {
             return; // the scan has already finished
-        }
+        };
         let dropped = v1::scan_order::Part::Dropped(v1::ScanDropped {});
-        if self.orders.try_send(v1::ScanOrder { order: self.order, part: Some(dropped) }).is_err() {
+        let is_sent = self.orders.try_send(v1::ScanOrder { order: self.order, part: Some(dropped) }).is_ok();
+        // Orders in the other lanes end by themselves, and must not break an upload that fills the queue.
+        if !is_sent && lane == Lane::Main {
             inner.workers.remove(&self.stream); // the worker is not reading: close its stream so that it reconnects
         }
         drop(inner);
@@ -466,6 +507,41 @@ mod tests {
         let (second, ()) = tokio::join!(dispatcher.assign(&tenant, &[]), async { stream.complete(missing(order)) });
         assert_eq!(receiver.await.ok(), missing(order).result);
         assert_ne!(second.unwrap().0.order, order);
+    }
+
+    const LOOK_UP: Need<'static> = Need::InLane(v1::OrderKind::LookUpFiles, Lane::HashLookUp);
+
+    fn with_kinds(kinds: &[v1::OrderKind]) -> v1::ScanReady {
+        v1::ScanReady { kinds: kinds.iter().map(|kind| i32::from(*kind)).collect(), ..ready("a", true) }
+    }
+
+    #[tokio::test]
+    async fn look_ups_pass_running_and_waiting_scans() {
+        let (dispatcher, tenant, (orders, _inbox)) = (Dispatcher::default(), Tenant::default(), mpsc::channel(1));
+        let stream = dispatcher.register(with_kinds(&[v1::OrderKind::LookUpFiles, v1::OrderKind::Lanes]), None, orders);
+        let (scan, scanned) = dispatcher.try_assign(&tenant, Need::Scan(&[])).unwrap();
+        dispatcher.lock().waiting.insert(Lane::Main, MAX_WAITING);
+        let (first, looked_up) = dispatcher.acquire(&tenant, LOOK_UP, CONNECT_TIMEOUT).await.unwrap();
+        let second = dispatcher.try_assign(&tenant, LOOK_UP).unwrap();
+        assert!(dispatcher.try_assign(&tenant, LOOK_UP).is_none(), "the lane is full");
+        stream.complete(missing(first.order));
+        assert!(looked_up.await.is_ok());
+        assert!(dispatcher.try_assign(&tenant, Need::Scan(&[])).is_none(), "the scan still runs");
+
+        scan.send(v1::scan_order::Part::Chunk(Vec::new())).await.unwrap();
+        drop(second);
+        stream.complete(missing(scan.order));
+        assert!(scanned.await.is_ok(), "a cancellation that finds the queue full does not end the scan");
+    }
+
+    #[test]
+    fn worker_without_lanes_gets_one_order_at_a_time() {
+        let (dispatcher, tenant, (orders, _inbox)) = (Dispatcher::default(), Tenant::default(), mpsc::channel(8));
+        let _older = dispatcher.register(with_kinds(&[v1::OrderKind::LookUpFiles]), None, orders);
+        for (first, second) in [(Need::Scan(&[]), LOOK_UP), (LOOK_UP, Need::Scan(&[])), (LOOK_UP, LOOK_UP)] {
+            let _running = dispatcher.try_assign(&tenant, first).unwrap();
+            assert!(dispatcher.try_assign(&tenant, second).is_none());
+        }
     }
 
     #[tokio::test]
@@ -603,7 +679,7 @@ mod tests {
             (Dispatcher::new(true, minute), NoWorker::Starting),
             (Dispatcher::new(true, Duration::ZERO), NoWorker::NotStarted(Duration::ZERO)),
         ] {
-            dispatcher.lock().waiting = MAX_WAITING;
+            dispatcher.lock().waiting.insert(Lane::Main, MAX_WAITING);
             assert_eq!(dispatcher.assign(&Tenant::default(), &[]).await.err(), Some(expected));
             assert_eq!(dispatcher.demand(None), 1);
         }

@@ -14,6 +14,7 @@ use types::{CorpusId, Engine, SegmentOrdinal, Tenant};
 use super::{
     demand::Pool,
     job,
+    lane::Lane,
     on_demand::{Assignment, Dispatcher, NoWorker, ResultReceiver},
 };
 
@@ -27,7 +28,7 @@ pub(crate) async fn run(
     order: Part,
     time_limit: Duration,
 ) -> Result<(String, Report), Status> {
-    let (assignment, result) = assign(dispatcher, tenant, kind).await?;
+    let (assignment, result) = assign_in(dispatcher, tenant, kind, Lane::of(&order)).await?;
     assignment.send(order).await.map_err(|()| disconnected(&assignment.worker))?;
     Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
 }
@@ -40,13 +41,22 @@ pub(crate) fn kind_for(kind: OrderKind, engine: Engine) -> OrderKind {
     }
 }
 
-/// Reserves a worker that supports this kind of on-demand request.
+/// Reserves the main lane of a worker that supports this kind of on-demand request.
 pub(crate) async fn assign<'n>(
     dispatcher: &'n Dispatcher,
     tenant: &Tenant,
     kind: OrderKind,
 ) -> Result<(Assignment<'n>, ResultReceiver), Status> {
-    dispatcher.assign_order(tenant, kind).await.map_err(|none| match none {
+    assign_in(dispatcher, tenant, kind, Lane::Main).await
+}
+
+async fn assign_in<'n>(
+    dispatcher: &'n Dispatcher,
+    tenant: &Tenant,
+    kind: OrderKind,
+    lane: Lane,
+) -> Result<(Assignment<'n>, ResultReceiver), Status> {
+    dispatcher.assign_order(tenant, kind, lane).await.map_err(|none| match none {
         NoWorker::Missing if kind == OrderKind::YaraX && dispatcher.has_workers(tenant) => lacks_yara_x(),
         NoWorker::Missing if dispatcher.has_workers(tenant) => Status::failed_precondition(
             "the connected workers run an older release that does not support this request; upgrade the workers",

@@ -10,6 +10,7 @@ mod feed;
 mod find;
 mod look_up;
 mod read;
+mod work;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,8 +19,8 @@ use enrichment::Datasets;
 use protocol::{
     client::{self, LeaderClient},
     v1::{
-        self, on_demand_client::OnDemandClient, scan_done_report::Result as Outcome, scan_file_order::File,
-        scan_order::Part, scan_report::Report,
+        self, on_demand_client::OnDemandClient, read_file_order::Action, scan_done_report::Result as Outcome,
+        scan_file_order::File, scan_order::Part, scan_report::Report,
     },
 };
 use scanner::Launcher;
@@ -27,7 +28,6 @@ use store::Store;
 use telemetry::chain;
 use tokio::{
     sync::{Semaphore, mpsc, watch},
-    task::JoinSet,
     time::{Instant, sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -38,6 +38,7 @@ use types::ArchiveLimits;
 use self::{
     find::{FileQuery, Found, find, unescaped},
     read::ChunkSender,
+    work::Work,
 };
 use crate::{
     job::{Corpus, Inputs, OnDemandFile, RulesetDiskCache, Runner, Target},
@@ -60,12 +61,13 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::HashIndex,
     v1::OrderKind::LookUpNames,
     v1::OrderKind::EstimateReads,
+    v1::OrderKind::Lanes,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// Capacity of the report queue. Only one scan and one background order run at a time.
+/// Capacity of the report queue. An order waits for room in it.
 const REPORT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of received chunks that are waiting to be written.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
@@ -92,28 +94,6 @@ pub(crate) struct Server {
 
 /// The cached runner, with the storage URL that it was created for.
 type CachedRunner = Option<(String, Arc<Runner>)>;
-
-/// The on-demand request that is being executed.
-struct Work {
-    order: u64,
-    tasks: JoinSet<()>,
-    reports: mpsc::Sender<v1::ScanReport>,
-}
-
-impl Work {
-    /// Cancels the current request and starts `task` for the new one. An error from `task` is reported to the leader as
-    /// a transient failure.
-    fn start(&mut self, order: u64, task: impl Future<Output = Result<Outcome, String>> + Send + 'static) {
-        self.tasks.abort_all();
-        self.order = order;
-        let reports = self.reports.clone();
-        self.tasks.spawn(async move {
-            let done = v1::ScanDoneReport { order, result: Some(task.await.unwrap_or_else(Outcome::Hindered)) };
-            // If the stream is closed, no client is waiting for the result.
-            let _ = reports.send(v1::ScanReport { report: Some(Report::Done(done)) }).await;
-        });
-    }
-}
 
 impl Server {
     pub(crate) async fn run(self) -> Infallible {
@@ -176,9 +156,10 @@ impl Server {
         mut orders: Streaming<v1::ScanOrder>,
         cached: &mut CachedRunner,
     ) {
-        let mut work = Work { order: 0, tasks: JoinSet::new(), reports };
-        let mut background = Work { order: 0, tasks: JoinSet::new(), reports: work.reports.clone() };
-        let (mut chunks, mut credits) = (None, Arc::new(Semaphore::new(0)));
+        let mut work = Work::new(reports.clone());
+        // The leader runs at most one upload, one download and one background order at a time.
+        let (mut chunks, mut background) = (None, None);
+        let (mut download, mut credits) = (0, Arc::new(Semaphore::new(0)));
         while let Ok(Some(v1::ScanOrder { order, part })) = orders.message().await {
             match part {
                 Some(Part::Begin(begin)) => {
@@ -194,16 +175,18 @@ impl Server {
                     }
                 }
                 Some(Part::ReadFile(read)) => {
-                    credits = Arc::new(Semaphore::new(0));
-                    let sender = ChunkSender { order, reports: work.reports.clone(), credits: Arc::clone(&credits) };
+                    let sender = ChunkSender { order, reports: reports.clone(), credits: Arc::new(Semaphore::new(0)) };
+                    if matches!(read.action, Some(Action::DownloadCredits(_))) {
+                        (download, credits) = (order, Arc::clone(&sender.credits));
+                    }
                     let runner = self.runner(&read.storage_url, &read.storage_marker, cached);
                     let launcher = self.launcher.clone();
                     work.start(order, async move { read::execute(&*runner?, &launcher, read, sender).await });
                 }
                 // Ignore flow-control credits for an earlier request, whose last chunks the leader may still be
                 // forwarding.
-                Some(Part::Credit(v1::ChunkCredit {})) => credits.add_permits(usize::from(order == work.order)),
-                Some(Part::Dropped(v1::ScanDropped {})) => work.tasks.abort_all(),
+                Some(Part::Credit(v1::ChunkCredit {})) => credits.add_permits(usize::from(order == download)),
+                Some(Part::Dropped(v1::ScanDropped {})) => work.cancel(order),
                 Some(Part::TestRules(test)) => {
                     let runner = self.runner(&test.storage_url, &test.storage_marker, cached);
                     let scanners_per_worker = self.scanners;
@@ -231,8 +214,12 @@ impl Server {
                 }
                 Some(Part::HashIndex(request)) => {
                     let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
-                    let slot = if look_up::index::is_background(&request) { &mut background } else { &mut work };
-                    slot.start(order, async move {
+                    if look_up::index::is_background(&request)
+                        && let Some(previous) = background.replace(order)
+                    {
+                        work.cancel(previous);
+                    }
+                    work.start(order, async move {
                         let store = runner?.inputs.store().clone();
                         Ok(Outcome::HashIndex(look_up::index::execute(store, request).await))
                     });
@@ -240,8 +227,6 @@ impl Server {
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),
             }
-            while work.tasks.try_join_next().is_some() {}
-            while background.tasks.try_join_next().is_some() {}
         }
     }
 

@@ -46,8 +46,12 @@ impl Connection {
         timeout(TIMEOUT, self.reports.message()).await.unwrap().unwrap().unwrap().report.unwrap()
     }
 
+    async fn send(&mut self, order: u64, part: Part) {
+        self.orders.send(v1::ScanOrder { order, part: Some(part) }).await.unwrap();
+    }
+
     async fn run(&mut self, part: Part) -> Outcome {
-        self.orders.send(v1::ScanOrder { order: 1, part: Some(part) }).await.unwrap();
+        self.send(1, part).await;
         let Report::Done(done) = self.next().await else { panic!("not a result") };
         done.result.unwrap()
     }
@@ -133,7 +137,7 @@ async fn place_from_a_look_up_can_be_inspected_and_read() {
     let _process = start_worker(&leader, dir.path(), &["--scanners", "1"], None);
     let mut worker = timeout(TIMEOUT, connections.recv()).await.unwrap().unwrap();
     let Report::Ready(ready) = worker.next().await else { panic!("not ready") };
-    for kind in [v1::OrderKind::LookUpFiles, v1::OrderKind::ReadContent] {
+    for kind in [v1::OrderKind::LookUpFiles, v1::OrderKind::ReadContent, v1::OrderKind::Lanes] {
         assert!(ready.kinds.contains(&kind.into()), "{kind:?}");
     }
 
@@ -149,6 +153,12 @@ async fn place_from_a_look_up_can_be_inspected_and_read() {
     let file = v1::StoredFile { corpus: place.corpus, path: place.path, sha256: place.file_sha256, segment: Some(0) };
     let order = v1::ReadFileOrder { storage_url, corpus, file: Some(file), ..Default::default() };
 
+    // These downloads wait for a credit while the other orders run.
+    let download = Part::ReadFile(v1::ReadFileOrder { action: Some(Action::DownloadCredits(0)), ..order.clone() });
+    worker.send(2, download.clone()).await;
+    worker.send(3, download).await;
+    worker.send(2, Part::Dropped(v1::ScanDropped {})).await;
+
     let inspection = v1::Inspection { format: true, strings: true, ..Default::default() };
     let inspected = worker.read(&order, Action::Inspect(inspection)).await;
     assert_eq!(strings(&inspected), [(0, "first string"), (13, "second string")]);
@@ -160,4 +170,8 @@ async fn place_from_a_look_up_can_be_inspected_and_read() {
     assert_eq!((bytes.size, bytes.windows, bytes.strings), (27, vec![b"second".to_vec()], None));
     let page = worker.read(&order, Action::Read(v1::ContentRange { strings: true, ..range })).await;
     assert_eq!((strings(&page), page.windows.len()), (vec![(13, "second string")], 0));
+
+    worker.send(3, Part::Credit(v1::ChunkCredit {})).await;
+    let Report::Chunk(report) = worker.next().await else { panic!("not a chunk") };
+    assert_eq!((report.order, report.chunk.unwrap().data), (3, CONTENT.to_vec()));
 }

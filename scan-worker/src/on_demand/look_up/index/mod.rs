@@ -83,7 +83,7 @@ fn is_near(range: &Range<u64>, next: &Range<u64>) -> bool {
         && range.start / MAX_READ_BYTES == next.start / MAX_READ_BYTES
 }
 
-/// Returns whether an order runs beside the worker's other orders.
+/// Returns whether an order writes the index. Such an order replaces the previous one.
 pub(in crate::on_demand) fn is_background(order: &v1::HashIndexOrder) -> bool {
     matches!(order.task, Some(Task::Build(_) | Task::Merge(_)))
 }

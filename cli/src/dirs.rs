@@ -1,8 +1,10 @@
 //! Locates Dragnet's per-user directories according to the XDG Base Directory specification.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result};
+use client::findings::Outlines;
+use findings_index::OutlineCache;
 use local_scan::{ProgramCache, RuleCache};
 use rules::EncodedUnits;
 use types::Engine;
@@ -27,6 +29,13 @@ pub(crate) fn rule_cache(no_cache: bool) -> RuleCache {
 pub(crate) fn program_cache(units: &EncodedUnits, no_cache: bool) -> Option<ProgramCache> {
     let dir = cache_dir().ok().filter(|_| !no_cache && units.engine() == Engine::YaraX)?;
     Some(ProgramCache::new(RuleCache::open(&dir.join("programs")), units))
+}
+
+/// Opens this user's cache of findings outlines, unless `no_cache` is set or its directory is not writable.
+pub(crate) fn outlines(no_cache: bool) -> Option<Arc<dyn Outlines>> {
+    let dir = cache_dir().ok().filter(|_| !no_cache)?;
+    let cache = OutlineCache::open(dir.join("outlines")).ok()?;
+    Some(Arc::new(cache))
 }
 
 fn xdg_dir(variable: &str, below_home: &str) -> Result<PathBuf> {

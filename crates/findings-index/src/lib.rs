@@ -10,11 +10,13 @@
 //! listing is the source of truth, so the index files can be deleted at any time.
 //!
 //! A [`RuleIndex`] records only which rules have findings in which objects. It is for short-lived clients that read
-//! the objects anyway, because they need the matched bytes. Neither index stores those bytes.
+//! the objects anyway, because they need the matched bytes. An [`OutlineCache`] lets them skip objects by any other
+//! condition. None of the three stores those bytes.
 //!
 //! All calls block, and none uses the network.
 
 mod batch;
+mod cache_file;
 mod compaction;
 mod directory;
 mod error;
@@ -23,6 +25,7 @@ mod index;
 mod join;
 mod listed;
 mod object;
+mod outline;
 mod query;
 mod rule;
 mod rule_index;
@@ -36,6 +39,7 @@ pub use directory::Directory;
 pub use error::{Error, Result};
 pub use index::Index;
 pub use listed::{Changes, ListedObject};
+pub use outline::OutlineCache;
 pub use query::{
     Counts, Cursor, DayCounts, Facets, Filter, Group, GroupBy, HashPrefix, Histogram, Hit, InvalidCursor,
     InvalidHashPrefix, Page, SortBy, StateCounts, Summary,

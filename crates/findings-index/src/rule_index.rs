@@ -2,27 +2,20 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use client::findings::{Glob, RuleNames};
 use protocol::v1;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 use types::{Digest, Tenant};
-use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Error, HashMap, Result, directory::create_private, object::ObjectKey};
+use crate::{Error, HashMap, Result, cache_file, directory::create_private, object::ObjectKey};
 
 /// The first bytes of the file, before its checksum. Change the digits whenever the format changes.
 const MAGIC: &[u8; 8] = b"DGRIDX01";
-/// Maximum age of a file in the index directory. Older files are deleted, including the indexes of other clusters and
-/// tenants.
-const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Records which rules have findings in each findings object, so that a search by rule can skip the other objects.
 ///
@@ -81,13 +74,7 @@ impl RuleIndex {
         }
         create_private(&self.dir)?;
         self.write().map_err(Error::io(&self.path))?;
-        for entry in fs::read_dir(&self.dir).map_err(Error::io(&self.dir))?.flatten() {
-            let age = entry.metadata().ok().and_then(|metadata| metadata.modified().ok()?.elapsed().ok());
-            if age.is_some_and(|age| age > MAX_AGE) {
-                _ = fs::remove_file(entry.path());
-            }
-        }
-        Ok(())
+        cache_file::remove_expired(&self.dir).map_err(Error::io(&self.dir))
     }
 
     fn write(&self) -> io::Result<()> {
@@ -104,10 +91,7 @@ impl RuleIndex {
             stored.objects.push((ObjectKey { slot, attempt: *attempt }, rules));
         }
         let body = rmp_serde::to_vec(&stored).map_err(io::Error::other)?;
-        let mut file = NamedTempFile::new_in(&self.dir)?;
-        file.write_all(&[&MAGIC[..], &xxh3_64(&body).to_le_bytes(), &body].concat())?;
-        file.persist(&self.path)?;
-        Ok(())
+        cache_file::write(&self.dir, &self.path, MAGIC, &body)
     }
 }
 
@@ -133,10 +117,7 @@ impl RuleNames for RuleIndex {
 
 fn load(path: &Path) -> Option<HashMap<Digest, Object>> {
     let bytes = fs::read(path).ok()?;
-    let (checksum, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
-    if u64::from_le_bytes(*checksum) != xxh3_64(body) {
-        return None;
-    }
+    let body = cache_file::body(&bytes, MAGIC)?;
     let Stored { names, objects } = rmp_serde::from_slice(body).ok()?;
     let objects = objects.into_iter().map(|(ObjectKey { slot, attempt }, rules)| {
         let rules = rules.into_iter().map(|number| names.get(number).cloned()).collect::<Option<_>>()?;

@@ -1,6 +1,6 @@
 //! `dragnet file related`: lists the files that share a file's imphash, signer or PDB path.
 
-use std::{collections::BTreeSet, num::NonZeroU64};
+use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc};
 
 use anyhow::{Result, bail};
 use authoring::{
@@ -12,16 +12,18 @@ use authoring::{
 use client::{
     Cluster,
     coverage::{Coverage, Verdict},
-    findings::Filter,
+    findings::{Filter, Interest},
     locate::Located,
 };
+use findings::{Finding, Presence};
 use protocol::v1;
 use serde::Serialize;
 use serde_json::json;
-use types::{MEMBER_SEPARATOR, Name};
+use types::{Digest, MEMBER_SEPARATOR, Name};
 
 use crate::{
     commands::{Context, findings::for_each_finding},
+    dirs,
     render::{Align, Out, Table, count, coverage, one_line, plural},
     report::notify,
 };
@@ -136,10 +138,24 @@ async fn search(cluster: &Cluster, shared: FileTrait, options: &Options) -> Resu
     }
 }
 
+/// Wants the findings in the stored files with these hashes.
+struct InFiles(BTreeSet<Digest>);
+
+impl Interest for InFiles {
+    fn wants_any(&self, outlines: Vec<Finding>, _: Presence) -> bool {
+        outlines.iter().any(|finding| self.0.contains(&finding.sha256))
+    }
+}
+
 /// Sets the findings of all files, in one pass over the findings.
 async fn add_findings(cluster: &Cluster, results: &mut [Related]) -> Result<()> {
     let mut join = FindingsJoin::new(results.iter().flat_map(|related| &related.files));
-    let filter = Filter { matcher: cluster.policy().await?.matcher, ..Filter::default() };
+    let filter = Filter {
+        matcher: cluster.policy().await?.matcher,
+        outlines: dirs::outlines(false),
+        interest: Some(Arc::new(InFiles(join.stored_files().into_iter().collect()))),
+        ..Filter::default()
+    };
     let read = for_each_finding(cluster, &filter, |finding| {
         let (sha256, member) = (finding.sha256, finding.member.as_ref());
         join.add(FindingPlace { corpus: &finding.corpus, path: &finding.path, sha256, member }, || MatchFinding {

@@ -11,6 +11,7 @@ use findings::{FindingId, Presence};
 
 use super::{Args, Printer, Standing};
 use crate::{
+    dirs,
     render::{Out, one_line},
     report::notify,
 };
@@ -24,7 +25,8 @@ pub(super) async fn print(
 ) -> Result<()> {
     printer.refresh(cluster).await?;
     let (mut rows, mut standing) = (Vec::new(), Standing::default());
-    let filter = Filter { id: Some(id), gone: true, kept: true, ..Filter::default() };
+    let filter =
+        Filter { id: Some(id), gone: true, kept: true, outlines: dirs::outlines(args.no_cache), ..Filter::default() };
     let read = read_indexed(args.reader(cluster), &filter, None, |found, presence| {
         (rows, standing.presence) = (found.to_vec(), presence);
         standing.is_superseded = presence == Presence::Kept;

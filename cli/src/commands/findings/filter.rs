@@ -146,6 +146,8 @@ impl FilterArgs {
             condition: Some(Arc::new(filter)),
             matcher: Arc::clone(&policy.matcher),
             host_patterns: Arc::clone(&policy.hosts),
+            outlines: None,
+            interest: None,
         }
     }
 
@@ -155,6 +157,16 @@ impl FilterArgs {
         let (rulesets, corpora) = (strings(&self.ruleset), strings(&self.corpus));
         hunts.retain(|hunt| incomplete::is_selected(hunt, &rulesets, &corpora));
         Ok(hunts)
+    }
+
+    /// Returns whether outlines are likely to rule out objects that the listing and the rule index cannot.
+    pub(super) fn uses_outlines(&self) -> bool {
+        self.is_search()
+            || self.since.is_some()
+            || self.min_severity.is_some()
+            || self.rule.len() > 1
+            || self.suppressed == Some(true)
+            || !(self.state.is_empty() && self.assignee.is_empty())
     }
 
     /// Returns whether an option selects by notes.

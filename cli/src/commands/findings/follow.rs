@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Args, Printer, Standing};
 use crate::{
+    dirs,
     render::{Out, one_line},
     report::notify,
     signals::Interrupt,
@@ -113,9 +114,16 @@ impl<'a> IncrementalPrinter<'a> {
 
     async fn pass(&mut self) -> Result<ReadSummary> {
         self.printer.refresh(self.cluster).await?;
+        // A cursor file already records which objects need not be read again.
+        let outlines =
+            dirs::outlines(self.args.no_cache || self.args.cursor.is_some() || !self.args.filter.uses_outlines());
         // A kept finding is never new.
-        let filter =
-            Filter { since: self.cursor.since(), kept: false, ..self.args.filter.for_reading(self.printer.policy()) };
+        let filter = Filter {
+            since: self.cursor.since(),
+            kept: false,
+            outlines,
+            ..self.args.filter.for_reading(self.printer.policy())
+        };
         let mut unseen = UnseenReader::start(&self.reader, &filter, &self.last_pass).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
             self.print(&batch)?;

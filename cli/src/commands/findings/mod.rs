@@ -3,6 +3,7 @@
 mod by_id;
 mod filter;
 mod follow;
+mod interest;
 mod print;
 mod since;
 mod sort;
@@ -94,7 +95,7 @@ pub struct Args {
     /// Read findings through the leader even if the object storage is a local directory
     #[arg(long)]
     through_leader: bool,
-    /// Do not read or update the local index that speeds up --rule
+    /// Do not read or update the local indexes that speed up filters
     #[arg(long)]
     no_cache: bool,
     #[command(flatten)]
@@ -188,7 +189,11 @@ fn disabled_note(rules: &[Glob], hunts: &[v1::Hunt], policy: &FindingPolicy) -> 
 
 async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer, out: &mut Out) -> Result<ReadSummary> {
     printer.refresh(cluster).await?;
-    let filter = args.filter.for_reading(printer.policy());
+    let filter = Filter {
+        outlines: dirs::outlines(args.no_cache || !args.filter.uses_outlines()),
+        interest: Some(printer.interest()),
+        ..args.filter.for_reading(printer.policy())
+    };
     let mut sorted = args.sort.map(|Order::Severity| BySeverity::new(args.limit));
     let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
     let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));

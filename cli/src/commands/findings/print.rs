@@ -1,13 +1,17 @@
 //! Prints findings with their triage and suppressions in the chosen output format, up to `--limit`.
 
-use std::{borrow::Cow, num::NonZeroU64};
+use std::{borrow::Cow, num::NonZeroU64, sync::Arc};
 
 use anyhow::Result;
-use client::{Cluster, findings::RuleStatus, policy::Policy};
+use client::{
+    Cluster,
+    findings::{Interest, RuleStatus},
+    policy::Policy,
+};
 use findings::{Finding, Presence};
 use findings_index::{Filter, Triage};
 
-use super::{Args, triage};
+use super::{Args, interest::Selected, triage};
 use crate::render::{
     Out,
     export::{Export, Format},
@@ -34,7 +38,7 @@ pub(super) struct Printer {
     filter: Filter,
     all_matches: bool,
     remaining: u64,
-    decisions: Triage,
+    decisions: Arc<Triage>,
     triage_cursor: String,
     policy: Policy,
 }
@@ -48,7 +52,7 @@ impl Printer {
             filter: args.filter.filter(),
             all_matches: args.matches,
             remaining: args.limit.map_or(u64::MAX, NonZeroU64::get),
-            decisions: Triage::default(),
+            decisions: Arc::default(),
             triage_cursor: String::new(),
             policy: Policy::default(),
         }
@@ -58,7 +62,7 @@ impl Printer {
     pub(super) async fn refresh(&mut self, cluster: &Cluster) -> client::Result<()> {
         let changes = cluster.triage_changes(&self.triage_cursor).await?;
         self.triage_cursor.clone_from(&changes.cursor);
-        self.decisions.apply(changes);
+        Arc::make_mut(&mut self.decisions).apply(changes);
         self.policy = cluster.refresh_policy(&self.policy).await?;
         Ok(())
     }
@@ -70,6 +74,11 @@ impl Printer {
     /// Returns whether a finding passes the filters that depend on its triage.
     pub(super) fn is_selected(&self, finding: &Finding, presence: Presence) -> bool {
         self.filter.matches_triage(finding, presence, &self.decisions)
+    }
+
+    /// Returns the current selection, for the reader.
+    pub(super) fn interest(&self) -> Arc<dyn Interest> {
+        Arc::new(Selected { filter: self.filter.clone(), triage: Arc::clone(&self.decisions) })
     }
 
     pub(super) fn has_reached_limit(&self) -> bool {
@@ -90,7 +99,7 @@ impl Printer {
 
     /// Prints findings, which must be sorted by file and member.
     pub(super) fn print(&mut self, rows: &[Finding], standing: Standing, out: &mut Out) -> Result<()> {
-        let (decisions, matcher) = (&self.decisions, &self.policy.matcher);
+        let (decisions, matcher) = (&*self.decisions, &self.policy.matcher);
         let suppression = |row: &Finding| matcher.verdict(row).suppression;
         if let Some(export) = &mut self.export {
             return rows.iter().try_for_each(|row| {

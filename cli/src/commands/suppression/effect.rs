@@ -1,6 +1,6 @@
 //! Counts the findings that suppressions cover.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use client::{
@@ -18,6 +18,7 @@ use crate::{
         Context,
         findings::{for_each_finding, for_each_with_presence},
     },
+    dirs,
     render::{Align, Table, count, one_line, plural},
     report::notify,
 };
@@ -33,12 +34,16 @@ async fn for_each_covered(cluster: &Cluster, target: SuppressionTarget, mut visi
         SuppressionTarget::Hash(_) => None,
         SuppressionTarget::Rule { rule, .. } => rule.parse::<Glob>().ok(),
     };
-    let (filter, matcher) = (Filter { rule, gone: true, kept: true, ..Filter::default() }, Matcher::of_target(target));
+    // For a rule, decoding only its findings is cheaper than making outlines.
+    let outlines = dirs::outlines(rule.is_some());
+    let covered =
+        findings_index::Filter { suppressed_by: Some(Arc::new(Matcher::of_target(target))), ..Default::default() };
+    let filter =
+        Filter { rule, gone: true, kept: true, condition: Some(Arc::new(covered)), outlines, ..Filter::default() };
     let mut triage = Triage::default();
     triage.apply(cluster.triage_changes("").await?);
     for_each_with_presence(cluster, &filter, |finding, presence| {
-        let is_listed = presence == Presence::Current || triage.state(&finding.id()).is_open();
-        if is_listed && matcher.verdict(finding).suppression.is_some() {
+        if presence == Presence::Current || triage.state(&finding.id()).is_open() {
             visit(finding);
         }
     })

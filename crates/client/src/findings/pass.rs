@@ -11,12 +11,19 @@ use futures::future::BoxFuture;
 use protocol::v1;
 
 use super::{
-    Download, Filter, ObjectReader, ReadSummary, RuleNames, download::object_key, is_lost_object, read_ahead::ReadAhead,
+    Download, Filter, ObjectReader, ReadSummary, RuleNames,
+    download::object_key,
+    is_lost_object,
+    outline::{Plan, Plans},
+    read::Row,
+    read_ahead::ReadAhead,
 };
 use crate::{Cluster, Error, Result, next_message};
 
 /// Maximum number of times that a pass lists the objects again.
 const MAX_RELISTS: usize = 8;
+/// Maximum number of objects that are examined to fill a batch. It bounds the delay before the first findings.
+const MAX_LOOK_AHEAD: usize = 1_024;
 
 /// The findings of one object that a [`Pass`] has not yielded before.
 #[derive(Debug)]
@@ -40,6 +47,8 @@ pub struct Pass<'a> {
     /// Position of the next object in `objects`.
     next: usize,
     read_ahead: ReadAhead,
+    /// Valid for the current phase and listing.
+    plans: Plans,
     relists: usize,
     /// The findings that are being read.
     phase: Presence,
@@ -76,6 +85,7 @@ impl<'a> Pass<'a> {
             objects: with_keys(objects)?,
             next: 0,
             read_ahead: ReadAhead::default(),
+            plans: Plans::default(),
             relists: 0,
             phase: Presence::Current,
             done: HashSet::new(),
@@ -109,14 +119,25 @@ impl<'a> Pass<'a> {
             if skips(&key) {
                 continue;
             }
-            let rows = if self.needs_content(&key, &object, index) {
-                let download = Box::pin(self.download(&key, reader, index, &skips)).await;
-                download.and_then(|download| decode(download, &object, self.filter, index))
-            } else {
-                Ok(Vec::new())
+            let filter = self.filter;
+            let plan = match self.needs_content(&key, &object, index) {
+                true => self.plans.take(&key, &object, filter, self.phase),
+                false => Plan::Skip(Vec::new()),
             };
-            match rows {
-                Ok(rows) => return Ok(Some(self.select(key, &object, rows))),
+            let has_outline = match plan {
+                Plan::Skip(rows) => {
+                    // Reading outlines never waits, which would starve timeouts and signal handlers.
+                    tokio::task::yield_now().await;
+                    return Ok(Some(self.select(key, &object, rows.into_iter().map(|row| (row, None)))));
+                }
+                Plan::Fetch { has_outline } => has_outline,
+            };
+            let download = Box::pin(self.download(&key, reader, index, &skips)).await;
+            match download.and_then(|download| decode(download, &object, filter, index, has_outline)) {
+                Ok(findings) => {
+                    let rows = findings.into_iter().map(|mut finding| (filter.apply(&mut finding), Some(finding)));
+                    return Ok(Some(self.select(key, &object, rows)));
+                }
                 Err(error) if is_lost_object(&error) => self.lost.push((key, object, error)),
                 Err(error) => return Err(error),
             }
@@ -148,12 +169,17 @@ impl<'a> Pass<'a> {
         if let Some(download) = self.read_ahead.take(key) {
             return download;
         }
+        let mut plans = std::mem::take(&mut self.plans);
         let batch = {
-            let later = self.objects[self.next..].iter().filter(|(key, object)| {
-                self.is_due(key, object) && !skips(key) && self.needs_content(key, object, index)
+            let later = self.objects[self.next..].iter().take(MAX_LOOK_AHEAD).filter(|(key, object)| {
+                self.is_due(key, object)
+                    && !skips(key)
+                    && self.needs_content(key, object, index)
+                    && plans.fetches(key, object, self.filter, self.phase)
             });
             self.read_ahead.select([&self.objects[self.next - 1]].into_iter().chain(later))
         };
+        self.plans = plans;
         self.read_ahead.fetch(batch, reader).await;
         self.read_ahead.take(key).expect("a batch includes its first object")
     }
@@ -204,7 +230,7 @@ impl<'a> Pass<'a> {
                     Presence::Gone if self.filter.kept => Presence::Kept,
                     Presence::Current | Presence::Gone | Presence::Kept => return Ok(None),
                 };
-                (self.next, self.done) = (0, HashSet::new());
+                (self.next, self.done, self.plans) = (0, HashSet::new(), Plans::default());
             }
         }
     }
@@ -234,27 +260,28 @@ impl<'a> Pass<'a> {
             }
         }
         if has_replacements {
-            (self.objects, self.next) = (newer, 0);
+            (self.objects, self.next, self.plans) = (newer, 0, Plans::default());
         }
         Ok(())
     }
 
-    /// Returns the rows of an object that are due now, and remembers the gone ones that are not.
-    fn select(&mut self, key: String, object: &v1::FindingsObject, rows: Vec<Finding>) -> Batch {
+    /// Returns the rows of an object that are due now, and remembers the gone ones that are not. The rows of a skipped
+    /// object have no finding.
+    fn select(
+        &mut self,
+        key: String,
+        object: &v1::FindingsObject,
+        rows: impl Iterator<Item = (Row, Option<Finding>)>,
+    ) -> Batch {
         let (mut findings, mut gone) = (Vec::new(), Vec::new());
         // Members of one archive that have the same name share an ID, and are all kept.
         let mut files: HashMap<FindingId, u32> = HashMap::new();
-        for mut row in rows {
-            self.filter.matcher.override_severity(&mut row);
-            self.filter.host_patterns.set_host(&mut row);
-            let id = row.id();
-            if self.phase == Presence::Current && object.gone.binary_search(&row.file).is_ok() {
-                gone.extend(self.filter.matches(&row, id).then_some(id));
-            } else if !self.seen.contains(&id) && *files.entry(id).or_insert(row.file) == row.file {
-                self.summary.undated += u64::from(self.filter.since.is_some() && row.first_found.is_none());
-                if self.filter.matches(&row, id) {
-                    findings.push(row);
-                }
+        for (row, finding) in rows {
+            if row.is_deferred(object, self.phase) {
+                gone.extend(row.matches.then_some(row.id));
+            } else if !self.seen.contains(&row.id) && *files.entry(row.id).or_insert(row.file) == row.file {
+                self.summary.undated += u64::from(row.is_undated);
+                findings.extend(finding.filter(|_| row.matches));
             }
         }
         self.seen.extend(files.into_keys());
@@ -287,13 +314,23 @@ fn with_keys(objects: Vec<v1::FindingsObject>) -> Result<Vec<(String, v1::Findin
     objects.into_iter().map(|object| Ok((object_key(&object)?.0, object))).collect()
 }
 
-/// Returns the rows of an object whose rules match the filter.
+/// Returns the rows of an object whose rules match the filter, and adds the object to the caches.
 fn decode(
     download: Download,
     object: &v1::FindingsObject,
     filter: &Filter,
     index: &mut Option<&mut dyn RuleNames>,
+    has_outline: bool,
 ) -> Result<Vec<Finding>> {
+    if let Some(outlines) = filter.outlines.as_ref().filter(|_| !has_outline) {
+        let mut findings = download.decode()?;
+        outlines.insert(object, &findings);
+        if let Some(index) = index {
+            index.insert(object, findings.iter().map(|finding| finding.rule.clone()).collect());
+        }
+        filter.retain_rule(&mut findings);
+        return Ok(findings);
+    }
     let Some(rule) = &filter.rule else { return download.decode() };
     let selection = download.decode_rules(|name| rule.matches(name))?;
     if let Some(index) = index {

@@ -6,7 +6,7 @@ use findings::{Finding, FindingId, HostPatterns, Matcher, Presence};
 use protocol::v1;
 use types::{Digest, Name, Timestamp};
 
-use super::{Glob, ObjectReader, Pass, SkippedObjects};
+use super::{Glob, Interest, ObjectReader, Outlines, Pass, SkippedObjects};
 use crate::{Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
@@ -22,13 +22,33 @@ pub struct Filter {
     /// Together with `gone`, includes the findings that are kept only because work on them has started.
     pub kept: bool,
     pub id: Option<FindingId>,
-    /// Further conditions. Unlike `ruleset`, `corpus` and `rule`, they save no reads.
+    /// Further conditions. They must not depend on matches or enrichment, which `outlines` lack.
     pub condition: Option<Arc<dyn Condition>>,
     /// The tenant's policy, from [`Cluster::policy`](crate::Cluster::policy). Its severity overrides are applied to
     /// each finding before the filter.
     pub matcher: Arc<Matcher>,
     /// The tenant's host patterns, which give each finding its host before the filter.
     pub host_patterns: Arc<HostPatterns>,
+    /// A cache that spares fetching the objects in which nothing is selected. The fetched objects are added to it.
+    pub outlines: Option<Arc<dyn Outlines>>,
+    pub interest: Option<Arc<dyn Interest>>,
+}
+
+/// The result of applying a [`Filter`] to one finding.
+#[derive(Clone, Copy)]
+pub(super) struct Row {
+    pub(super) id: FindingId,
+    pub(super) file: u32,
+    /// Whether [`Filter::since`] omits the finding because it has no timestamp.
+    pub(super) is_undated: bool,
+    pub(super) matches: bool,
+}
+
+impl Row {
+    /// Returns whether the finding belongs to a later phase of the pass, because its file is gone.
+    pub(super) fn is_deferred(&self, object: &v1::FindingsObject, phase: Presence) -> bool {
+        phase == Presence::Current && object.gone.binary_search(&self.file).is_ok()
+    }
 }
 
 /// A condition on findings that may depend on the tenant's policy.
@@ -41,8 +61,21 @@ pub trait Condition: fmt::Debug + Send + Sync {
 }
 
 impl Filter {
+    /// Removes the findings of the rules that [`Self::rule`] does not select.
+    pub(super) fn retain_rule(&self, findings: &mut Vec<Finding>) {
+        findings.retain(|finding| self.rule.as_ref().is_none_or(|rule| rule.matches(&finding.rule)));
+    }
+
+    /// Sets the severity override and the host of a finding, and checks the conditions.
+    pub(super) fn apply(&self, finding: &mut Finding) -> Row {
+        self.matcher.override_severity(finding);
+        self.host_patterns.set_host(finding);
+        let (id, is_undated) = (finding.id(), self.since.is_some() && finding.first_found.is_none());
+        Row { id, file: finding.file, is_undated, matches: self.matches(finding, id) }
+    }
+
     /// Returns whether a finding with the ID `id` meets the conditions that apply after decoding.
-    pub(super) fn matches(&self, finding: &Finding, id: FindingId) -> bool {
+    fn matches(&self, finding: &Finding, id: FindingId) -> bool {
         self.id.is_none_or(|wanted| wanted == id)
             && self.since.is_none_or(|since| finding.first_found.is_some_and(|time| time >= since))
             && self.condition.as_ref().is_none_or(|condition| condition.matches(finding, &self.matcher))

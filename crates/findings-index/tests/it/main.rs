@@ -13,6 +13,8 @@ mod model;
 #[cfg(test)]
 mod notes;
 #[cfg(test)]
+mod outlines;
+#[cfg(test)]
 mod policy;
 #[cfg(test)]
 mod rule_index;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::text::{file_name, severity};
-use findings::{Finding, Matcher, Presence, ndjson};
+use client::text::file_name;
+use findings::{Finding, Matcher, Presence};
 use protocol::v1::{self, cell};
 use rusqlite::{
     Connection, Statement,
@@ -15,9 +15,10 @@ use types::Digest;
 
 use crate::{
     Error, QueryError, Result,
+    findings_table::{self, Column, Row},
     lexer::skip_blank,
     partly_scanned,
-    triage::{self, Decisions},
+    triage::Decisions,
 };
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.
@@ -62,44 +63,7 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         let later = exceptions.columns.iter().position(|column| column.name == "archive_problems");
         exceptions.columns.insert(later.unwrap_or(exceptions.columns.len()), column("name", false));
     }
-    let (text, integer) = (false, true);
-    let columns = [
-        ("tenant", text),
-        ("ruleset", text),
-        ("version", integer),
-        ("corpus", text),
-        ("segment", integer),
-        ("file", integer),
-        ("name", text),
-        ("path", text),
-        ("bytes", integer),
-        ("sha256", text),
-        ("namespace", text),
-        ("rule", text),
-        ("severity", text),
-        ("tags", text),
-        ("metadata", text),
-        ("matches", text),
-        ("found_in", integer),
-        ("gone", integer),
-        ("first_found_ms", integer),
-        ("member_path", text),
-        ("full_path", text),
-        ("member_bytes", integer),
-        ("member_sha256", text),
-        ("severity_level", text),
-        ("suppressed", integer),
-        ("suppression_id", text),
-        ("suppression_reason", text),
-        ("host", text),
-        ("finding_id", text),
-        ("kept", integer),
-    ];
-    tables.push(v1::Table {
-        name: "findings".to_owned(),
-        about: "rules that fired on files".to_owned(),
-        columns: columns.into_iter().chain(triage::COLUMNS).map(|(name, integer)| column(name, integer)).collect(),
-    });
+    tables.push(findings_table::schema());
     tables.push(partly_scanned::schema());
     tables
 }
@@ -220,48 +184,13 @@ impl Database {
         decisions: &Decisions,
         reads: &Reads,
     ) -> Result<()> {
-        let text = |text: &str| Value::Text(text.to_owned());
-        let integer = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
-        let is_kept = presence == Presence::Kept;
         let matches_wanted = reads.has_column("findings", "matches");
         let row = |finding: &Finding| {
-            let (member, verdict) = (finding.member.as_ref(), matcher.verdict(finding));
-            let level = verdict.severity.or_else(|| findings::severity_level(finding));
-            let id = finding.id();
-            let mut cells = vec![
-                text(&finding.tenant),
-                text(&finding.ruleset),
-                integer(finding.version.into()),
-                text(&finding.corpus),
-                integer(finding.segment.into()),
-                integer(finding.file.into()),
-                text(&file_name(&finding.key).0),
-                text(&file_name(&finding.path).0),
-                integer(finding.size),
-                Value::Text(finding.sha256.to_string()),
-                text(&finding.namespace),
-                text(&finding.rule),
-                severity(finding).map_or(Value::Null, Value::Text),
-                Value::Text(serde_json::json!(finding.tags).to_string()),
-                text(&finding.metadata),
-                if matches_wanted { Value::Text(ndjson::strings(finding)) } else { Value::Null },
-                integer(finding.found_in.into()),
-                if is_kept { Value::Null } else { integer((presence == Presence::Gone).into()) },
-                finding.first_found.map_or(Value::Null, |time| integer(time.0)),
-                member.map_or(Value::Null, |member| Value::Text(serde_json::json!(member.path).to_string())),
-                text(&file_name(&finding.full_path()).0),
-                member.map_or(Value::Null, |member| integer(member.size)),
-                member.map_or(Value::Null, |member| Value::Text(member.sha256.to_string())),
-                level.map_or(Value::Null, |level| text(level.as_str())),
-                integer(verdict.suppression.is_some().into()),
-                verdict.suppression.and_then(|it| it.id).map_or(Value::Null, |id| Value::Text(id.to_string())),
-                verdict.suppression.map_or(Value::Null, |it| text(it.reason)),
-                finding.host.as_deref().map_or(Value::Null, text),
-                Value::Text(id.to_string()),
-                integer(is_kept.into()),
-            ];
-            cells.extend(decisions.cells(id));
-            cells
+            let row = Row::new(finding, presence, matcher, decisions);
+            let cell = |column: &Column| {
+                if matches_wanted || column.name != "matches" { column.value(&row) } else { Value::Null }
+            };
+            findings_table::COLUMNS.iter().map(cell).collect::<Vec<_>>()
         };
         self.insert_into("findings", findings.iter().map(row))
     }

@@ -1,4 +1,4 @@
-//! Finds the boundaries of queries in SQL text, without parsing them.
+//! Finds the boundaries of queries and tokens in SQL text, without parsing them.
 
 /// The opening and closing delimiters of strings, quoted identifiers and comments. A semicolon between such delimiters
 /// does not end a query.
@@ -39,4 +39,39 @@ pub fn skip_blank(mut text: &str) -> &str {
         text = text.strip_prefix(token).unwrap_or_default();
     }
     text
+}
+
+/// A word, a string, a quoted identifier or one other character.
+pub(crate) struct Token<'a> {
+    pub(crate) text: &'a str,
+    /// The offset in the query, in bytes.
+    pub(crate) start: usize,
+}
+
+impl Token<'_> {
+    /// Returns whether this is one of `words`, in any case.
+    pub(crate) fn is(&self, words: &[&str]) -> bool {
+        words.iter().any(|word| self.text.eq_ignore_ascii_case(word))
+    }
+
+    /// Like [`Self::is`], but also accepts a quoted identifier.
+    pub(crate) fn names(&self, names: &[&str]) -> bool {
+        Token { text: self.text.trim_matches(['"', '`', '[', ']']), start: self.start }.is(names)
+    }
+}
+
+/// Returns the tokens of a valid query, without whitespace and comments.
+pub(crate) fn tokens(query: &str) -> Vec<Token<'_>> {
+    let is_in_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$') || !c.is_ascii();
+    let (mut tokens, mut rest) = (Vec::new(), query);
+    loop {
+        // SQLite treats a byte order mark as whitespace.
+        rest = rest.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '\u{feff}');
+        let word = rest.split(|c: char| !is_in_word(c)).next().filter(|word| !word.is_empty());
+        let Some(text) = word.or_else(|| first_token(rest)) else { return tokens };
+        if !text.starts_with("--") && !text.starts_with("/*") {
+            tokens.push(Token { text, start: query.len() - rest.len() });
+        }
+        rest = rest.strip_prefix(text).unwrap_or_default();
+    }
 }

@@ -12,11 +12,13 @@
 
 mod database;
 mod error;
+mod findings_table;
 pub mod lexer;
 mod member;
 mod names;
 mod partly_scanned;
 mod policies;
+mod pushdown;
 mod query;
 mod triage;
 

@@ -11,6 +11,7 @@ use crate::{Result, database::Reads};
 const COLUMNS: [&str; 4] = ["severity_level", "suppressed", "suppression_id", "suppression_reason"];
 
 /// The policies of the tenants whose findings a query has loaded so far.
+#[derive(Clone)]
 pub(crate) struct Policies {
     is_needed: bool,
     by_tenant: BTreeMap<String, Policy>,
@@ -29,6 +30,11 @@ impl Policies {
         }
         let policy = if self.is_needed { cluster.policy_of(tenant).await? } else { Policy::default() };
         Ok(Arc::clone(&self.by_tenant.entry(tenant.to_owned()).or_insert(policy).matcher))
+    }
+
+    /// Returns a tenant's policy, if it has been fetched.
+    pub(crate) fn get(&self, tenant: &str) -> Option<&Matcher> {
+        self.by_tenant.get(tenant).map(|policy| &*policy.matcher)
     }
 
     /// Sets the host of a finding whose tenant's policy has been fetched.

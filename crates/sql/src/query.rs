@@ -1,8 +1,10 @@
 //! Loads the tables that a query reads, and runs the query.
 
+use std::sync::Arc;
+
 use client::{
     Cluster, Members,
-    findings::{Filter, ObjectReader, Pass, SkippedObjects},
+    findings::{Filter, ObjectReader, Outlines, Pass, SkippedObjects},
 };
 use protocol::v1::{self, read_tables_response::Part};
 use rusqlite::types::{Value, ValueRef};
@@ -12,6 +14,7 @@ use crate::{
     database::{self, Database, Reads},
     member, names, partly_scanned,
     policies::Policies,
+    pushdown::Pushdown,
     triage::Triage,
 };
 
@@ -50,6 +53,7 @@ fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::Rea
 pub struct Query {
     text: String,
     database: Database,
+    outlines: Option<Arc<dyn Outlines>>,
     /// The Raft log index of the snapshot, or `None` if a router merged the snapshots of several tenants.
     pub log_index: Option<u64>,
     /// Cells of a site that did not respond. The query's result omits their tenants, so the caller must check this
@@ -63,8 +67,14 @@ pub struct Query {
 }
 
 impl Query {
-    /// Validates a query and fetches the tables that it reads.
-    pub async fn load(cluster: &Cluster, scope: Scope, text: &str) -> Result<Self> {
+    /// Validates a query and fetches the tables that it reads. With `outlines`, a query that selects few findings
+    /// fetches fewer findings objects.
+    pub async fn load(
+        cluster: &Cluster,
+        scope: Scope,
+        text: &str,
+        outlines: Option<Arc<dyn Outlines>>,
+    ) -> Result<Self> {
         let members = Members::find(cluster).await?;
         let request = schema_request(cluster, &members, scope);
         let head = member::read(cluster, &members, request.clone()).await?.head;
@@ -72,7 +82,8 @@ impl Query {
         let reads = database.reads(text)?;
         let (text, skipped) = (text.to_owned(), SkippedObjects::default());
         let log_index = (!members.are_routers || scope == Scope::Tenant).then_some(head.log_index);
-        let mut query = Self { text, database, log_index, missing_cells: Vec::new(), skipped, missing_names: None };
+        let mut query =
+            Self { text, database, outlines, log_index, missing_cells: Vec::new(), skipped, missing_names: None };
         let request =
             v1::ReadTablesRequest { tables: reads.member_tables(), findings: reads.has("findings"), ..request };
         let tenant = request.tenant.clone();
@@ -106,19 +117,7 @@ impl Query {
                 Part::Tables(_) => return Err(Error::InvalidResponse),
             }
         }
-        let mut reader = ObjectReader::new(cluster);
-        let filter = Filter { gone: true, kept: true, ..Filter::default() };
-        let mut pass = Pass::over(findings_objects, tenant.clone(), &filter)?;
-        let mut policies = Policies::new(reads);
-        let mut triage = Triage::new(reads);
-        while let Some(mut batch) = pass.next(&mut reader).await? {
-            let Some(first) = batch.findings.first() else { continue };
-            let matcher = policies.of(cluster, &first.tenant).await?;
-            let decisions = triage.of(cluster, &first.tenant).await?;
-            batch.findings.iter_mut().for_each(|finding| policies.set_host(finding));
-            self.database.insert_findings(&batch.findings, batch.presence, &matcher, decisions, reads)?;
-        }
-        self.skipped = pass.finish(false).skipped;
+        Box::pin(self.load_findings(cluster, findings_objects, tenant.clone(), reads)).await?;
         if reads.has_column("exceptions", "name") {
             self.missing_names = match self.log_index {
                 Some(_) => names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?,
@@ -129,6 +128,37 @@ impl Query {
                     Some("segments were merged or rescanned during the query; run it again".to_owned());
             }
         }
+        Ok(())
+    }
+
+    /// Fills the table `findings` from those of the listed objects that can affect the result.
+    async fn load_findings(
+        &mut self,
+        cluster: &Cluster,
+        objects: Vec<v1::FindingsObject>,
+        tenant: String,
+        reads: &Reads,
+    ) -> Result<()> {
+        let (mut policies, mut triage) = (Policies::new(reads), Triage::new(reads));
+        for object in &objects {
+            let Some(ruleset) = &object.ruleset else { continue };
+            policies.of(cluster, &ruleset.tenant).await?;
+            triage.of(cluster, &ruleset.tenant).await?;
+        }
+        let mut filter = Filter { gone: true, kept: true, ..Filter::default() };
+        if let Some(pushdown) = Pushdown::new(&self.text, policies.clone(), triage.clone()) {
+            filter.outlines = self.outlines.take().filter(|_| pushdown.uses_outlines());
+            filter.interest = Some(Arc::new(pushdown));
+        }
+        let (mut pass, mut reader) = (Pass::over(objects, tenant, &filter)?, ObjectReader::new(cluster));
+        while let Some(mut batch) = pass.next(&mut reader).await? {
+            let Some(first) = batch.findings.first() else { continue };
+            let matcher = policies.of(cluster, &first.tenant).await?;
+            let decisions = triage.of(cluster, &first.tenant).await?;
+            batch.findings.iter_mut().for_each(|finding| policies.set_host(finding));
+            self.database.insert_findings(&batch.findings, batch.presence, &matcher, decisions, reads)?;
+        }
+        self.skipped = pass.finish(false).skipped;
         Ok(())
     }
 
@@ -184,6 +214,6 @@ mod tests {
     fn loading_can_run_on_a_multithreaded_runtime() {
         fn assert_send(_: impl Send) {}
         let cluster = Cluster::new(Vec::new(), types::Tenant::default());
-        assert_send(Query::load(&cluster, Scope::Tenant, "select 1"));
+        assert_send(Query::load(&cluster, Scope::Tenant, "select 1", None));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests the IDs, triage states and rule index of `dragnet findings`.
+//! Tests the IDs, triage states and local indexes of `dragnet findings`.
 
 use std::{
     fs,
@@ -69,6 +69,39 @@ fn rule_index_skips_objects_without_changing_the_output() {
     fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1/barn")).unwrap();
     assert_eq!(search(&cache, &[]), expected);
     assert!(!search(&cache, &["--no-cache"]).0);
+}
+
+#[test]
+fn narrow_queries_skip_other_objects_and_never_answer_from_the_cache() {
+    let cluster = start();
+    let cache = cluster.dir.path().join("cache");
+    let run = |query: &[&str], flags: &[&str]| {
+        let mut command = cluster.command(&[query, flags].concat());
+        let output = command.arg("--json").env("XDG_CACHE_HOME", &cache).output().unwrap();
+        (output.status.success(), stdout(&output))
+    };
+    let sha256 = types::Digest::of(b"a needle in hay").to_string();
+    let by_hash = format!("select * from findings where sha256 = '{sha256}'");
+    let queries = [
+        vec!["findings", "--sha256", sha256.as_str()],
+        vec!["findings", "--text", "/box/", "--rule", "hay"],
+        vec!["sql", by_hash.as_str()],
+        vec!["sql", "select path from findings where corpus = 'box'"],
+    ];
+    cluster.ok(&["rules", "pause", "words"]);
+    let expected: Vec<_> = queries.iter().map(|query| run(query, &["--no-cache"])).collect();
+    assert!(
+        expected.iter().all(|(is_ok, text)| *is_ok && text.contains("box/file")) && !cache.exists(),
+        "{expected:?}"
+    );
+    assert_eq!(run(&queries[0], &[]), expected[0]);
+
+    let objects = cluster.data().join("objects/findings/default/words/v1");
+    fs::remove_dir_all(objects.join("barn")).unwrap();
+    assert_eq!(queries.iter().map(|query| run(query, &[])).collect::<Vec<_>>(), expected);
+    fs::remove_dir_all(objects.join("box")).unwrap();
+    let (is_ok, text) = run(&queries[0], &[]);
+    assert!(!is_ok && !text.contains("box/file"), "{text}");
 }
 
 #[test]

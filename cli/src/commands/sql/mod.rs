@@ -16,6 +16,7 @@ use sql::{Query, Scope};
 use self::{command::Command, print::Format};
 use super::Context;
 use crate::{
+    dirs,
     render::{one_line, plural},
     report::{UsageError, notify},
     signals::Interrupt,
@@ -46,23 +47,27 @@ pub struct Args {
     /// Query all tenants instead of only --tenant
     #[arg(long)]
     all_tenants: bool,
+    /// Do not read or update the local index that speeds up conditions on findings
+    #[arg(long)]
+    no_cache: bool,
 }
 
 /// Options that apply to every query.
 struct Options {
     format: Format,
     scope: Scope,
+    no_cache: bool,
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { query, csv, all_tenants } = args;
+    let Args { query, csv, all_tenants, no_cache } = args;
     let format = match (csv, ctx.out.is_json()) {
         (true, true) => return Err(UsageError("choose one of --csv and --json".to_owned()).into()),
         (true, false) => Format::Csv,
         (false, true) => Format::Json,
         (false, false) => Format::Table,
     };
-    let options = Options { format, scope: if all_tenants { Scope::AllTenants } else { Scope::Tenant } };
+    let options = Options { format, scope: if all_tenants { Scope::AllTenants } else { Scope::Tenant }, no_cache };
     match query {
         Some(query) => execute(&query, &options, None, ctx).await.map(drop),
         None => shell::run(&options, ctx).await,
@@ -87,7 +92,7 @@ async fn execute(
 }
 
 async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrupt>>, ctx: &mut Context) -> Result<()> {
-    let mut query = Query::load(&ctx.cluster, options.scope, text).await?;
+    let mut query = Query::load(&ctx.cluster, options.scope, text, dirs::outlines(options.no_cache)).await?;
     if let Some(reason) = &query.missing_names {
         notify(format!("warning: some files in the exceptions table have no name: {}", one_line(reason)));
     }

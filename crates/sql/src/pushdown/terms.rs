@@ -1,0 +1,128 @@
+//! Extracts from a valid query the terms that a row of `findings` must satisfy to affect the result.
+//!
+//! The query must name the table once, first in a FROM clause without a right or full join. The terms are then the
+//! operands of AND in its WHERE clause. Leaving out a term is always correct, so any doubtful one is left out.
+
+use crate::{
+    findings_table::COLUMNS,
+    lexer::{Token, tokens},
+};
+
+/// The tokens that end a FROM or WHERE clause. None of them can be a name.
+const CLAUSE_ENDS: &[&str] = &["where", "group", "having", "order", "limit", "union", "intersect", "except", ";", ")"];
+const JOIN_STARTS: &[&str] = &[",", "join", "inner", "left", "cross", "natural"];
+/// Names whose values depend on which rows are loaded.
+const LOAD_DEPENDENT: &[&str] = &["rowid", "oid", "_rowid_", "changes", "total_changes", "last_insert_rowid"];
+/// Names that can have another value in a probe than in the query. An alias can redefine `true` and `false`.
+const UNSTABLE: &[&str] = &["matches", "select", "random", "randomblob", "true", "false"];
+
+/// The terms of a query.
+pub(super) struct Terms<'a> {
+    /// The table's name in the terms.
+    pub(super) alias: &'a str,
+    pub(super) terms: Vec<Term<'a>>,
+}
+
+/// An expression. It may still refer to other tables or to aliases.
+pub(super) struct Term<'a> {
+    pub(super) text: &'a str,
+    /// The columns of `findings` that it names.
+    pub(super) columns: Vec<&'static str>,
+}
+
+pub(super) fn extract(query: &str) -> Option<Terms<'_>> {
+    let tokens = tokens(query);
+    if tokens.iter().any(|token| token.names(LOAD_DEPENDENT)) {
+        return None;
+    }
+    let rest = after_only_reference(&tokens)?;
+    let (from, rest) = rest.split_at(clause_length(rest));
+    let (keyword, rest) = rest.split_first()?;
+    if !keyword.is(&["where"]) || from.iter().any(|token| token.is(&["right", "full"])) {
+        return None;
+    }
+    let alias = match from {
+        [first, alias, ..] if first.is(&["as"]) => alias.text,
+        [alias, ..] if !alias.is(JOIN_STARTS) => alias.text,
+        _ => "findings",
+    };
+    let operands = split_at_and(&rest[..clause_length(rest)]);
+    Some(Terms { alias, terms: operands.into_iter().filter_map(|operand| term(query, operand)).collect() })
+}
+
+/// Returns the tokens after `from findings`, if nothing else can refer to the table.
+fn after_only_reference<'t, 'a>(tokens: &'t [Token<'a>]) -> Option<&'t [Token<'a>]> {
+    let mut references = (1..tokens.len()).filter(|&at| {
+        let is_qualifier = tokens.get(at + 1).is_some_and(|next| next.is(&["."]));
+        // SQLite accepts a string as the name of a table.
+        let is_name = tokens[at].names(&["findings", "'findings'"]);
+        is_name && !is_qualifier && !tokens[at - 1].is(&["as", "by"])
+    });
+    let at = references.next()?;
+    (references.next().is_none() && tokens[at - 1].is(&["from"])).then(|| &tokens[at + 1..])
+}
+
+/// Returns the positions of the tokens that are not enclosed in parentheses.
+fn top_level(tokens: &[Token<'_>]) -> Vec<usize> {
+    let (mut positions, mut depth) = (Vec::new(), 0);
+    for (at, token) in tokens.iter().enumerate() {
+        positions.extend((depth == 0).then_some(at));
+        depth += i32::from(token.is(&["("])) - i32::from(token.is(&[")"]));
+    }
+    positions
+}
+
+fn clause_length(tokens: &[Token<'_>]) -> usize {
+    top_level(tokens).into_iter().find(|&at| tokens[at].is(CLAUSE_ENDS)).unwrap_or(tokens.len())
+}
+
+fn split_at_and<'t, 'a>(clause: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
+    let (mut operands, mut start, mut open_betweens) = (Vec::new(), 0, 0);
+    for at in top_level(clause) {
+        match clause[at].text.to_ascii_lowercase().as_str() {
+            "or" | "case" => return vec![clause],
+            "between" => open_betweens += 1,
+            "and" if open_betweens > 0 => open_betweens -= 1,
+            "and" => {
+                operands.push(&clause[start..at]);
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    operands.push(&clause[start..]);
+    operands
+}
+
+fn term<'a>(query: &'a str, tokens: &[Token<'_>]) -> Option<Term<'a>> {
+    let columns: Vec<_> = tokens.iter().filter_map(column).collect();
+    let is_unstable = tokens.iter().any(|token| {
+        let is_parameter = token.text.starts_with(['?', ':', '@', '$', '#']);
+        // SQLite reads an unknown name in double quotes as a string, and a probe knows fewer names.
+        is_parameter || token.names(UNSTABLE) || (token.text.starts_with('"') && column(token).is_none())
+    });
+    if columns.is_empty() || is_unstable || (reads_clock(tokens) && !is_maximum_age(tokens)) {
+        return None;
+    }
+    let (first, last) = (tokens.first()?, tokens.last()?);
+    Some(Term { text: query.get(first.start..last.start + last.text.len())?, columns })
+}
+
+fn column(token: &Token<'_>) -> Option<&'static str> {
+    COLUMNS.iter().map(|column| column.name).find(|name| token.names(&[*name]))
+}
+
+fn reads_clock(tokens: &[Token<'_>]) -> bool {
+    const NOW: &[&str] = &["'now'", "'subsec'", "'subsecond'", "current_date", "current_time", "current_timestamp"];
+    // The time of the date functions defaults to now.
+    tokens.iter().any(|token| token.is(NOW))
+        || tokens.windows(2).any(|call| call[0].is(&["("]) && call[1].is(&[")"]))
+        || tokens.windows(4).any(|call| call[0].names(&["strftime"]) && call[3].is(&[")"]))
+}
+
+/// Returns whether a term is a lower limit for `first_found_ms`. Later, it selects no further rows.
+fn is_maximum_age(tokens: &[Token<'_>]) -> bool {
+    let unqualified = if tokens.get(1).is_some_and(|token| token.is(&["."])) { &tokens[2..] } else { tokens };
+    let [name, operator, limit @ ..] = unqualified else { return false };
+    name.names(&["first_found_ms"]) && operator.is(&[">"]) && limit.iter().all(|token| column(token).is_none())
+}

@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use client::findings::Interest;
 use findings::{Finding, Presence};
 use protocol::v1;
-use rusqlite::{Connection, params_from_iter, types::Value};
+use rusqlite::{Connection, config::DbConfig, params_from_iter, types::Value};
 
 use self::terms::{Term, Terms};
 use crate::{
@@ -62,6 +62,8 @@ impl Pushdown {
     pub(crate) fn new(query: &str, policies: Policies, triage: Triage) -> Option<Self> {
         let Terms { alias, mut terms } = terms::extract(query)?;
         let connection = Connection::open_in_memory().ok()?;
+        // By default, SQLite reads an unknown name in double quotes as a string, and a probe knows fewer names.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false).ok()?;
         // A term that refers to another table or to an alias does not compile by itself.
         terms.retain(|term| {
             Probe::new(alias, std::slice::from_ref(term)).is_some_and(|probe| connection.prepare(&probe.sql).is_ok())

@@ -96,11 +96,7 @@ fn split_at_and<'t, 'a>(clause: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
 
 fn term<'a>(query: &'a str, tokens: &[Token<'_>]) -> Option<Term<'a>> {
     let columns: Vec<_> = tokens.iter().filter_map(column).collect();
-    let is_unstable = tokens.iter().any(|token| {
-        let is_parameter = token.text.starts_with(['?', ':', '@', '$', '#']);
-        // SQLite reads an unknown name in double quotes as a string, and a probe knows fewer names.
-        is_parameter || token.names(UNSTABLE) || (token.text.starts_with('"') && column(token).is_none())
-    });
+    let is_unstable = tokens.iter().any(|token| token.names(UNSTABLE));
     if columns.is_empty() || is_unstable || (reads_clock(tokens) && !is_maximum_age(tokens)) {
         return None;
     }
@@ -120,9 +116,24 @@ fn reads_clock(tokens: &[Token<'_>]) -> bool {
         || tokens.windows(4).any(|call| call[0].names(&["strftime"]) && call[3].is(&[")"]))
 }
 
-/// Returns whether a term is a lower limit for `first_found_ms`. Later, it selects no further rows.
+/// Returns whether a term is a lower limit for `first_found_ms` that rises with the Unix time. Later, it selects no
+/// further rows.
 fn is_maximum_age(tokens: &[Token<'_>]) -> bool {
     let unqualified = if tokens.get(1).is_some_and(|token| token.is(&["."])) { &tokens[2..] } else { tokens };
     let [name, operator, limit @ ..] = unqualified else { return false };
-    name.names(&["first_found_ms"]) && operator.is(&[">"]) && limit.iter().all(|token| column(token).is_none())
+    let is_number = |token: &Token<'_>| token.text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_inclusive = limit.first().is_some_and(|token| token.is(&["="]));
+    let limit = &limit[usize::from(is_inclusive)..];
+    let factors = limit.iter().take_while(|&token| is_number(token) || token.is(&["(", "*"])).count();
+    let rest = match &limit[factors..] {
+        [function, _, rest @ ..] if function.is(&["unixepoch"]) => rest,
+        [function, _, format, rest @ ..] if function.is(&["strftime"]) && format.text == "'%s'" => rest,
+        _ => return false,
+    };
+    let is_constant =
+        |token: &Token<'_>| is_number(token) || token.text.starts_with('\'') || token.is(&[",", ")", "*", "+", "-"]);
+    name.names(&["first_found_ms"])
+        && operator.is(&[">"])
+        && rest.iter().all(is_constant)
+        && rest.windows(2).all(|pair| !pair[0].is(&["*"]) || is_number(&pair[1]))
 }

@@ -66,6 +66,8 @@ async fn conditions_narrow_the_findings_without_changing_the_result() {
         ("select file from findings f left join (select 'z' as rule) o where o.rule = 'z' and f.file < 1", "0"),
         ("with f as (select * from findings where rule = 'x') select file from f where corpus = 'a'", "02"),
         ("select file from findings where first_found_ms >= 1000 * unixepoch('now', '-1 day')", ""),
+        ("select file from findings where first_found_ms > (strftime('%s', 'now') - 24 * 3600) * 1000", ""),
+        (r#"select file from findings as "f" where "f"."rule" = 'y'"#, "13"),
     ] {
         check(query, files).await;
     }
@@ -84,6 +86,11 @@ async fn doubtful_queries_want_all_findings() {
         "select 'x' as other from findings where rule = \"other\"",
         "select file from findings where file = 0 or matches != ''",
         "select file from findings where not first_found_ms < unixepoch()",
+        "select file from findings where first_found_ms > unixepoch() = 1",
+        "select file from findings where first_found_ms > 9000000000 - unixepoch()",
+        "select file from findings where first_found_ms > unixepoch() * -1 + 9000000000",
+        "select file from findings where first_found_ms > strftime('%S', 'now') + 9",
+        r#"select 'x' as "[rule]" from findings where rule = "[rule]""#,
     ] {
         check(query, "0123").await;
     }

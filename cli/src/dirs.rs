@@ -9,6 +9,8 @@ use local_scan::{ProgramCache, RuleCache};
 use rules::EncodedUnits;
 use types::Engine;
 
+const MAX_OUTLINE_BYTES: u64 = 2 << 30;
+
 /// Returns `$XDG_DATA_HOME/dragnet`, or else `~/.local/share/dragnet`.
 pub fn data_dir() -> Result<PathBuf> {
     xdg_dir("XDG_DATA_HOME", ".local/share")
@@ -31,10 +33,10 @@ pub(crate) fn program_cache(units: &EncodedUnits, no_cache: bool) -> Option<Prog
     Some(ProgramCache::new(RuleCache::open(&dir.join("programs")), units))
 }
 
-/// Opens this user's cache of findings outlines, unless `no_cache` is set or its directory is not writable.
+/// Opens this user's cache of findings outlines, unless `no_cache` is set or its directory cannot be created.
 pub(crate) fn outlines(no_cache: bool) -> Option<Arc<dyn Outlines>> {
     let dir = cache_dir().ok().filter(|_| !no_cache)?;
-    let cache = OutlineCache::open(dir.join("outlines")).ok()?;
+    let cache = OutlineCache::open(dir.join("outlines"), MAX_OUTLINE_BYTES).ok()?;
     Some(Arc::new(cache))
 }
 

@@ -1,16 +1,19 @@
-//! Reads, writes and expires the files of the clients' caches: a magic number, a checksum and a body.
+//! Reads, writes and prunes the files of the clients' caches: a magic number, a checksum and a body.
 
 use std::{
     fs,
     io::{self, Write as _},
     path::Path,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAX_AGE: Duration = Duration::from_hours(30 * 24);
+/// Length of the magic number and the checksum.
+pub(crate) const HEADER_BYTES: u64 = 16;
+const BLOCK_BYTES: u64 = 4 << 10;
 
 /// Returns the body of a file's content, or `None` if it is damaged or in another format.
 pub(crate) fn body<'a>(content: &'a [u8], magic: &[u8; 8]) -> Option<&'a [u8]> {
@@ -26,17 +29,27 @@ pub(crate) fn write(dir: &Path, path: &Path, magic: &[u8; 8], body: &[u8]) -> io
     Ok(())
 }
 
-/// Returns the time since a file was written.
-pub(crate) fn age(path: &Path) -> Option<Duration> {
-    fs::metadata(path).ok()?.modified().ok()?.elapsed().ok()
+/// Returns the disk space that a file of this length usually takes.
+pub(crate) fn disk_bytes(length: u64) -> u64 {
+    length.next_multiple_of(BLOCK_BYTES)
 }
 
-/// Deletes the files in `dir` that are older than 30 days, including those of other clusters and tenants.
-pub(crate) fn remove_expired(dir: &Path) -> io::Result<()> {
+/// Deletes the files in `dir` that are older than 30 days, and the oldest ones beyond `max_bytes`, including those of
+/// other clusters and tenants. Returns the disk space of the remaining files.
+pub(crate) fn prune(dir: &Path, max_bytes: u64) -> io::Result<u64> {
+    let (mut files, mut used, now) = (Vec::new(), 0, SystemTime::now());
     for entry in fs::read_dir(dir)?.flatten() {
-        if age(&entry.path()).is_some_and(|age| age > MAX_AGE) {
-            _ = fs::remove_file(entry.path());
+        let Ok(metadata) = entry.metadata() else { continue };
+        let age = now.duration_since(metadata.modified()?).unwrap_or_default();
+        files.push((age, disk_bytes(metadata.len()), entry.file_name()));
+    }
+    files.sort_unstable();
+    for (age, bytes, name) in files {
+        if age > MAX_AGE || bytes > max_bytes - used {
+            _ = fs::remove_file(dir.join(name));
+        } else {
+            used += bytes;
         }
     }
-    Ok(())
+    Ok(used)
 }

@@ -74,7 +74,7 @@ impl RuleIndex {
         }
         create_private(&self.dir)?;
         self.write().map_err(Error::io(&self.path))?;
-        cache_file::remove_expired(&self.dir).map_err(Error::io(&self.dir))
+        cache_file::prune(&self.dir, u64::MAX).map(drop).map_err(Error::io(&self.dir))
     }
 
     fn write(&self) -> io::Result<()> {

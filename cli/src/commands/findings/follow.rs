@@ -1,12 +1,12 @@
 //! Implements `--follow`, which prints findings as they are committed, and `--cursor`, which remembers the printed
 //! findings between runs. Each finding is printed once.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 use client::{
     Cluster, ErrorKind,
-    findings::{Cursor, Filter, LastPass, ObjectReader, ReadSummary, UnseenBatch, UnseenReader},
+    findings::{Cursor, Filter, LastPass, ObjectReader, Outlines, ReadSummary, UnseenBatch, UnseenReader},
     text::error_chain,
 };
 use findings::Finding;
@@ -32,6 +32,8 @@ pub(super) struct IncrementalPrinter<'a> {
     reader: ObjectReader<'a>,
     cursor: Cursor,
     last_pass: LastPass,
+    /// The cache for the first pass. Later passes mostly read new objects.
+    outlines: Option<Arc<dyn Outlines>>,
     printer: &'a mut Printer,
     out: &'a mut Out,
 }
@@ -48,7 +50,10 @@ impl<'a> IncrementalPrinter<'a> {
             Some(path) => Cursor::open(path, since)?,
             None => Cursor::in_memory(since),
         };
-        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, last_pass: LastPass::default(), printer, out })
+        // A cursor file already records which objects need not be read again.
+        let outlines = dirs::outlines(args.no_cache || args.cursor.is_some() || !args.filter.uses_outlines());
+        let (reader, last_pass) = (args.reader(cluster), LastPass::default());
+        Ok(Self { args, cluster, reader, cursor, last_pass, outlines, printer, out })
     }
 
     /// Prints the findings that are not yet recorded as printed. With `--follow`, continues until `--limit` is reached
@@ -114,14 +119,11 @@ impl<'a> IncrementalPrinter<'a> {
 
     async fn pass(&mut self) -> Result<ReadSummary> {
         self.printer.refresh(self.cluster).await?;
-        // A cursor file already records which objects need not be read again.
-        let outlines =
-            dirs::outlines(self.args.no_cache || self.args.cursor.is_some() || !self.args.filter.uses_outlines());
         // A kept finding is never new.
         let filter = Filter {
             since: self.cursor.since(),
             kept: false,
-            outlines,
+            outlines: self.outlines.take(),
             ..self.args.filter.for_reading(self.printer.policy())
         };
         let mut unseen = UnseenReader::start(&self.reader, &filter, &self.last_pass).await?;

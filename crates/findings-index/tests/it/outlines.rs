@@ -12,10 +12,13 @@ use types::{Digest, InnerArchive, Member, Tenant, Timestamp};
 
 use crate::sample::{Object, finding};
 
+/// Space for 8 small outlines.
+const MAX_BYTES: u64 = 32 << 10;
+
 #[test]
 fn outline_lacks_only_matches_and_belongs_to_one_object() {
     let dir = tempdir().unwrap();
-    let cache = OutlineCache::open(dir.path().to_owned()).unwrap();
+    let cache = OutlineCache::open(dir.path().to_owned(), MAX_BYTES).unwrap();
     let (mut object, sha256) = (Object::with_files(0, 3), Digest::of(b"member"));
     let member = Member::new(vec!["a.zip".to_owned(), "b".to_owned()], 6, sha256);
     let inner_archives = vec![InnerArchive { depth: 1, size: 9, sha256 }];
@@ -38,7 +41,7 @@ fn outline_lacks_only_matches_and_belongs_to_one_object() {
 #[test]
 fn damaged_and_old_outlines_are_not_used() {
     let (dir, object) = (tempdir().unwrap(), Object::with_files(0, 2));
-    let open = || OutlineCache::open(dir.path().to_owned()).unwrap();
+    let open = || OutlineCache::open(dir.path().to_owned(), MAX_BYTES).unwrap();
     let damage: fn(&fs::File) = |file| file.set_len(file.metadata().unwrap().len() + 1).unwrap();
     let age: fn(&fs::File) = |file| file.set_modified(UNIX_EPOCH).unwrap();
     for change in [damage, age] {
@@ -47,7 +50,21 @@ fn damaged_and_old_outlines_are_not_used() {
         for entry in fs::read_dir(dir.path()).unwrap() {
             change(&fs::File::options().write(true).open(entry.unwrap().path()).unwrap());
         }
+        open().insert(&Object::with_files(1, 0).listed, &[]);
         assert_eq!(open().get(&object.listed), None);
+    }
+}
+
+#[test]
+fn full_cache_keeps_most_outlines_and_admits_new_ones() {
+    let dir = tempdir().unwrap();
+    let objects = Vec::from_iter((0..20).map(|segment| Object::with_files(segment, 1)));
+    let is_cached = |cache: &OutlineCache, object: &Object| cache.get(&object.listed).is_some();
+    for (added, expected) in [(&objects[..10], [8, 0]), (&objects[10..], [7, 1])] {
+        let cache = OutlineCache::open(dir.path().to_owned(), MAX_BYTES).unwrap();
+        added.iter().for_each(|object| cache.insert(&object.listed, &object.findings));
+        let cached = objects.chunks(10).map(|half| half.iter().filter(|&object| is_cached(&cache, object)).count());
+        assert_eq!(cached.collect::<Vec<_>>(), expected);
     }
 }
 
@@ -66,7 +83,7 @@ async fn skipped_object_still_hides_duplicates_and_counts_in_the_summary() {
         store.put(&storage_key(listed).unwrap(), findings::encode(rows).unwrap()).await.unwrap();
     }
     let cluster = Cluster::new(Vec::new(), Tenant::default());
-    let cache: Arc<dyn Outlines> = Arc::new(OutlineCache::open(dir.path().to_owned()).unwrap());
+    let cache: Arc<dyn Outlines> = Arc::new(OutlineCache::open(dir.path().to_owned(), MAX_BYTES).unwrap());
     for (outlines, is_warm) in [(None, false), (Some(Arc::clone(&cache)), false), (Some(cache), true)] {
         if is_warm {
             fs::remove_file(storage.path().join(storage_key(&objects[0].listed).unwrap())).unwrap();

@@ -36,8 +36,8 @@ impl Lane {
         }
     }
 
-    /// Returns the number of orders that one worker runs at once in this lane. Memory keeps it low: an inspection takes
-    /// a sandboxed process, and a look-up can buffer 256 MiB.
+    /// Returns the number of orders that one worker runs at once in this lane. Workers rely on the single slots of
+    /// `Main` and `Inspection`. Their look-ups share one memory budget.
     pub(crate) fn slots(self) -> usize {
         match self {
             Self::Main | Self::Inspection | Self::PathLookUp => 1,

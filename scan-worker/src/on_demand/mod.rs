@@ -156,9 +156,9 @@ impl Server {
         mut orders: Streaming<v1::ScanOrder>,
         cached: &mut CachedRunner,
     ) {
-        let mut work = Work::new(reports.clone());
-        // The leader runs at most one upload, one download and one background order at a time.
-        let (mut chunks, mut background) = (None, None);
+        let (mut work, budget) = (Work::new(reports.clone()), look_up::Budget::for_look_ups());
+        // The leader runs at most one upload, download, inspection and background order at a time.
+        let (mut chunks, mut inspection, mut background) = (None, None, None);
         let (mut download, mut credits) = (0, Arc::new(Semaphore::new(0)));
         while let Ok(Some(v1::ScanOrder { order, part })) = orders.message().await {
             match part {
@@ -178,6 +178,8 @@ impl Server {
                     let sender = ChunkSender { order, reports: reports.clone(), credits: Arc::new(Semaphore::new(0)) };
                     if matches!(read.action, Some(Action::DownloadCredits(_))) {
                         (download, credits) = (order, Arc::clone(&sender.credits));
+                    } else if let Some(previous) = inspection.replace(order) {
+                        work.cancel(previous); // the leader sends no cancellation while its queue is full
                     }
                     let runner = self.runner(&read.storage_url, &read.storage_marker, cached);
                     let launcher = self.launcher.clone();
@@ -206,13 +208,15 @@ impl Server {
                     work.start(order, async move { Ok(Outcome::Searched(runner?.search(search).await?)) });
                 }
                 Some(Part::LookUpFiles(request)) => {
+                    let budget = budget.clone();
                     let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
                     work.start(order, async move {
                         let store = runner?.inputs.store().clone();
-                        look_up::execute(store, request).await.map(Outcome::LookedUp)
+                        look_up::execute(store, budget, request).await.map(Outcome::LookedUp)
                     });
                 }
                 Some(Part::HashIndex(request)) => {
+                    let budget = budget.clone();
                     let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
                     if look_up::index::is_background(&request)
                         && let Some(previous) = background.replace(order)
@@ -221,7 +225,7 @@ impl Server {
                     }
                     work.start(order, async move {
                         let store = runner?.inputs.store().clone();
-                        Ok(Outcome::HashIndex(look_up::index::execute(store, request).await))
+                        Ok(Outcome::HashIndex(look_up::index::execute(store, budget, request).await))
                     });
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),

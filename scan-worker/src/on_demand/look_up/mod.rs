@@ -3,6 +3,7 @@
 //! A look-up visits each segment that no hash [`index`] covers. It reads their manifests, hashes and identities, and
 //! never the corpus itself. A segment that cannot be read is reported, and does not fail the page.
 
+mod budget;
 mod hashes;
 pub(super) mod index;
 mod members;
@@ -23,6 +24,7 @@ use telemetry::chain;
 use tokio::time::Instant;
 use types::{ContentHashes, Timestamp};
 
+pub(super) use self::budget::Budget;
 use self::{
     hashes::HashFilter,
     missing::Requirements,
@@ -74,7 +76,11 @@ struct Match {
 }
 
 /// Searches the order's segments until the time limit or until the page is full, and always at least one file.
-pub(super) async fn execute(store: Store, order: v1::LookUpFilesOrder) -> Result<v1::LookUpFilesReport, String> {
+pub(super) async fn execute(
+    store: Store,
+    budget: Budget,
+    order: v1::LookUpFilesOrder,
+) -> Result<v1::LookUpFilesReport, String> {
     let v1::LookUpFilesOrder { corpus, query, segments, time_limit_ms, .. } = order;
     let (started, time_limit) = (Instant::now(), Duration::from_millis(time_limit_ms));
     let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
@@ -94,7 +100,7 @@ pub(super) async fn execute(store: Store, order: v1::LookUpFilesOrder) -> Result
         }
     };
     let mut page = Page::new(corpus.key.name.to_string(), root);
-    let reader = Reader::new(store, corpus.key.tenant);
+    let reader = Reader::new(store, corpus.key.tenant, budget);
     let searches: Vec<_> = segments.iter().map(|segment| search(&reader, &filter, segment)).collect();
     let mut results = stream::iter(searches).buffered(concurrency);
     for segment in &segments {

@@ -3,25 +3,22 @@
 //! Decoding runs on blocking threads, together with the caller's selection, so that it uses all cores and only the
 //! selected rows stay in memory.
 
-use std::{num::NonZero, thread::available_parallelism};
-
 use bytes::Bytes;
 use corpus::{Hashes, Identities, Manifest, Summary};
 use protocol::v1;
 use store::{Store, keys};
 use telemetry::chain;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 use types::{Digest, HashKind, SegmentDescriptor, Tenant};
 
+use super::Budget;
 use crate::on_demand::find::decode_error;
 
 /// Size of the first read of an identities object. At 12 bytes per hashed file or member, it holds the summary of a
 /// full segment with 1,300 members.
 const FIRST_READ_BYTES: u64 = 64 << 10;
-/// Limit on the total size of the identities objects in memory. A larger object is read alone.
+/// Limit on the total size of one order's identities objects in memory. A larger object is read alone.
 const MAX_BUFFERED_BYTES: u32 = 128 << 20;
-/// Number of objects per core that are decoded at once. With 1, a core would be idle between two objects.
-const DECODERS_PER_CORE: usize = 2;
 
 /// The storage and the limits that the segments of a page share.
 pub(super) struct Reader {
@@ -29,26 +26,19 @@ pub(super) struct Reader {
     tenant: Tenant,
     /// One permit for each byte of [`MAX_BUFFERED_BYTES`].
     buffer: Semaphore,
-    decoders: Semaphore,
+    budget: Budget,
 }
 
 impl Reader {
-    pub(super) fn new(store: Store, tenant: Tenant) -> Self {
-        let decoders = Semaphore::new(DECODERS_PER_CORE * available_parallelism().map_or(1, NonZero::get));
-        Self { store, tenant, buffer: Semaphore::new(MAX_BUFFERED_BYTES as usize), decoders }
-    }
-
-    /// Creates a reader that uses at most one core.
-    pub(super) fn for_background(store: Store, tenant: Tenant) -> Self {
-        Self { decoders: Semaphore::new(1), ..Self::new(store, tenant) }
+    pub(super) fn new(store: Store, tenant: Tenant, budget: Budget) -> Self {
+        Self { store, tenant, buffer: Semaphore::new(MAX_BUFFERED_BYTES as usize), budget }
     }
 
     async fn decode<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let _permit = self.decoders.acquire().await.map_err(|error| Failure::internal(&error))?;
-        spawn_blocking(work).await.map_err(|error| Failure::internal(&error))?
+        self.budget.decode(work).await.map_err(|error| Failure::internal(&error))?
     }
 }
 
@@ -200,6 +190,7 @@ impl<'r> SegmentObjects<'r> {
         let (manifest, key) = (self.manifest, self.identities_key());
         let permits = u32::try_from(size).unwrap_or(u32::MAX).min(MAX_BUFFERED_BYTES);
         let _permit = self.reader.buffer.acquire_many(permits).await.map_err(|error| Failure::internal(&error))?;
+        let _shared = self.reader.budget.reserve(size).await;
         let bytes = if start.len() as u64 == size { start } else { self.reader.store.get(&key).await? };
         let decode =
             move || Identities::decode(&manifest, &bytes).map(select).map_err(|error| Failure::decoding(&key, &error));

@@ -85,7 +85,7 @@ impl Fixture {
     async fn report(&self, query: &Query, time_limit_ms: u64) -> v1::LookUpFilesReport {
         let (corpus, query, segments) = (Some(self.corpus.clone()), Some(query.into()), self.segments.clone());
         let order = v1::LookUpFilesOrder { corpus, query, segments, time_limit_ms, ..Default::default() };
-        execute(self.bucket.store(), order).await.unwrap()
+        execute(self.bucket.store(), Budget::for_look_ups(), order).await.unwrap()
     }
 
     async fn page(&self, query: &Query) -> v1::LookUpFilesResponse {
@@ -234,6 +234,7 @@ async fn hash_index_finds_members_after_a_merge_and_reports_a_truncated_run() {
     let run = |task| {
         index::execute(
             store.clone(),
+            Budget::for_look_ups(),
             v1::HashIndexOrder { corpus: corpus.clone(), task: Some(task), ..Default::default() },
         )
     };
@@ -279,7 +280,7 @@ async fn hash_index_reads_nearby_blocks_with_one_request() {
     }
     let run = |task| {
         let order = v1::HashIndexOrder { corpus: Some(fixture.corpus.clone()), task: Some(task), ..Default::default() };
-        index::execute(fixture.bucket.store(), order)
+        index::execute(fixture.bucket.store(), Budget::for_look_ups(), order)
     };
     let built = run(Task::Build(v1::BuildHashRun { id: 1, segments: fixture.segments.clone() })).await;
     // Each segment's places take about 170 kB, so only the last file is far from the others.

@@ -44,7 +44,7 @@ pub(super) async fn run(
 ) -> Result<v1::HashIndexReport, Failure> {
     let build = Build {
         id: task.id,
-        reader: Reader::for_background(index.store.clone(), corpus.key.tenant.clone()),
+        reader: Reader::new(index.store.clone(), corpus.key.tenant.clone(), index.budget.clone()),
         filter: Arc::new(HashFilter::new(Vec::new())),
         requirements: Arc::new(Requirements::new(corpus, HashKind::ALL.to_vec())),
     };

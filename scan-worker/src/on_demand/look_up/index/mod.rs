@@ -15,6 +15,7 @@ use telemetry::chain;
 use tokio::{sync::Semaphore, task::JoinError};
 use types::CorpusKey;
 
+use super::Budget;
 use crate::job::Corpus;
 
 /// Number of concurrent reads in one order. With [`MAX_READ_BYTES`], they take about 256 MiB at most, and usually 10.
@@ -59,12 +60,14 @@ struct Index {
     store: Store,
     corpus: CorpusKey,
     reads: Semaphore,
+    budget: Budget,
 }
 
 impl Index {
     /// Reads a part of an object of the run or pack `id`. Returns fewer bytes if the object ends earlier.
     async fn read(&self, id: u64, key: &str, range: Range<u64>) -> Result<Bytes, Failure> {
         let (start, _permit) = (range.start, self.reads.acquire().await);
+        let _shared = self.budget.reserve(range.end.saturating_sub(start)).await;
         match Box::pin(self.store.get_range(key, range)).await {
             Ok(bytes) => Ok(bytes),
             Err(error @ store::Error::NotFound { .. }) => Err(Failure { reason: error.summary(), damaged: Some(id) }),
@@ -88,8 +91,14 @@ pub(in crate::on_demand) fn is_background(order: &v1::HashIndexOrder) -> bool {
     matches!(order.task, Some(Task::Build(_) | Task::Merge(_)))
 }
 
-pub(in crate::on_demand) async fn execute(store: Store, order: v1::HashIndexOrder) -> v1::HashIndexReport {
-    let report = Box::pin(run_task(store, order)).await;
+pub(in crate::on_demand) async fn execute(
+    store: Store,
+    shared: Budget,
+    order: v1::HashIndexOrder,
+) -> v1::HashIndexReport {
+    // A background order uses one core, and must not delay look-ups.
+    let budget = if is_background(&order) { Budget::with_decoders(1) } else { shared };
+    let report = Box::pin(run_task(store, budget, order)).await;
     report.unwrap_or_else(|Failure { reason, damaged }| v1::HashIndexReport {
         error: reason,
         damaged,
@@ -97,9 +106,9 @@ pub(in crate::on_demand) async fn execute(store: Store, order: v1::HashIndexOrde
     })
 }
 
-async fn run_task(store: Store, order: v1::HashIndexOrder) -> Result<v1::HashIndexReport, Failure> {
+async fn run_task(store: Store, budget: Budget, order: v1::HashIndexOrder) -> Result<v1::HashIndexReport, Failure> {
     let corpus = Corpus::from_wire(order.corpus.unwrap_or_default()).map_err(|error| Failure::other(chain(&error)))?;
-    let index = Index { store, corpus: corpus.key.clone(), reads: Semaphore::new(CONCURRENT_READS) };
+    let index = Index { store, corpus: corpus.key.clone(), reads: Semaphore::new(CONCURRENT_READS), budget };
     match order.task {
         Some(Task::Build(task)) => Box::pin(build::run(&index, &corpus, task)).await,
         Some(Task::Merge(task)) => Box::pin(runs::merge(&index, task)).await,

@@ -8,10 +8,10 @@ use types::{
 };
 
 use crate::{
-    ACCESS_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, AccessCommand, AlertCommand,
-    ApprovalCommand, BucketReads, BudgetCommand, CELLS_FORMAT, CellCommand, CompactionCommand, CompactionResult,
-    DELIVERY_FORMAT, DISABLED_RULES_FORMAT, FeedCommand, HASH_INDEX_FORMAT, HELD_REVIEW_FORMAT, HashIndexCommand,
-    IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange, PINS_FORMAT, POLICY_FORMAT,
+    ACCESS_FORMAT, ADVANCE_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, AccessCommand,
+    Advance, AlertCommand, ApprovalCommand, BucketReads, BudgetCommand, CELLS_FORMAT, CellCommand, CompactionCommand,
+    CompactionResult, DELIVERY_FORMAT, DISABLED_RULES_FORMAT, FeedCommand, HASH_INDEX_FORMAT, HELD_REVIEW_FORMAT,
+    HashIndexCommand, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange, PINS_FORMAT, POLICY_FORMAT,
     PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, READ_BUDGET_FORMAT, Reasons, RulesetState, SetTriage,
     Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage, VERDICTS_FORMAT,
     VerdictCommand,
@@ -21,7 +21,7 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 13;
+pub const NEWEST_FORMAT: u32 = 14;
 
 /// The log format that introduced [`ScanDone::partly_scanned`].
 pub const PARTLY_SCANNED_FORMAT: u32 = 13;
@@ -275,6 +275,11 @@ pub enum Command {
     Budget(BudgetCommand),
     /// Creates, changes or deletes a report. Added in log format 13.
     Report(Box<crate::ReportCommand>),
+    /// Records that every member supports log format 14, and changes nothing else.
+    EnableFormat14,
+    /// Makes results count for a ruleset's current version without jobs. Segments that need a job are ignored. Added in
+    /// log format 14.
+    AdvanceSegments(Advance),
 }
 
 /// The scope of a rescan.
@@ -312,6 +317,8 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::EnableFormat14 => 14,
+            Self::AdvanceSegments(_) => ADVANCE_FORMAT,
             Self::EnableFormat13 => 13,
             Self::Verdicts { .. } | Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
             Self::Alerts(AlertCommand::Put { spec, .. }) if spec.receives_verdicts() => VERDICTS_FORMAT,
@@ -495,6 +502,7 @@ impl Command {
             | Self::Policy(_)
             | Self::Budget(_)
             | Self::Report(_)
+            | Self::AdvanceSegments(_)
             | Self::Tokens(_)
             | Self::Access(_)
             | Self::EnableTriage
@@ -507,6 +515,7 @@ impl Command {
             | Self::EnableScale
             | Self::EnableRecovery
             | Self::EnableFormat13
+            | Self::EnableFormat14
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
@@ -558,6 +567,7 @@ impl Command {
             Self::Compaction(command) => BASE_BYTES + command.estimated_size(),
             Self::Verdicts { command, .. } => BASE_BYTES + command.estimated_size(),
             Self::HashIndex { command, .. } => BASE_BYTES + command.estimated_size(),
+            Self::AdvanceSegments(advance) => BASE_BYTES + advance.segments.serialized_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => grants.iter().map(|grant| 96 + grant.work.estimated_size()).sum(),
@@ -589,6 +599,7 @@ impl Command {
             | Self::EnableScale
             | Self::EnableRecovery
             | Self::EnableFormat13
+            | Self::EnableFormat14
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }

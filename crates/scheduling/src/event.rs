@@ -58,6 +58,14 @@ pub enum Event {
         ruleset: RulesetId,
         version: RulesetVersion,
     },
+    /// The results of `segments` segments moved from one ruleset version to another without jobs. The number can be 0.
+    SegmentsAdvanced {
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        from: RulesetVersion,
+        to: RulesetVersion,
+        segments: u32,
+    },
     /// An attempt failed, and the segment is pending again.
     AttemptFailed {
         corpus: CorpusId,

@@ -18,6 +18,7 @@
 //! the end of an expired session.
 
 mod access;
+mod advance;
 mod alerts;
 mod approval;
 mod archive_rescans;
@@ -76,6 +77,7 @@ mod tests;
 pub use access::{
     ACCESS_FORMAT, AccessCommand, EXACT_SUBJECT_FORMAT, Fact, FactKind, Ledger, exact_name, exact_subject, user_key,
 };
+pub use advance::{ADVANCE_FORMAT, Advance};
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
     LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TRIAGE_EVENTS_FORMAT,
@@ -120,7 +122,9 @@ pub use identities::{IDENTITIES_FORMAT, IdentityLevels};
 pub use index::{IndexReport, IndexResult, IndexState};
 pub use lease::{Lease, Session};
 pub use pending_work::{PendingWork, PendingWorkCache};
-pub use planner::{Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets};
+pub use planner::{
+    ADVANCE_TIMEOUT_MS, Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets,
+};
 pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, PolicyCommand};
 pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
 pub use reasons::Reasons;

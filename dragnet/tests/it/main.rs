@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod accounts;
+mod advances;
 mod alerts;
 mod archives_hunt;
 mod archives_scan;

@@ -183,6 +183,12 @@ impl Planning {
         (self.format.supports(state, command.format()) && state.may_abandon_findings()).then_some(command)
     }
 
+    /// Returns the commands that advance segments without jobs. Call this before [`Self::plan`].
+    pub(super) fn start_advances(&mut self, state: &State, at: Timestamp) -> Vec<Command> {
+        self.planner.set_format(self.format.newest(state));
+        self.planner.take_advances(state, at).into_iter().map(Command::AdvanceSegments).collect()
+    }
+
     /// Tells the planner which corpora have changed files waiting for a look-up job.
     pub(super) fn want_look_ups(&mut self, corpora: &BTreeSet<CorpusId>) {
         self.planner.want_look_ups(corpora.clone());

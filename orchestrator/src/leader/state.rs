@@ -416,6 +416,9 @@ impl LeaderState {
         for command in view.read(|state| self.planning.raise_formats(state, at)) {
             batch.push(command, Origin::Driver);
         }
+        for command in view.read(|state| self.planning.start_advances(state, at)) {
+            batch.push(command, Origin::Driver);
+        }
         self.planning.want_look_ups(self.events.ready());
         for (command, grants) in view.read(|state| self.planning.plan(state, at, &mut self.sessions)) {
             if let Some(enable) = view.read(|state| self.planning.enable_live_lane(state, &grants)) {
@@ -598,6 +601,9 @@ impl LeaderState {
             }
             Event::SegmentsDropped { corpus, segments, files } => {
                 tracing::info!(%corpus, segments, files, "expired segments dropped");
+            }
+            Event::SegmentsAdvanced { corpus, ruleset, from, to, segments } => {
+                tracing::info!(%corpus, %ruleset, %from, %to, segments, "segments advanced without jobs");
             }
             Event::CompactionFailed { corpus } => {
                 let reason = view.read(|state| state.corpus(*corpus)?.compaction.last_error.clone());

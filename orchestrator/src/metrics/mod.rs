@@ -180,6 +180,7 @@ impl Metrics {
             | Event::RulesetStateSet { .. }
             | Event::LeaseEnded { .. }
             | Event::SegmentsAppended { .. }
+            | Event::SegmentsAdvanced { .. }
             | Event::ListingSettled { .. }
             | Event::CorpusDeleted { .. }
             | Event::CorpusSuspended { .. }

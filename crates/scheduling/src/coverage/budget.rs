@@ -39,7 +39,7 @@ impl Coverage {
     }
 
     /// Returns whether the hunt of `version` scans only new files, because it waits for an estimate or an approval.
-    fn is_waiting(&self, version: RulesetVersion) -> bool {
+    pub(crate) fn is_waiting(&self, version: RulesetVersion) -> bool {
         self.read_plan(version).is_some_and(|plan| plan.stage != ReadStage::Running)
     }
 

@@ -4,6 +4,7 @@
 //! one bitmap of segments per version. Small maps hold the less common data, such as findings, exceptions and failed
 //! attempts.
 
+mod advance;
 mod archives;
 mod budget;
 mod compaction;

@@ -8,6 +8,7 @@ mod fenced_tenants;
 mod monotonic_attempts;
 mod monotonic_lease_ids;
 mod no_repeated_grants;
+mod stable_advances;
 mod stable_merges;
 mod valid_plans;
 
@@ -46,6 +47,7 @@ impl Invariants {
         no_repeated_grants::check(step);
         consistent_receipts::check(step);
         monotonic_attempts::check(step);
+        stable_advances::check(step);
         stable_merges::check(step);
         valid_plans::check(step);
         self.fencing.check(step);

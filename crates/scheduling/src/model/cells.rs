@@ -85,6 +85,7 @@ impl Model {
             Command::Feeds(command) => fence(&command.key().tenant),
             Command::Budget(command) => fence(&command.key.tenant),
             Command::Report(command) => fence(&command.key.tenant),
+            Command::AdvanceSegments(advance) => of_corpus(&advance.corpus),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }

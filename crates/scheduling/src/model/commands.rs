@@ -49,7 +49,10 @@ impl Model {
             Command::Alerts(command) => self.apply_alert(stamp, command),
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
-            Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 => Ok(Vec::new()),
+            Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 | Command::EnableFormat14 => {
+                Ok(Vec::new())
+            }
+            Command::AdvanceSegments(advance) => Ok(vec![self.advance_segments(&advance)]),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
             // No other rule depends on a hash index or on verdicts, so the model has neither.
@@ -626,7 +629,7 @@ impl Model {
         }
     }
 
-    fn commit_result(
+    pub(super) fn commit_result(
         &mut self,
         corpus: CorpusId,
         segment: SegmentOrdinal,

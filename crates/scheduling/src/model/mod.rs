@@ -8,6 +8,7 @@
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
 
 mod access;
+mod advance;
 mod alerts;
 mod approvals;
 mod archives;

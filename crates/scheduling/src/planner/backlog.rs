@@ -8,7 +8,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use roaring::RoaringBitmap;
 use types::{CorpusId, Engine, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::{Reservations, Selectivity, live};
+use super::{Advances, Reservations, Selectivity, live};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
 /// Number of segments that a sweep saves for last and scans from largest to smallest. Ending with small segments keeps
@@ -41,11 +41,12 @@ impl BacklogCache {
         state: &State,
         now: Timestamp,
         selectivity: &Selectivity,
+        advances: &Advances,
         blocked: BTreeSet<(CorpusId, RulesetId)>,
     ) -> Self {
         let mut corpora: Vec<_> = state
             .corpora()
-            .map(|(id, corpus)| CorpusBacklog::deferring(state, now, id, corpus, selectivity, &blocked))
+            .map(|(id, corpus)| CorpusBacklog::deferring(state, now, id, corpus, selectivity, advances, &blocked))
             .collect();
         let until = corpora.iter().map(|pending| pending.until).min().unwrap_or(Timestamp(u64::MAX));
         corpora.retain(|pending| !pending.rulesets.is_empty());
@@ -86,17 +87,18 @@ pub(crate) struct CorpusBacklog {
 impl CorpusBacklog {
     /// Computes a corpus's pending work, excluding segments that are leased or in backoff at `now`.
     pub(crate) fn new(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus) -> Self {
-        Self::deferring(state, now, id, corpus, &Selectivity::default(), &BTreeSet::new())
+        Self::deferring(state, now, id, corpus, &Selectivity::default(), &Advances::default(), &BTreeSet::new())
     }
 
     /// Like [`Self::new`], but defers the sweeps of weak rulesets. A ruleset is weak if the content index lets it skip
-    /// only a few files. Leaves out the hunts in `blocked`.
+    /// only a few files. Leaves out the hunts in `blocked`, and the segments that wait for `advances`.
     fn deferring(
         state: &State,
         now: Timestamp,
         id: CorpusId,
         corpus: &Corpus,
         selectivity: &Selectivity,
+        advances: &Advances,
         blocked: &BTreeSet<(CorpusId, RulesetId)>,
     ) -> Self {
         let mut pending = Self {
@@ -126,6 +128,10 @@ impl CorpusBacklog {
             }
             let mut segments = coverage.runnable(version, corpus);
             segments -= &corpus.leased;
+            for (_, done) in coverage.done_by_version().filter(|(from, _)| advances.is_awaited((id, ruleset_id, *from)))
+            {
+                segments -= done;
+            }
             for (waiting, end) in coverage.attempts.backing_off(now) {
                 segments.remove(waiting.0);
                 pending.until = pending.until.min(end);

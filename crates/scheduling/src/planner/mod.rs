@@ -4,6 +4,7 @@
 //! tenant, by fair share ─► work class, with minimum shares ─► corpus, round robin ─► oldest segment
 //! ```
 
+mod advances;
 mod archive_formats;
 mod backfill;
 mod backlog;
@@ -25,6 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{CorpusId, LeaseId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
+pub use advances::ADVANCE_TIMEOUT_MS;
+use advances::Advances;
 use archive_formats::ArchiveFormats;
 use backfill::Backfill;
 pub(crate) use backlog::CorpusBacklog;
@@ -84,6 +87,7 @@ pub struct Planner {
     due: DueJobs,
     backfill: Backfill,
     selectivity: Selectivity,
+    advances: Advances,
 }
 
 /// Round-robin state for one tenant's work. It outlives a planning pass, because most passes fill a single slot and
@@ -255,14 +259,15 @@ impl Planner {
         free: &[FreeSlots],
     ) -> (BacklogCache, BTreeSet<CorpusId>) {
         let cached = self.backlog.take().filter(|pending| pending.is_valid_at(now));
-        let pending = cached.unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity, BTreeSet::new()));
+        let pending =
+            cached.unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity, &self.advances, BTreeSet::new()));
         let is_affected = pending.has_yara_x && free.iter().any(|free| !self.fleet.of(free.session).yara_x);
         let YaraXScans { restricted, blocked } =
             if is_affected { self.yara_x_scans(state) } else { YaraXScans::default() };
         if blocked == pending.blocked {
             return (pending, restricted);
         }
-        (BacklogCache::new(state, now, &self.selectivity, blocked), restricted)
+        (BacklogCache::new(state, now, &self.selectivity, &self.advances, blocked), restricted)
     }
 
     /// Sets the newest log format that every member supports.
@@ -317,6 +322,7 @@ impl Planner {
             self.archive_formats.requested.clear(); // a request may have been rejected while its tenant was fenced
         }
         self.backfill.early_retries.on_event(state, event);
+        self.advances.on_event(event);
         match event {
             Event::LeaseEnded { lease, .. } => self.on_lease_ended(state, *lease),
             Event::ListingSettled { corpus } => {
@@ -335,6 +341,7 @@ impl Planner {
             | Event::RulesetPut { .. }
             | Event::RulesetStateSet { .. }
             | Event::SegmentsAppended { .. }
+            | Event::SegmentsAdvanced { .. }
             | Event::SegmentsMerged { .. }
             | Event::SegmentsDropped { .. }
             | Event::CompactionFailed { .. }

@@ -91,6 +91,7 @@ impl State {
             Command::Feeds(command) => Some(&command.key().tenant),
             Command::Budget(command) => Some(&command.key.tenant),
             Command::Report(command) => Some(&command.key.tenant),
+            Command::AdvanceSegments(advance) => self.owner_of(advance.corpus),
             Command::Repair { corpus, .. }
             | Command::RescanArchives { corpus, .. }
             | Command::Relist { corpus }
@@ -133,6 +134,7 @@ impl State {
             | Command::EnableScale
             | Command::EnableRecovery
             | Command::EnableFormat13
+            | Command::EnableFormat14
             | Command::Rewind { .. }
             | Command::Cell(
                 CellCommand::JoinSite { .. }

@@ -1,6 +1,7 @@
 //! The replicated state, and the dispatch of commands to their handlers.
 
 mod access;
+mod advance;
 mod alerts;
 mod approvals;
 mod archives;
@@ -194,7 +195,12 @@ impl State {
             | Command::EnableAlerts
             | Command::EnableScale
             | Command::EnableRecovery
-            | Command::EnableFormat13 => Ok(()),
+            | Command::EnableFormat13
+            | Command::EnableFormat14 => Ok(()),
+            Command::AdvanceSegments(advance) => {
+                self.advance_segments(&advance, &mut events);
+                Ok(())
+            }
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),

@@ -13,6 +13,7 @@ use types::{
 };
 
 use super::{
+    advance_history::advance_command,
     alert_history::{alert_command, feed_command, gone_command},
     harness::{corpus_key, listed_archive, ruleset_key},
     policy_history::{add_optional_fields, analyst_command},
@@ -53,6 +54,8 @@ pub(super) enum Kind {
     RaiseFormats,
     /// Replaces a shared manifest, or records a lost one.
     RepairManifest,
+    /// Advances segments, or pushes a version that allows it.
+    Advance,
     /// A command of log format 12. From the first one on, other commands and workers use that format too.
     Format12,
 }
@@ -128,6 +131,7 @@ impl Leader {
             Kind::Rescan => rescan(state, rng),
             Kind::RaiseFormats => raise_formats(state, rng),
             Kind::RepairManifest => repair_manifest(state, rng),
+            Kind::Advance => advance_command(state, rng).unwrap_or_else(|| push(rng)),
             Kind::Format12 => {
                 self.uses_format_12 = true;
                 state.sessions().for_each(|(session, _)| self.set_capabilities(session));

@@ -1,6 +1,7 @@
 //! Scenario tests, and property tests that compare the core with the reference model.
 
 mod access_history;
+mod advance_history;
 mod alert_history;
 mod cells;
 mod grantable;

@@ -76,12 +76,13 @@ pub(super) fn steps_with_format_12() -> impl Strategy<Value = Vec<(Kind, u64)>> 
 }
 
 /// Like [`steps_with_format_12`], but half of the histories also raise archive formats and repair manifests, which
-/// discards many results.
+/// discards many results, and advance segments.
 pub(super) fn steps_with_raises() -> impl Strategy<Value = Vec<(Kind, u64)>> {
     (steps_with_format_12(), any::<bool>()).prop_map(|(steps, raises)| {
         let replace = |(kind, seed): (Kind, u64)| match seed % 32 {
             1 if raises => (Kind::RaiseFormats, seed),
             3 | 5 if raises => (Kind::RepairManifest, seed),
+            7 | 9 | 11 if raises => (Kind::Advance, seed),
             _ => (kind, seed),
         };
         steps.into_iter().map(replace).collect()
@@ -156,6 +157,21 @@ fn rare_cases(state: &State, event: &Event) -> Vec<&'static str> {
         _ => Vec::new(),
     };
     cases.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name).collect()
+}
+
+#[test]
+fn generator_advances_segments() {
+    let mut runner = TestRunner::deterministic();
+    let advances = |_: &u32| {
+        let (mut state, mut leader) = (State::default(), Leader::new());
+        steps_with_raises().new_tree(&mut runner).unwrap().current().into_iter().any(|(kind, seed)| {
+            let (stamp, command) = leader.step(&state, kind, seed);
+            let events = state.apply(stamp, command);
+            leader.on_event(&state, &events);
+            matches!(events.as_slice(), [Event::SegmentsAdvanced { segments: 1.., .. }])
+        })
+    };
+    assert_eq!((0..300).filter(advances).take(10).count(), 10);
 }
 
 /// Guards against a broken generator, which would make the property above vacuously true.

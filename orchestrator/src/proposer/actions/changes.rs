@@ -98,6 +98,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Repair { .. }
         | Command::ReplaceManifests { .. }
         | Command::RecordLostManifests { .. }
+        | Command::AdvanceSegments(_)
         | Command::HashIndex { .. }
         | Command::Verdicts { .. }
         | Command::RescanArchives { .. }
@@ -110,6 +111,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableScale
         | Command::EnableRecovery
         | Command::EnableFormat13
+        | Command::EnableFormat14
         | Command::SkipDisabledRules { .. }
         | Command::Rewind { .. } // described by the leader
         | Command::Relist { .. }

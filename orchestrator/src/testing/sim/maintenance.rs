@@ -13,6 +13,7 @@ const SHARE_SET: &str = "a tenant's share changed";
 const RESCANNED: &str = "scanned segments became pending again";
 const HUNT_DELETED: &str = "a hunt was deleted";
 const VERSION_DELETED: &str = "a version was deleted";
+const ADVANCED: &str = "segments advanced without jobs";
 
 /// Returns a random command, or `None` if the state has nothing for it to act on.
 pub(super) fn command(state: &State, rng: &mut Rng) -> Option<Command> {
@@ -27,7 +28,7 @@ pub(super) fn command(state: &State, rng: &mut Rng) -> Option<Command> {
     }
 }
 
-/// Counts the events that these commands cause.
+/// Counts the events that these commands cause, and advances.
 pub(super) fn count(event: &Event) {
     let counted = [
         (STATE_SET, matches!(event, Event::RulesetStateSet { .. })),
@@ -35,6 +36,7 @@ pub(super) fn count(event: &Event) {
         (RESCANNED, matches!(event, Event::RescanScheduled { segments, .. } if *segments > 0)),
         (HUNT_DELETED, matches!(event, Event::HuntDeleted { .. })),
         (VERSION_DELETED, matches!(event, Event::VersionDeleted { .. })),
+        (ADVANCED, matches!(event, Event::SegmentsAdvanced { segments: 1.., .. })),
     ];
     if let Some((name, _)) = counted.into_iter().find(|(_, occurred)| *occurred) {
         tally::count(name);
@@ -73,4 +75,9 @@ fn pick<T: Clone>(rng: &mut Rng, choices: &[T]) -> Option<T> {
 #[test]
 fn hunts_are_retired_rescanned_and_deleted() {
     tally::assert_all_occur(&[STATE_SET, SHARE_SET, RESCANNED, HUNT_DELETED, VERSION_DELETED]);
+}
+
+#[test]
+fn segments_advance_without_jobs() {
+    tally::assert_all_occur(&[ADVANCED]);
 }

@@ -245,11 +245,13 @@ impl World {
                 key: CorpusKey { tenant, name },
             },
             3..8 => {
-                let unit = Digest::of(&self.rng.below(5).to_le_bytes());
+                // Some sources have the same unit, so that segments advance.
+                let sources = self.rng.below(5);
+                let [digest, unit] = [sources, sources / 2].map(|number| Digest::of(&number.to_le_bytes()));
                 let priority = [Priority::Sweep, Priority::Sweep, Priority::Urgent, Priority::Background];
                 Command::PutRuleset {
                     key: RulesetKey { tenant, name },
-                    digest: unit,
+                    digest,
                     units: vec![unit],
                     corpora: CorpusSelection::All,
                     source_bytes: 1,

@@ -3,7 +3,7 @@
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
 use super::Slice;
-use crate::{AlertCommand, Command, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State, Work};
+use crate::{Advance, AlertCommand, Command, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State, Work};
 
 /// An invalid session ID that makes a slice reject grants for other slices' segments.
 ///
@@ -71,6 +71,11 @@ impl Slice {
                 let segments = segments.iter().filter_map(|it| self.position(*corpus, *it)).collect();
                 Some(Command::RecordLostManifests { corpus: *corpus, segments })
             }
+            Command::AdvanceSegments(advance) => {
+                let positions =
+                    advance.segments.iter().filter_map(|it| self.position(advance.corpus, SegmentOrdinal(it)));
+                Some(Command::AdvanceSegments(Advance { segments: positions.map(|it| it.0).collect(), ..*advance }))
+            }
             // A slice has no hash index and no verdicts, but must follow the log format.
             Command::HashIndex { .. } | Command::Verdicts { .. } => {
                 effect.events.is_empty().then_some(Command::EnableFormat13)
@@ -114,6 +119,7 @@ impl Slice {
             | Command::EnableScale
             | Command::EnableRecovery
             | Command::EnableFormat13
+            | Command::EnableFormat14
             | Command::Rewind { .. }
             | Command::Relist { .. }
             | Command::RaiseArchiveFormats { .. }

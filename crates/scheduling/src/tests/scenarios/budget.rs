@@ -210,3 +210,18 @@ fn results_record_the_rules_that_their_jobs_skipped() {
         }
     }
 }
+
+#[test]
+fn results_that_lack_held_rules_do_not_advance() {
+    let (mut scenario, _) = Scenario::with_budget();
+    scenario.decide(ReadStage::Running, &["weak"], &[]);
+    scenario.finish_all();
+    scenario.change_budget(approve());
+    assert_eq!(scenario.advance_from(1), [0, 1]);
+
+    scenario.finish_all();
+    scenario.push_edited(&["cheap", "weak"]);
+    assert_eq!(scenario.advance_from(2), [0, 1], "the hunt waits for its estimate");
+    scenario.decide(ReadStage::Running, &[], &[]);
+    assert!(scenario.advance_from(2).is_empty());
+}

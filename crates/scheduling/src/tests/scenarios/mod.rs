@@ -1,6 +1,7 @@
 //! Scenario tests, one file per topic.
 
 mod access;
+mod advance;
 mod approvals;
 mod archives;
 mod attempts;

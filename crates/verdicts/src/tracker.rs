@@ -103,7 +103,7 @@ impl Tracker {
         match self.seen.take().filter(|seen| is_expected(&gate, seen, &proposed)) {
             None => self.stale = gate.corpus.live(),
             Some(seen) => {
-                self.stale |= gate.changes_since(&seen);
+                self.stale |= gate.changes_since(&seen, &self.without_rules);
                 // A merge can copy verdicts that were stale.
                 self.stale.insert_range(seen.corpus.next_ordinal().0..gate.corpus.next_ordinal().0);
                 for dropped in gate.corpus.dropped() - seen.corpus.dropped() {

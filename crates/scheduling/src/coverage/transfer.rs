@@ -11,10 +11,16 @@ use crate::{Corpus, FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, ReadPlan, Rulese
 impl Coverage {
     /// Returns the segments whose results have changed since `earlier`, an older copy of this coverage.
     pub(crate) fn changed_since(&self, earlier: &Self) -> RoaringBitmap {
-        let mut changed = &earlier.marked_for_rescan - &self.marked_for_rescan;
+        let mut changed = self.outcomes_changed_since(earlier);
         for (version, done) in &self.done {
             changed |= earlier.done.get(version).map_or_else(|| done.clone(), |before| done - before);
         }
+        changed
+    }
+
+    /// Like [`Self::changed_since`], but ignores the versions of results.
+    pub(crate) fn outcomes_changed_since(&self, earlier: &Self) -> RoaringBitmap {
+        let mut changed = &earlier.marked_for_rescan - &self.marked_for_rescan;
         changed.extend(self.findings.differing(&earlier.findings).map(|segment| segment.0));
         changed.extend(self.archives.differing(&earlier.archives).map(|segment| segment.0));
         changed.extend(self.excepted.differing(&earlier.excepted).map(|segment| segment.0));

@@ -67,6 +67,20 @@ impl GatingHunt {
     pub fn unscanned(&self, segment: SegmentOrdinal) -> impl Iterator<Item = (FileOrdinal, Cause)> {
         self.coverage.iter().flat_map(move |coverage| coverage.causes_of(segment))
     }
+
+    /// Returns the segments whose results in `before` counted for verdicts, and are the same for a current version that
+    /// only adds units, if any.
+    fn advanced_since(&self, before: &Coverage) -> RoaringBitmap {
+        let mut advanced = RoaringBitmap::new();
+        let (Some(ruleset), Some(now)) = (&self.stored, &self.coverage) else { return advanced };
+        let Some(current) = now.done_at(ruleset.current().number) else { return advanced };
+        for (from, done) in before.done_by_version() {
+            if from >= self.first_version && ruleset.units_added_since(from).is_some() {
+                advanced |= done & current;
+            }
+        }
+        advanced - now.outcomes_changed_since(before) - before.segments_lacking_rules() - now.segments_lacking_rules()
+    }
 }
 
 impl Gate {
@@ -135,17 +149,19 @@ impl Gate {
     }
 
     /// Returns the segments whose results may give other verdicts than in `earlier`. Ignores triage and the policy.
-    pub fn changes_since(&self, earlier: &Self) -> RoaringBitmap {
+    ///
+    /// `without_rules` has the segments whose last [`Evidence::without_rules`] was not empty.
+    pub fn changes_since(&self, earlier: &Self, without_rules: &RoaringBitmap) -> RoaringBitmap {
         let outline = |it: &GatingHunt| (it.ruleset.clone(), it.obstacle, it.coverage.as_ref().map(|it| it.reset_at()));
         if !self.hunts.iter().map(outline).eq(earlier.hunts.iter().map(outline)) {
             return self.corpus.live();
         }
         let mut changed = RoaringBitmap::new();
-        for (now, before) in self.hunts.iter().zip(&earlier.hunts) {
-            if let (Some(now), Some(before)) = (&now.coverage, &before.coverage)
+        for (hunt, before) in self.hunts.iter().zip(&earlier.hunts) {
+            if let (Some(now), Some(before)) = (&hunt.coverage, &before.coverage)
                 && !Arc::ptr_eq(now, before)
             {
-                changed |= now.changed_since(before);
+                changed |= now.changed_since(before) - (hunt.advanced_since(before) - without_rules);
             }
         }
         changed

@@ -253,3 +253,15 @@ fn destination_of_another_tenant_or_corpus_gets_nothing() {
     scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("red/hook") }));
     assert!(scenario.state.corpus(CORPUS).unwrap().verdicts.queues.is_empty());
 }
+
+#[test]
+fn advanced_segment_is_evaluated_again_only_if_it_had_no_rule() {
+    let mut scenario = Scenario::gated(3);
+    (0..3).for_each(|_| scenario.scan_next(&found(1, 1, &[])));
+    let before = scenario.state.gate(CORPUS).unwrap();
+    scenario.push_edited(&["a", "b"]);
+    scenario.scan_next(&found(2, 2, &[]));
+    assert!(scenario.advance_from(1).is_empty());
+    let changed = scenario.state.gate(CORPUS).unwrap().changes_since(&before, &(2..3).collect());
+    assert_eq!(Vec::from_iter(changed), [0, 2]);
+}

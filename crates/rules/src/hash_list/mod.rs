@@ -4,6 +4,7 @@
 //! the same names.
 
 mod fragments;
+mod listed;
 mod skipped;
 
 use std::{

@@ -327,6 +327,31 @@ fn update_scans_only_for_the_new_hashes() {
 }
 
 #[test]
+fn only_the_rules_of_listed_hashes_are_recognised() {
+    let hashes = |text: &str| {
+        let artifact = split(vec![source("n", text)]);
+        let mut hashes: Vec<_> = artifact.units.iter().filter_map(|unit| HashList::hash_of(&artifact, unit)).collect();
+        hashes.sort();
+        hashes
+    };
+    let list = parse("{md5};a loader\n{sha1};a dropper\n{sha256};a miner").unwrap().unwrap();
+    assert_eq!(list.hashes.len(), 3);
+    assert_eq!(hashes(&list.to_rules()), Vec::from_iter(list.hashes.into_keys()));
+
+    let test = fill("hash.md5(0, filesize) == \"{md5}\"");
+    for rules in [
+        format!("rule a {{ condition: filesize > 1 or {test} }}"),
+        format!("rule a {{ condition: not {test} }}"),
+        format!("rule a {{ condition: {} }}", test.replace("==", "!=")),
+        format!("rule a {{ condition: {} }}", test.replace("filesize", "10")),
+        format!("rule a {{ condition: true }} global rule b {{ condition: {test} }}"),
+        format!("private rule a {{ condition: {test} }} rule b {{ condition: not a }}"),
+    ] {
+        assert!(hashes(&format!("import \"hash\" {rules}")).is_empty(), "{rules}");
+    }
+}
+
+#[test]
 fn longest_list_gets_one_unit_per_hash() {
     let lines: Vec<_> = (0..=MAX_LIST_HASHES).map(|number| format!("{number:032x}")).collect();
     assert_eq!(HashList::parse(lines.join("\n").as_bytes()), Err(HashListError::TooManyHashes));

@@ -25,7 +25,7 @@ use crate::{
     feeds::Feeds,
     jobs::{Jobs, LoopHealth},
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
-    maintenance::{BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
+    maintenance::{AddedHashes, BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
     metrics::Metrics,
     proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
@@ -71,6 +71,7 @@ pub(crate) struct Node {
     /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
 
+    pub(crate) added_hashes: AddedHashes,
     pub(crate) backups: BackupRunner,
     pub(crate) consistency_check: ConsistencyCheck,
     pub(crate) pins: Arc<Pins>,
@@ -103,12 +104,14 @@ impl Node {
         let archived_through = Arc::<AtomicU64>::default();
         let tasks = TaskTracker::new();
 
+        let (advance_look_ups, advances) = AddedHashes::queue();
         let driver_config = leader::Config {
             ruleset_wait: config.ruleset_wait,
             session_ttl: config.session_ttl,
             heartbeat: config.session_ttl / 3,
             storage_url: config.storage_url.clone(),
             storage_marker: store::keys::marker(&replica.identity.cluster_id),
+            advance_look_ups: Some(advance_look_ups),
         };
         let (raft, view) = (replica.raft.clone(), replica.view.clone());
         let (driver, handle) =
@@ -144,6 +147,13 @@ impl Node {
             ReadBudgets::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone());
 
         let node = Self {
+            added_hashes: AddedHashes::new(
+                advances,
+                handle.clone(),
+                storage.clone(),
+                proposer.clone(),
+                on_demand.clone(),
+            ),
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
             readiness: Readiness::new(replica.clone()),
             digests: StateDigests::default(),

@@ -43,7 +43,7 @@ use ::alerts::Replacements;
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::{AsyncRuntime as _, WatchReceiver};
 use protocol::v1;
-use scheduling::{AuditAction, Command, Event, RECOVERY_FORMAT};
+use scheduling::{Advance, AuditAction, Command, Event, RECOVERY_FORMAT};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use types::{CorpusId, SessionId, Tenant};
@@ -84,6 +84,8 @@ pub struct Config {
     /// Key of the marker object that identifies the cluster's object storage. Workers use the storage only if the
     /// marker exists.
     pub storage_marker: String,
+    /// The queue for the advances that add units, and so need a look-up. Without it, their segments get jobs.
+    pub advance_look_ups: Option<mpsc::Sender<Advance>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -127,6 +129,7 @@ pub(crate) enum Input {
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
     Notify { corpus: CorpusId, notice: Notice, reply: HintReply },
+    FinishAdvance(Advance),
 }
 
 /// A cheaply cloneable handle for sending requests to the leader's event loop (the driver).
@@ -166,6 +169,11 @@ impl Handle {
         let (reply, result) = oneshot::channel();
         self.send(Input::Notify { corpus, notice, reply }).await?;
         Ok(async { result.await.map_err(|_| Error::Interrupted)? })
+    }
+
+    /// Answers a request from [`Config::advance_look_ups`] with the segments in which no added unit matches.
+    pub(crate) async fn finish_advance(&self, advance: Advance) -> Result<(), Error> {
+        self.send(Input::FinishAdvance(advance)).await
     }
 
     /// Opens or resumes a session for a worker's stream.
@@ -341,6 +349,7 @@ impl Driver {
             }
             Input::Worker { from, message } => leader_state.on_worker_message(&self.view, from, message),
             Input::Notify { corpus, notice, reply } => leader_state.on_notice(&self.view, corpus, notice, reply),
+            Input::FinishAdvance(advance) => leader_state.finish_advance(&self.view, advance),
         }
     }
 
@@ -420,6 +429,8 @@ fn reject(input: Input) {
         Input::Propose { reply, .. } => drop(reply.send(Err(Error::NotLeader))), // the caller may have disconnected
         Input::Attach { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
         Input::Notify { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
+        // The next leader requests its own look-up.
+        Input::FinishAdvance(_) => {}
         Input::Worker { .. } => {} // its stream closed when the leader state was dropped
     }
 }

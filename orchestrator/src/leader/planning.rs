@@ -5,10 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::v1;
 use scheduling::{
-    ArchiveRescans, Capabilities, Command, DISABLED_RULES_FORMAT, DueRechecks, Event, FORMATS_RESCAN_FORMAT, Grant,
-    IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations, SCALE_FORMAT, State, Work,
-    WorkerDatasets,
+    ADVANCE_FORMAT, Advance, ArchiveRescans, Capabilities, Command, DISABLED_RULES_FORMAT, DueRechecks, Event,
+    FORMATS_RESCAN_FORMAT, Grant, IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations,
+    SCALE_FORMAT, State, Work, WorkerDatasets,
 };
+use tokio::sync::mpsc;
 use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, RulesetId, SessionId, Tenant, Timestamp, Unpacker};
 
 use super::{archives, identities::IdentityWriters, job, listing, sessions::Sessions};
@@ -32,6 +33,8 @@ pub(super) struct Planning {
     skips_disabled_rules: bool,
     /// The rulesets whose scans have started since the last check for disabled rules.
     scanned: BTreeSet<RulesetId>,
+    /// See [`Config::advance_look_ups`](super::Config::advance_look_ups).
+    pub(super) advance_look_ups: Option<mpsc::Sender<Advance>>,
 }
 
 impl Planning {
@@ -49,6 +52,7 @@ impl Planning {
             replan: true,
             skips_disabled_rules: false,
             scanned: BTreeSet::new(),
+            advance_look_ups: None,
         }
     }
 
@@ -183,10 +187,31 @@ impl Planning {
         (self.format.supports(state, command.format()) && state.may_abandon_findings()).then_some(command)
     }
 
-    /// Returns the commands that advance segments without jobs. Call this before [`Self::plan`].
+    /// Returns the commands that advance segments without jobs, and requests a look-up for each advance that adds
+    /// units. Call this before [`Self::plan`].
     pub(super) fn start_advances(&mut self, state: &State, at: Timestamp) -> Vec<Command> {
         self.planner.set_format(self.format.newest(state));
-        self.planner.take_advances(state, at).into_iter().map(Command::AdvanceSegments).collect()
+        let mut commands = Vec::new();
+        for advance in self.planner.take_advances(state, at) {
+            if state.units_added(&advance) == Some(0) {
+                commands.push(Command::AdvanceSegments(advance));
+            } else if let Some(slot) = self.advance_look_ups.as_ref().and_then(|queue| queue.try_reserve().ok()) {
+                slot.send(advance);
+            } else {
+                self.planner.cancel_advance(&advance);
+            }
+        }
+        commands
+    }
+
+    /// Returns the command for the segments that a look-up has excluded, or else lets all segments have jobs.
+    pub(super) fn finish_advance(&mut self, state: &State, advance: Advance) -> Option<Command> {
+        if !advance.segments.is_empty() && self.format.supports(state, ADVANCE_FORMAT) {
+            return Some(Command::AdvanceSegments(advance));
+        }
+        self.planner.cancel_advance(&advance);
+        self.replan = true;
+        None
     }
 
     /// Tells the planner which corpora have changed files waiting for a look-up job.
@@ -368,7 +393,6 @@ mod tests {
 
     use openraft::Instant as _;
     use scheduling::{FreeSlots, Stamp};
-    use tokio::sync::mpsc;
 
     use super::*;
     use crate::{
@@ -461,6 +485,19 @@ mod tests {
         assert_eq!([false, true].map(enables), [false, false]);
         format.set(scheduling::HOSTS_FORMAT);
         assert_eq!([false, true].map(enables), [false, true]);
+    }
+
+    #[test]
+    fn result_of_a_look_up_is_proposed_only_if_every_member_reads_it() {
+        let (state, format) = (State::default(), Arc::<NegotiatedVersion>::default());
+        let mut planning = Planning::new(&state, Arc::clone(&format));
+        let [from, to] = [1, 2].map(types::RulesetVersion);
+        for (supported, count, expected) in [(13, 1_u32, false), (14, 0, false), (14, 1, true)] {
+            format.set(supported);
+            let advance =
+                Advance { corpus: CorpusId(1), ruleset: RulesetId(1), from, to, segments: (0..count).collect() };
+            assert_eq!(planning.finish_advance(&state, advance).is_some(), expected);
+        }
     }
 
     #[test]

@@ -8,7 +8,9 @@ use std::{
 
 use openraft::Instant as _;
 use protocol::v1::{self, leader_message, worker_message};
-use scheduling::{AuditAction, Command, Event, Grant, ListingResult, Rejection, Session, State, WorkerDatasets};
+use scheduling::{
+    Advance, AuditAction, Command, Event, Grant, ListingResult, Rejection, Session, State, WorkerDatasets,
+};
 use tokio::sync::oneshot;
 use types::{CorpusId, LeaseId, Name, SessionId};
 
@@ -72,6 +74,7 @@ impl LeaderState {
     /// Applies the settings that the planner needs.
     pub(crate) fn configured(mut self, config: &Config) -> Self {
         self.planning.set_ruleset_wait(u64::try_from(config.ruleset_wait.as_millis()).unwrap_or(u64::MAX));
+        self.planning.advance_look_ups.clone_from(&config.advance_look_ups);
         self
     }
 
@@ -95,6 +98,12 @@ impl LeaderState {
             let (reply, _) = oneshot::channel();
             self.queue.push_back((command, Origin::Caller { action: None, reply }));
         }
+    }
+
+    /// Handles the result of the look-up for an advance.
+    pub(crate) fn finish_advance(&mut self, view: &StateView, advance: Advance) {
+        let command = view.read(|state| self.planning.finish_advance(state, advance));
+        self.queue.extend(command.map(|command| (command, Origin::Driver)));
     }
 
     /// Handles a call from the receiver of a corpus's webhook.

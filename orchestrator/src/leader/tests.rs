@@ -28,6 +28,7 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
         heartbeat: session_ttl / 5,
         storage_url: String::new(),
         storage_marker: String::new(),
+        advance_look_ups: None,
     };
 
     Runtime::new(1).block_on(async move {

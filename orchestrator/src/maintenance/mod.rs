@@ -1,7 +1,8 @@
-//! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks, and
-//! the upkeep of pins, of hash indexes, of reports and of the access ledger.
+//! Jobs that run on a schedule or on request: snapshots, backups, retention, scrubs, rescans, consistency checks,
+//! look-ups of added hashes, and the upkeep of pins, of hash indexes, of reports and of the access ledger.
 
 pub(crate) mod access;
+mod added_hashes;
 pub(crate) mod backup;
 pub(crate) mod consistency_check;
 pub(crate) mod hash_index;
@@ -16,6 +17,7 @@ pub(crate) mod snapshot_policy;
 pub(crate) mod too_large;
 
 pub(crate) use access::LedgerKeeper;
+pub(crate) use added_hashes::AddedHashes;
 pub(crate) use backup::BackupRunner;
 pub(crate) use consistency_check::ConsistencyCheck;
 pub(crate) use pins::Pins;

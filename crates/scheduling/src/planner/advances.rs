@@ -13,6 +13,11 @@ use crate::{ADVANCE_FORMAT, Advance, Event, State};
 
 /// Maximum time for which segments wait for an advance. Further versions do not extend it.
 pub const ADVANCE_TIMEOUT_MS: u64 = 30_000;
+/// Maximum growth of the sources for each added unit that may be a listed hash, whose rule takes under 300 bytes. Most
+/// other rules are longer, so their jobs start without waiting for the sources to be compared.
+const MAX_LISTED_HASH_BYTES: u64 = 512;
+/// Minimum number of indexed segments for a look-up. The jobs of fewer take about as many requests.
+const MIN_LOOK_UP_SEGMENTS: u64 = 8;
 
 /// Identifies the results of one version in one corpus.
 type Results = (CorpusId, RulesetId, RulesetVersion);
@@ -47,6 +52,7 @@ impl Advances {
             Event::RulesetPut { .. }
                 | Event::RulesetStateSet { .. }
                 | Event::CorpusResumed { .. }
+                | Event::SessionOpened { .. }
                 | Event::TenancyChanged { .. }
         );
     }
@@ -73,9 +79,11 @@ impl Advances {
 
 impl Planner {
     /// Returns the advances to try, each only once. Call this before [`Self::plan`], which then leaves out their segments
-    /// until the advance is applied or times out.
+    /// until the advance is applied, is [cancelled](Self::cancel_advance) or times out.
     ///
-    /// Runs in O(hunts) after a change of a ruleset, and otherwise in O(undecided advances).
+    /// If an advance [adds units](State::units_added), the caller must remove the segments in which they may match.
+    ///
+    /// Runs in O(hunts) after a change of a ruleset or a new session, and otherwise in O(undecided advances).
     pub fn take_advances(&mut self, state: &State, now: Timestamp) -> Vec<Advance> {
         let waits = self.advances.waits.len();
         self.advances.waits.retain(|_, wait| now < wait.until);
@@ -85,6 +93,12 @@ impl Planner {
             self.backlog = None;
         }
         started
+    }
+
+    /// Lets the segments of an advance that will not be proposed have jobs.
+    pub fn cancel_advance(&mut self, advance: &Advance) {
+        self.advances.end_wait(results_of(advance), advance.to);
+        self.backlog = None;
     }
 }
 
@@ -99,11 +113,25 @@ fn possible(state: &State) -> Vec<Advance> {
         for (ruleset, to, coverage) in state.active_hunts(corpus) {
             for (from, done) in coverage.done_by_version().filter(|(from, _)| *from < to) {
                 let advance = Advance { corpus, ruleset, from, to, segments: RoaringBitmap::new() };
-                if state.units_added(&advance) == Some(0) {
+                if state
+                    .units_added(&advance)
+                    .is_some_and(|added| added == 0 || is_worth_a_look_up(state, &advance, added, done))
+                {
                     advances.push(Advance { segments: done.clone(), ..advance });
                 }
             }
         }
     }
     advances
+}
+
+/// Returns whether the `added` units may be listed hashes, and a worker could look them up for the `done` segments.
+fn is_worth_a_look_up(state: &State, advance: &Advance, added: u32, done: &RoaringBitmap) -> bool {
+    let Some((corpus, ruleset)) = state.corpus(advance.corpus).zip(state.ruleset(advance.ruleset)) else {
+        return false;
+    };
+    let [before, after] = [advance.from, advance.to].map(|it| ruleset.version(it).map_or(0, |it| it.source_bytes));
+    after.saturating_sub(before) <= u64::from(added) * MAX_LISTED_HASH_BYTES
+        && state.sessions().next().is_some()
+        && corpus.hash_index.covered().intersection_len(done) >= MIN_LOOK_UP_SEGMENTS
 }

@@ -30,7 +30,7 @@ fn offset_of(kind: Option<HashKind>) -> u16 {
 }
 
 /// Returns the counters of one segment that are not 0.
-pub(super) fn encode(coverage: &v1::HashCoverage, gaps: &v1::AnswerCoverage) -> Vec<(u16, u32)> {
+pub(crate) fn encode(coverage: &v1::HashCoverage, gaps: &v1::AnswerCoverage) -> Vec<(u16, u32)> {
     let mut counts = vec![
         (FILES, coverage.files),
         (MEMBERS, coverage.members),

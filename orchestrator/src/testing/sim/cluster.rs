@@ -199,6 +199,7 @@ impl Cluster {
             heartbeat: Duration::from_millis(1_200),
             storage_url: String::new(),
             storage_marker: String::new(),
+            advance_look_ups: None,
         };
         let format = Arc::<NegotiatedVersion>::default();
         if started.since_start() > Duration::from_secs(10) {

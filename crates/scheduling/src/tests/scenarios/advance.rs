@@ -2,9 +2,9 @@
 
 use types::{CorpusId, CorpusSelection, Digest, Exception, FileOrdinal, RulesetId, RulesetVersion, SegmentOrdinal};
 
-use super::disabled_rules::commit;
+use super::{disabled_rules::commit, hash_index::build};
 use crate::{
-    ADVANCE_FORMAT, ADVANCE_TIMEOUT_MS, Advance, AttemptResult, Command, HuntState, Planner, RulesetState,
+    ADVANCE_FORMAT, ADVANCE_TIMEOUT_MS, Advance, AttemptResult, Command, HuntState, Lacking, Planner, RulesetState,
     tests::harness::{
         Job, Scenario, clean, destination_spec, disable_only, found, partly_scanned, push, put_destination,
     },
@@ -143,4 +143,24 @@ fn new_leader_grants_jobs_until_every_member_reads_advances() {
     let [advance] = take_advances(&mut scenario).try_into().unwrap();
     assert_eq!(Vec::from_iter(&advance.segments), [1]);
     assert_eq!(Command::AdvanceSegments(advance).format(), 14);
+}
+
+#[test]
+fn added_unit_waits_for_a_look_up_only_with_an_index_and_a_worker() {
+    let (mut scenario, all) = (scanned(&vec![clean(); 8]), Vec::from_iter(0..8));
+    scenario.push_edited(&["a", "b"]);
+    assert!(take_advances(&mut scenario).is_empty());
+    build(&mut scenario, CORPUS, 1, &all, 1, Lacking::Nothing);
+    ["lister", "scanner"].into_iter().for_each(|worker| scenario.lose(worker));
+    scenario.push_edited(&["a", "b", "c"]);
+    assert!(take_advances(&mut scenario).is_empty());
+
+    scenario.session("scanner");
+    let [advance] = take_advances(&mut scenario).try_into().unwrap();
+    assert_eq!(scenario.state.units_added(&advance), Some(2));
+    assert!(granted(&mut scenario).is_empty());
+    scenario.planner.cancel_advance(&advance);
+    scenario.session("another");
+    assert!(take_advances(&mut scenario).is_empty(), "a failed look-up is not repeated");
+    assert_eq!(granted(&mut scenario), all);
 }

@@ -25,7 +25,7 @@ fn finish(corpus: CorpusId, id: u64, segments: &[u32], rows: u32, lacking: Lacki
     Command::HashIndex { corpus, command: HashIndexCommand::FinishBuild { id, buckets: 1, segments } }
 }
 
-fn build(scenario: &mut Scenario, corpus: CorpusId, id: u64, segments: &[u32], rows: u32, lacking: Lacking) {
+pub(super) fn build(scenario: &mut Scenario, corpus: CorpusId, id: u64, segments: &[u32], rows: u32, lacking: Lacking) {
     scenario.accept(begin(corpus, id, segments));
     scenario.accept(finish(corpus, id, segments, rows, lacking));
 }

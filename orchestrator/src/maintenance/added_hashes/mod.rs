@@ -1,0 +1,139 @@
+//! Looks up the hashes that a ruleset version adds, so that the segments without them [advance](Advance) without jobs.
+//!
+//! The leader's event loop requests each look-up and proposes its result. After any failure, all segments get jobs.
+
+mod exclusion;
+mod versions;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use corpus::hash_index::key_of;
+use protocol::v1::{self, OrderKind, hash_index_order::Task, scan_done_report::Result as Report};
+use scheduling::{ADVANCE_TIMEOUT_MS, Advance, Corpus};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::timeout,
+};
+use tonic::Status;
+use types::CorpusId;
+
+use self::versions::LastComparison;
+use super::hash_index;
+use crate::{
+    jobs::{Failure, Pass},
+    leader::{Handle, job, on_demand::Dispatcher, orders},
+    low_priority::run_blocking,
+    proposer::Proposer,
+    storage::Storage,
+};
+
+/// Maximum number of waiting look-ups. One for a billion files takes about 32 KB.
+const MAX_QUEUED: usize = 1_024;
+/// Time for which one step waits for a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_millis(ADVANCE_TIMEOUT_MS);
+/// Maximum number of hashes in one order, so that users' look-ups run in between.
+const KEYS_PER_ORDER: usize = 10_000;
+
+pub(crate) struct AddedHashes {
+    requests: Mutex<mpsc::Receiver<Advance>>,
+    driver: Handle,
+    storage: Arc<Storage>,
+    proposer: Arc<Proposer>,
+    dispatcher: Arc<Dispatcher>,
+}
+
+impl AddedHashes {
+    /// Creates the queue of the event loop's requests.
+    pub(crate) fn queue() -> (mpsc::Sender<Advance>, mpsc::Receiver<Advance>) {
+        mpsc::channel(MAX_QUEUED)
+    }
+
+    pub(crate) fn new(
+        requests: mpsc::Receiver<Advance>,
+        driver: Handle,
+        storage: Arc<Storage>,
+        proposer: Arc<Proposer>,
+        dispatcher: Arc<Dispatcher>,
+    ) -> Self {
+        Self { requests: Mutex::new(requests), driver, storage, proposer, dispatcher }
+    }
+
+    /// Waits briefly for a request, and answers it. Leader only.
+    pub(crate) async fn step(&self, last: &mut LastComparison, pass: &mut Pass) -> Result<(), Failure> {
+        let request = timeout(IDLE_TIMEOUT, self.requests.lock().await.recv()).await;
+        // The queue closes when the event loop has stopped.
+        if !matches!(request, Ok(None)) {
+            pass.next_in(Duration::ZERO);
+        }
+        let Ok(Some(mut advance)) = request else {
+            *last = LastComparison::default();
+            return Ok(());
+        };
+        let result = timeout(TIMEOUT, Box::pin(self.look_up(&advance, last))).await;
+        advance.segments.clear();
+        match result.unwrap_or_else(|_| Err(Status::deadline_exceeded("the look-up timed out"))) {
+            Ok(Some(excluded)) => advance = excluded,
+            Ok(None) => {}
+            Err(status) => {
+                let Advance { corpus, ruleset, .. } = advance;
+                tracing::warn!(%corpus, %ruleset, error = status.message(), "failed to look up added hashes");
+                pass.fail(Failure::transient(status.message()));
+            }
+        }
+        self.driver.finish_advance(advance).await.map_err(|error| Failure::transient(error.to_string()))
+    }
+
+    /// Returns `advance` with only the segments in which no added unit matches. Returns `None` if the advance is stale,
+    /// or adds something other than listed hashes.
+    ///
+    /// The answer stays true while the state changes. An entry of a manifest stands for one content, and a segment that
+    /// has no job now gets no other result of the earlier version.
+    async fn look_up(&self, advance: &Advance, last: &mut LastComparison) -> Result<Option<Advance>, Status> {
+        let (_, state) = self.storage.replica.view.clone_state();
+        let Some(hashes) = last.added_hashes(&self.storage.store, &state, advance).await? else { return Ok(None) };
+        let Some((corpus, reference)) = state.corpus(advance.corpus).zip(job::corpus_ref(&state, advance.corpus))
+        else {
+            return Ok(None);
+        };
+        let mut excluded = run_blocking(|| exclusion::with_known_hashes(&state, advance, hashes));
+        let keys: BTreeSet<_> = hashes.iter().map(key_of).collect();
+        let (keys, mut done) = (Vec::from_iter(keys), 0);
+        while done < keys.len() && !excluded.segments.is_empty() {
+            let page = &keys[done..keys.len().min(done + KEYS_PER_ORDER)];
+            let report = self.find_rows(corpus, reference.clone(), page).await?;
+            exclusion::remove_found(&mut excluded, &corpus.hash_index, &report.rows);
+            done += report.keys_done as usize;
+        }
+        Ok(Some(excluded))
+    }
+
+    /// Has a worker read the rows of the leading `keys`, at least one, from every run.
+    async fn find_rows(
+        &self,
+        corpus: &Corpus,
+        reference: v1::CorpusRef,
+        keys: &[u64],
+    ) -> Result<v1::HashIndexReport, Status> {
+        let (id, runs) = (CorpusId(reference.id), corpus.hash_index.runs());
+        let task = Task::Find(v1::FindHashRows {
+            runs: runs
+                .iter()
+                .map(|(id, run)| v1::HashRun { id: *id, buckets: run.buckets, segments: Vec::new() })
+                .collect(),
+            keys: keys.to_vec(),
+        });
+        let order = hash_index::order(&self.storage.store, reference, task);
+        let (worker, report) =
+            Box::pin(orders::run(&self.dispatcher, &corpus.key.tenant, OrderKind::HashIndex, order, TIMEOUT)).await?;
+        let Report::HashIndex(report) = report else { return Err(orders::unexpected_result(&worker)) };
+        if let Some(damaged) = report.damaged {
+            hash_index::discard(&self.proposer, id, damaged).await?;
+        }
+        if !report.error.is_empty() {
+            return Err(Status::unavailable(format!("worker {worker}: {}", report.error)));
+        }
+        let is_valid = report.rows.len() == runs.len() && (1..=keys.len()).contains(&(report.keys_done as usize));
+        if is_valid { Ok(report) } else { Err(orders::unexpected_result(&worker)) }
+    }
+}

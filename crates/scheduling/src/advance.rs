@@ -25,8 +25,8 @@ pub struct Advance {
 impl Ruleset {
     /// Returns the number of units that were added since the earlier version `from`, if nothing else has changed.
     ///
-    /// Returns `None` if a unit was edited, moved or removed, if other rules are disabled now, or if a version in between
-    /// was deleted.
+    /// Returns `None` if a unit was edited, moved or removed, if other rules are disabled now, or if a version in
+    /// between was deleted.
     pub(crate) fn units_added_since(&self, from: RulesetVersion) -> Option<u32> {
         let first = self.versions.binary_search_by_key(&from, |version| version.number).ok()?;
         let mut added = 0_u32;

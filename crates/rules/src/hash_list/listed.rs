@@ -5,12 +5,12 @@ use types::{FileHash, RulesetArtifact, UnitSource};
 use super::HashList;
 use crate::lexer::Lexer;
 
-/// Maximum number of tokens in a unit. One from a list has at most 28.
+/// Maximum number of tokens in a unit. One from a list has at most 27.
 const MAX_TOKENS: usize = 128;
 
 impl HashList {
-    /// Returns the hash of the only content that `unit` matches, if it is one public rule with the condition of a listed
-    /// hash. Takes linear time.
+    /// Returns the hash of the only content that `unit` matches, if it is one public rule with the condition of a
+    /// listed hash. Takes linear time.
     pub fn hash_of(artifact: &RulesetArtifact, unit: &UnitSource) -> Option<FileHash> {
         let source = &artifact.sources.get(unit.source as usize)?.text;
         let mut tokens = Vec::new();

@@ -12,7 +12,8 @@ impl Coverage {
         self.done.iter().map(|(version, segments)| (*version, segments))
     }
 
-    /// Returns whether a job for version `to` would only repeat a segment's result, provided that no added unit matches.
+    /// Returns whether a job for version `to` would only repeat a segment's result, provided that no added unit
+    /// matches.
     pub(crate) fn can_advance(
         &self,
         segment: SegmentOrdinal,

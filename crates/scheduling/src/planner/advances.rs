@@ -1,7 +1,7 @@
 //! Finds the segments that may [advance](Advance), and grants them no jobs until that is decided.
 //!
-//! A leader tries each advance once. None of this is replicated: the segments stay pending, so they get ordinary jobs if
-//! the advance fails. Segments without a result, such as those of new files, never wait.
+//! A leader tries each advance once. None of this is replicated: the segments stay pending, so they get ordinary jobs
+//! if the advance fails. Segments without a result, such as those of new files, never wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,8 +78,8 @@ impl Advances {
 }
 
 impl Planner {
-    /// Returns the advances to try, each only once. Call this before [`Self::plan`], which then leaves out their segments
-    /// until the advance is applied, is [cancelled](Self::cancel_advance) or times out.
+    /// Returns the advances to try, each only once. Call this before [`Self::plan`], which then leaves out their
+    /// segments until the advance is applied, is [cancelled](Self::cancel_advance) or times out.
     ///
     /// If an advance [adds units](State::units_added), the caller must remove the segments in which they may match.
     ///

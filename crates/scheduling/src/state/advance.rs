@@ -11,7 +11,8 @@ use crate::{Advance, Event};
 impl State {
     /// Returns the number of units that `advance.to` adds to `advance.from`.
     ///
-    /// Returns `None` if the versions differ in another way, or if the hunt of `advance.to` may not scan existing files.
+    /// Returns `None` if the versions differ in another way, or if the hunt of `advance.to` may not scan existing
+    /// files.
     pub fn units_added(&self, advance: &Advance) -> Option<u32> {
         let (corpus, ruleset) = (self.corpus(advance.corpus)?, self.ruleset(advance.ruleset)?);
         let is_running = ruleset.current().number == advance.to

@@ -7,8 +7,8 @@ use types::{FileHash, FileOrdinal, HashKind, SegmentOrdinal};
 
 use crate::{leader::hash_index::INCOMPLETE_ARCHIVES, maintenance::hash_index::counts};
 
-/// Returns `advance` with only the segments that can advance, and for which the index has the kinds of `hashes` of every
-/// scanned file and member.
+/// Returns `advance` with only the segments that can advance, and for which the index has the kinds of `hashes` of
+/// every scanned file and member.
 pub(super) fn with_known_hashes(state: &State, advance: &Advance, hashes: &[FileHash]) -> Advance {
     let Some((corpus, coverage)) = state.corpus(advance.corpus).zip(state.coverage(advance.corpus, advance.ruleset))
     else {

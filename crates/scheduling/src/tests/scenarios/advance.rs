@@ -55,7 +55,7 @@ fn version_with_the_same_units_catches_up_in_one_command() {
     scenario.accept(put_destination("hook", destination_spec(), true));
     scenario.push_edited(&["a"]);
     scenario.push_edited(&["a"]);
-    let [advance] = take_advances(&mut scenario).try_into().unwrap();
+    let [advance]: [Advance; 1] = take_advances(&mut scenario).try_into().unwrap();
     commit(&mut scenario, Command::AdvanceSegments(advance));
 
     let hunt = scenario.hunt(CORPUS, RULES, 3);
@@ -140,7 +140,7 @@ fn new_leader_grants_jobs_until_every_member_reads_advances() {
     scenario.scan_next(&clean());
 
     scenario.planner.set_format(ADVANCE_FORMAT);
-    let [advance] = take_advances(&mut scenario).try_into().unwrap();
+    let [advance]: [Advance; 1] = take_advances(&mut scenario).try_into().unwrap();
     assert_eq!(Vec::from_iter(&advance.segments), [1]);
     assert_eq!(Command::AdvanceSegments(advance).format(), 14);
 }
@@ -156,7 +156,7 @@ fn added_unit_waits_for_a_look_up_only_with_an_index_and_a_worker() {
     assert!(take_advances(&mut scenario).is_empty());
 
     scenario.session("scanner");
-    let [advance] = take_advances(&mut scenario).try_into().unwrap();
+    let [advance]: [Advance; 1] = take_advances(&mut scenario).try_into().unwrap();
     assert_eq!(scenario.state.units_added(&advance), Some(2));
     assert!(granted(&mut scenario).is_empty());
     scenario.planner.cancel_advance(&advance);

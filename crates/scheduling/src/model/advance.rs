@@ -3,7 +3,7 @@
 use types::{Exception, FileOrdinal, RulesetVersion, SegmentOrdinal};
 
 use super::{Model, ResultRow, Validity, archives};
-use crate::{Advance, Attempts, BucketReads, Event, ScanDone};
+use crate::{Advance, Attempts, Event, ScanDone};
 
 impl Model {
     pub(super) fn advance_segments(&mut self, advance: &Advance) -> Event {
@@ -45,8 +45,9 @@ impl Model {
         if has_job || needs_job {
             return None;
         }
-        let done =
-            ScanDone { scanned_bytes: 0, bucket_reads: BucketReads::default(), index_excluded: 0, ..row.done.clone() };
+        // The outcomes stay, and all costs are 0.
+        let ScanDone { matched, findings, excepted, reasons, archives, .. } = row.done.clone();
+        let done = ScanDone { matched, findings, excepted, reasons, archives, ..ScanDone::default() };
         Some(ResultRow { stored_version: row.stored_version, ..ResultRow::new(to, row.lease, done) })
     }
 

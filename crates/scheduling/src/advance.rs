@@ -22,22 +22,28 @@ pub struct Advance {
     pub segments: RoaringBitmap,
 }
 
+/// The changes to a ruleset's units over consecutive versions. An edited or moved unit is both removed and added.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UnitDelta {
+    pub added: u32,
+    pub has_removals: bool,
+}
+
 impl Ruleset {
-    /// Returns the number of units that were added since the earlier version `from`, if nothing else has changed.
+    /// Returns the changes to the units since the earlier version `from`.
     ///
-    /// Returns `None` if a unit was edited, moved or removed, if other rules are disabled now, or if a version in
-    /// between was deleted.
-    pub(crate) fn units_added_since(&self, from: RulesetVersion) -> Option<u32> {
+    /// Returns `None` if other rules are disabled now, or if a version in between was deleted.
+    pub(crate) fn delta_since(&self, from: RulesetVersion) -> Option<UnitDelta> {
         let first = self.versions.binary_search_by_key(&from, |version| version.number).ok()?;
-        let mut added = 0_u32;
+        let mut delta = UnitDelta::default();
         for (earlier, later) in self.versions[first..].iter().zip(&self.versions[first + 1..]) {
-            let keeps_units = later.units_carried == earlier.units_carried.saturating_add(earlier.units_new);
-            if !keeps_units || later.number.0 != earlier.number.0.saturating_add(1) {
+            if later.number.0 != earlier.number.0.saturating_add(1) {
                 return None;
             }
-            added = added.saturating_add(later.units_new);
+            delta.added = delta.added.saturating_add(later.units_new);
+            delta.has_removals |= later.units_carried != earlier.units_carried.saturating_add(earlier.units_new);
         }
         let current = self.current().number;
-        (from < current && self.disabled_rules(from) == self.disabled_rules(current)).then_some(added)
+        (from < current && self.disabled_rules(from) == self.disabled_rules(current)).then_some(delta)
     }
 }

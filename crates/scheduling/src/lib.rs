@@ -77,7 +77,7 @@ mod tests;
 pub use access::{
     ACCESS_FORMAT, AccessCommand, EXACT_SUBJECT_FORMAT, Fact, FactKind, Ledger, exact_name, exact_subject, user_key,
 };
-pub use advance::{ADVANCE_FORMAT, Advance};
+pub use advance::{ADVANCE_FORMAT, Advance, UnitDelta};
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
     LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TRIAGE_EVENTS_FORMAT,

@@ -68,8 +68,12 @@ fn added_hash_gives_only_its_segment_a_job_unless_the_look_up_fails() {
     let read = hunt(&[3, 20]);
     assert!((1..=2).contains(&read), "{read} files were read");
 
+    // A removed hash also gives jobs to the segments with findings.
+    let read = hunt(&[20, 30]);
+    assert!((2..=6).contains(&read), "{read} files were read");
+
     await_index();
     fs::remove_dir_all(fixture.path("objects/hash-index")).unwrap();
-    let read = hunt(&[3, 20, 10]);
-    assert!(read >= HOSTS - 2, "{read} files were read");
+    let read = hunt(&[20, 30, 10]);
+    assert!(read >= HOSTS - 6, "{read} files were read");
 }

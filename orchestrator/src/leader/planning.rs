@@ -193,7 +193,7 @@ impl Planning {
         self.planner.set_format(self.format.newest(state));
         let mut commands = Vec::new();
         for advance in self.planner.take_advances(state, at) {
-            if state.units_added(&advance) == Some(0) {
+            if state.unit_delta(&advance).is_some_and(|delta| delta.added == 0) {
                 commands.push(Command::AdvanceSegments(advance));
             } else if let Some(slot) = self.advance_look_ups.as_ref().and_then(|queue| queue.try_reserve().ok()) {
                 slot.send(advance);

@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 use types::{Exception, FileOrdinal, RulesetVersion, SegmentOrdinal};
 
 use super::Coverage;
-use crate::{Attempts, Corpus};
+use crate::{Attempts, Corpus, UnitDelta};
 
 impl Coverage {
     /// Returns the segments that have a result, grouped by its version.
@@ -18,7 +18,7 @@ impl Coverage {
         &self,
         segment: SegmentOrdinal,
         to: RulesetVersion,
-        adds_units: bool,
+        delta: UnitDelta,
         corpus: &Corpus,
     ) -> bool {
         // A higher size limit starts its own rescan.
@@ -31,8 +31,11 @@ impl Coverage {
             && self.rule_failures_of(segment) == 0;
         // An added unit cannot run on a deleted file, which therefore stops being clean.
         let is_excepted = |file: FileOrdinal| self.excepted.get(segment).is_some_and(|it| it.contains_key(&file));
+        // Only a job can tell whether a finding belongs to a removed unit.
+        let keeps_findings = !delta.has_removals || self.findings_of(segment).is_none();
         is_complete
-            && (!adds_units || corpus.gone_of(segment).all(is_excepted))
+            && keeps_findings
+            && (delta.added == 0 || corpus.gone_of(segment).all(is_excepted))
             && !self.lacks_rules(segment)
             && !self.withholds(segment, to)
             && !self.is_marked_for_rescan(segment)

@@ -3,7 +3,7 @@
 use types::{Exception, FileOrdinal, RulesetVersion, SegmentOrdinal};
 
 use super::{Model, ResultRow, Validity, archives};
-use crate::{Advance, Attempts, Event, ScanDone};
+use crate::{Advance, Attempts, Event, ScanDone, UnitDelta};
 
 impl Model {
     pub(super) fn advance_segments(&mut self, advance: &Advance) -> Event {
@@ -27,7 +27,7 @@ impl Model {
         if to != self.current(ruleset) || !self.is_pending(corpus, ruleset, segment) {
             return None;
         }
-        let adds_units = self.adds_units(advance)?;
+        let delta = self.unit_delta(advance)?;
         let has_job =
             self.is_leased(corpus, segment) || self.attempts.get(&key).is_some_and(|it| *it != Attempts::default());
         let gone = self.gone.range((corpus, segment, FileOrdinal(0))..=(corpus, segment, FileOrdinal(u32::MAX)));
@@ -39,7 +39,8 @@ impl Model {
             || !row.done.partly_scanned.is_empty()
             || row.done.rule_failures.files > 0
             || !archives::incomplete(&row.done).is_empty()
-            || (adds_units && gone.iter().any(|file| row.done.excepted.iter().all(|it| it.0 != *file)))
+            || (delta.added > 0 && gone.iter().any(|file| row.done.excepted.iter().all(|it| it.0 != *file)))
+            || (delta.has_removals && row.done.findings > 0)
             || row.lacks_rules
             || self.withholds(key, to);
         if has_job || needs_job {
@@ -51,13 +52,13 @@ impl Model {
         Some(ResultRow { stored_version: row.stored_version, ..ResultRow::new(to, row.lease, done) })
     }
 
-    /// Returns whether the new version has more units, or `None` if it may differ in any other way.
-    fn adds_units(&self, &Advance { ruleset, from, to, .. }: &Advance) -> Option<bool> {
+    /// Returns the changes to the units, or `None` if the versions may differ in any other way.
+    fn unit_delta(&self, &Advance { ruleset, from, to, .. }: &Advance) -> Option<UnitDelta> {
         let rows = (from.0..=to.0).map(|number| self.versions.get(&(ruleset, RulesetVersion(number))));
         let rows = rows.collect::<Option<Vec<_>>>()?;
         let (old, new) = (rows.first()?, rows.last()?);
         let added: u32 = rows[1..].iter().map(|row| row.version.units_new).sum();
         let [before, after] = [old, new].map(|row| row.version.units_new + row.version.units_carried);
-        (before + added == after && old.disabled == new.disabled).then_some(added > 0)
+        (old.disabled == new.disabled).then_some(UnitDelta { added, has_removals: before + added != after })
     }
 }

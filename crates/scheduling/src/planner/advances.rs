@@ -9,15 +9,15 @@ use roaring::RoaringBitmap;
 use types::{CorpusId, RulesetId, RulesetVersion, Timestamp};
 
 use super::Planner;
-use crate::{ADVANCE_FORMAT, Advance, Event, State};
+use crate::{ADVANCE_FORMAT, Advance, Event, State, UnitDelta};
 
 /// Maximum time for which segments wait for an advance. Further versions do not extend it.
 pub const ADVANCE_TIMEOUT_MS: u64 = 30_000;
-/// Maximum growth of the sources for each added unit that may be a listed hash, whose rule takes under 300 bytes. Most
+/// Maximum average size of units that may be listed hashes, whose rules take under 300 bytes each. Most
 /// other rules are longer, so their jobs start without waiting for the sources to be compared.
 const MAX_LISTED_HASH_BYTES: u64 = 512;
-/// Minimum number of indexed segments for a look-up. The jobs of fewer take about as many requests.
-const MIN_LOOK_UP_SEGMENTS: u64 = 8;
+/// Minimum number of segments for an advance that changes units. The jobs of fewer cost too little to wait for one.
+const MIN_SEGMENTS: u64 = 8;
 
 /// Identifies the results of one version in one corpus.
 type Results = (CorpusId, RulesetId, RulesetVersion);
@@ -81,7 +81,7 @@ impl Planner {
     /// Returns the advances to try, each only once. Call this before [`Self::plan`], which then leaves out their
     /// segments until the advance is applied, is [cancelled](Self::cancel_advance) or times out.
     ///
-    /// If an advance [adds units](State::units_added), the caller must remove the segments in which they may match.
+    /// If an advance [adds units](State::unit_delta), the caller must remove the segments in which they may match.
     ///
     /// Runs in O(hunts) after a change of a ruleset or a new session, and otherwise in O(undecided advances).
     pub fn take_advances(&mut self, state: &State, now: Timestamp) -> Vec<Advance> {
@@ -113,10 +113,7 @@ fn possible(state: &State) -> Vec<Advance> {
         for (ruleset, to, coverage) in state.active_hunts(corpus) {
             for (from, done) in coverage.done_by_version().filter(|(from, _)| *from < to) {
                 let advance = Advance { corpus, ruleset, from, to, segments: RoaringBitmap::new() };
-                if state
-                    .units_added(&advance)
-                    .is_some_and(|added| added == 0 || is_worth_a_look_up(state, &advance, added, done))
-                {
+                if state.unit_delta(&advance).is_some_and(|delta| is_worth_trying(state, &advance, delta, done)) {
                     advances.push(Advance { segments: done.clone(), ..advance });
                 }
             }
@@ -125,13 +122,23 @@ fn possible(state: &State) -> Vec<Advance> {
     advances
 }
 
-/// Returns whether the `added` units may be listed hashes, and a worker could look them up for the `done` segments.
-fn is_worth_a_look_up(state: &State, advance: &Advance, added: u32, done: &RoaringBitmap) -> bool {
+/// Returns whether the `done` segments should wait for `advance`. Added units must resemble listed hashes, and need an
+/// index and a worker for their look-up.
+fn is_worth_trying(state: &State, advance: &Advance, delta: UnitDelta, done: &RoaringBitmap) -> bool {
+    if delta.added == 0 {
+        return !delta.has_removals || done.len() >= MIN_SEGMENTS;
+    }
     let Some((corpus, ruleset)) = state.corpus(advance.corpus).zip(state.ruleset(advance.ruleset)) else {
         return false;
     };
     let [before, after] = [advance.from, advance.to].map(|it| ruleset.version(it).map_or(0, |it| it.source_bytes));
-    after.saturating_sub(before) <= u64::from(added) * MAX_LISTED_HASH_BYTES
+    // Removals hide the size of the added units, so the whole ruleset must resemble a list.
+    let (bytes, units) = if delta.has_removals {
+        (after, ruleset.units().len() as u64)
+    } else {
+        (after.saturating_sub(before), u64::from(delta.added))
+    };
+    bytes <= units * MAX_LISTED_HASH_BYTES
         && state.sessions().next().is_some()
-        && corpus.hash_index.covered().intersection_len(done) >= MIN_LOOK_UP_SEGMENTS
+        && corpus.hash_index.covered().intersection_len(done) >= MIN_SEGMENTS
 }

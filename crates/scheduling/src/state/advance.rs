@@ -6,34 +6,31 @@ use roaring::RoaringBitmap;
 use types::SegmentOrdinal;
 
 use super::State;
-use crate::{Advance, Event};
+use crate::{Advance, Event, UnitDelta};
 
 impl State {
-    /// Returns the number of units that `advance.to` adds to `advance.from`.
+    /// Returns the changes to the units between `advance.from` and `advance.to`.
     ///
     /// Returns `None` if the versions differ in another way, or if the hunt of `advance.to` may not scan existing
     /// files.
-    pub fn units_added(&self, advance: &Advance) -> Option<u32> {
+    pub fn unit_delta(&self, advance: &Advance) -> Option<UnitDelta> {
         let (corpus, ruleset) = (self.corpus(advance.corpus)?, self.ruleset(advance.ruleset)?);
         let is_running = ruleset.current().number == advance.to
             && self.hunts_in(ruleset, corpus)
             && !self.coverage(advance.corpus, advance.ruleset)?.is_waiting(advance.to);
-        if is_running { ruleset.units_added_since(advance.from) } else { None }
+        if is_running { ruleset.delta_since(advance.from) } else { None }
     }
 
     /// Returns the segments that `advance` would advance now. Runs in O(segments + their exceptions and gone files).
     pub fn advanceable(&self, advance: &Advance) -> RoaringBitmap {
-        let (Some(added), Some(corpus), Some(coverage)) =
-            (self.units_added(advance), self.corpus(advance.corpus), self.coverage(advance.corpus, advance.ruleset))
+        let (Some(delta), Some(corpus), Some(coverage)) =
+            (self.unit_delta(advance), self.corpus(advance.corpus), self.coverage(advance.corpus, advance.ruleset))
         else {
             return RoaringBitmap::new();
         };
         let mut segments = coverage.done_at(advance.from).map(|done| done & &advance.segments).unwrap_or_default();
         segments -= &corpus.leased;
-        segments
-            .into_iter()
-            .filter(|it| coverage.can_advance(SegmentOrdinal(*it), advance.to, added > 0, corpus))
-            .collect()
+        segments.into_iter().filter(|it| coverage.can_advance(SegmentOrdinal(*it), advance.to, delta, corpus)).collect()
     }
 
     /// Queues no alerts, because no finding or exception is new.

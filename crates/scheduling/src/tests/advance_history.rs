@@ -17,7 +17,7 @@ pub(super) fn advance_command(state: &State, rng: &mut Rng) -> Option<Command> {
             }
         }
     }
-    let valid: Vec<_> = all.iter().filter(|it| state.units_added(it).is_some()).collect();
+    let valid: Vec<_> = all.iter().filter(|it| state.unit_delta(it).is_some()).collect();
     let any = rng.try_pick(&Vec::from_iter(&all))?;
     let advance = match (rng.below_u32(12), rng.try_pick(&valid)) {
         (0, _) => any.clone(),

@@ -75,7 +75,7 @@ impl GatingHunt {
         let (Some(ruleset), Some(now)) = (&self.stored, &self.coverage) else { return advanced };
         let Some(current) = now.done_at(ruleset.current().number) else { return advanced };
         for (from, done) in before.done_by_version() {
-            if from >= self.first_version && ruleset.units_added_since(from).is_some() {
+            if from >= self.first_version && ruleset.delta_since(from).is_some_and(|it| !it.has_removals) {
                 advanced |= done & current;
             }
         }

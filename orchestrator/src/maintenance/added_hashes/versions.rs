@@ -23,14 +23,14 @@ impl LastComparison {
         advance: &Advance,
     ) -> Result<Option<&[FileHash]>, Status> {
         let digests = [advance.from, advance.to].map(|it| Some(state.ruleset(advance.ruleset)?.version(it)?.digest));
-        let (Some(added), [Some(from), Some(to)]) = (state.units_added(advance), digests) else { return Ok(None) };
+        let (Some(delta), [Some(from), Some(to)]) = (state.unit_delta(advance), digests) else { return Ok(None) };
         if self.versions != Some((from, to)) {
             // One version is in memory at a time, because its sources alone can take 64 MiB.
             let earlier = read(store, from, |artifact| artifact.unit_digests()).await?;
             let hashes = read(store, to, move |artifact| hashes_beyond(&earlier, &artifact)).await?;
             *self = Self { versions: Some((from, to)), hashes };
         }
-        Ok(self.hashes.as_deref().filter(|hashes| hashes.len() == added as usize))
+        Ok(self.hashes.as_deref().filter(|hashes| hashes.len() == delta.added as usize))
     }
 }
 

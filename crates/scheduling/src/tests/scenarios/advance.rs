@@ -5,6 +5,7 @@ use types::{CorpusId, CorpusSelection, Digest, Exception, FileOrdinal, RulesetId
 use super::{disabled_rules::commit, hash_index::build};
 use crate::{
     ADVANCE_FORMAT, ADVANCE_TIMEOUT_MS, Advance, AttemptResult, Command, HuntState, Lacking, Planner, RulesetState,
+    UnitDelta,
     tests::harness::{
         Job, Scenario, clean, destination_spec, disable_only, found, partly_scanned, push, put_destination,
     },
@@ -92,7 +93,7 @@ fn deleted_file_needs_a_job_only_for_an_added_unit() {
 }
 
 #[test]
-fn other_changes_advance_nothing() {
+fn other_changes_advance_no_finding() {
     let changes: [fn(&mut Scenario); 4] = [
         |scenario| scenario.push_edited(&["b"]),
         |scenario| drop(scenario.accept(disable_only(&["a"]))),
@@ -104,7 +105,7 @@ fn other_changes_advance_nothing() {
         },
     ];
     for change in changes {
-        let mut scenario = scanned(&[clean()]);
+        let mut scenario = scanned(&[found(1, 1, &[])]);
         scenario.accept(Command::EnableFormat13);
         scenario.push_edited(&["a"]);
         change(&mut scenario);
@@ -157,10 +158,40 @@ fn added_unit_waits_for_a_look_up_only_with_an_index_and_a_worker() {
 
     scenario.session("scanner");
     let [advance]: [Advance; 1] = take_advances(&mut scenario).try_into().unwrap();
-    assert_eq!(scenario.state.units_added(&advance), Some(2));
+    assert_eq!(scenario.state.unit_delta(&advance), Some(UnitDelta { added: 2, has_removals: false }));
     assert!(granted(&mut scenario).is_empty());
     scenario.planner.cancel_advance(&advance);
     scenario.session("another");
     assert!(take_advances(&mut scenario).is_empty(), "a failed look-up is not repeated");
     assert_eq!(granted(&mut scenario), all);
+}
+
+#[test]
+fn removed_unit_gives_jobs_only_to_segments_with_findings() {
+    let (mut scenario, ..) = Scenario::with_segments(8);
+    scenario.push_edited(&["a", "b"]);
+    scenario.scan_next(&found(1, 1, &[]));
+    scenario.finish_all();
+    scenario.planner.set_format(ADVANCE_FORMAT);
+    scenario.push_edited(&["a"]);
+    scenario.push_edited(&["a"]);
+    assert_eq!(take_advances(&mut scenario).len(), 1);
+    assert_eq!(scenario.advance_from(2), [0]);
+    assert_eq!(granted(&mut scenario), [0]);
+}
+
+#[test]
+fn long_rules_wait_for_no_look_up() {
+    let (replaced, added): (&[&str], &[&str]) = (&["b"], &["a", "b"]);
+    // Version 1 has 100 bytes.
+    for (units, bytes, look_ups) in [(replaced, 200, 1), (replaced, 600, 0), (added, 600, 1), (added, 700, 0)] {
+        let mut scenario = scanned(&vec![clean(); 8]);
+        build(&mut scenario, CORPUS, 1, &Vec::from_iter(0..8), 1, Lacking::Nothing);
+        let mut command = push("rules", units, CorpusSelection::All);
+        if let Command::PutRuleset { source_bytes, .. } = &mut command {
+            *source_bytes = bytes;
+        }
+        scenario.accept(command);
+        assert_eq!(take_advances(&mut scenario).len(), look_ups, "{units:?} in {bytes} bytes");
+    }
 }

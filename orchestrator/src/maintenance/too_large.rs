@@ -48,7 +48,10 @@ pub(crate) async fn step(
         let hunts: BTreeSet<_> = fitting.iter().map(|(ruleset, _)| (id, *ruleset)).collect();
         let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
         if pass.check(rescans.request(hunts.into_iter().collect(), scope, None).await).is_some() {
-            checked.results.extend(fitting);
+            // After a concurrent push, the rescan skips the pending segments, which may then advance without a job.
+            let version = |of: &State, ruleset: RulesetId| of.ruleset(ruleset).map(|it| it.current().number);
+            let is_current = |ruleset| replica.view.read(|now| version(now, ruleset)) == version(&state, ruleset);
+            checked.results.extend(fitting.into_iter().filter(|(ruleset, _)| is_current(*ruleset)));
         }
     }
     Ok(())

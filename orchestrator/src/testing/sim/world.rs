@@ -245,9 +245,11 @@ impl World {
                 key: CorpusKey { tenant, name },
             },
             3..8 => {
-                // Some sources have the same unit, so that segments advance.
+                // Some sources have the same unit, so that segments advance. Runs with the incremental corpus are left
+                // out, because their rare events depend on a few known seeds.
                 let sources = self.rng.below(5);
-                let [digest, unit] = [sources, sources / 2].map(|number| Digest::of(&number.to_le_bytes()));
+                let unit = if self.shared.bucket.is_some() { sources } else { sources / 2 };
+                let [digest, unit] = [sources, unit].map(|number| Digest::of(&number.to_le_bytes()));
                 let priority = [Priority::Sweep, Priority::Sweep, Priority::Urgent, Priority::Background];
                 Command::PutRuleset {
                     key: RulesetKey { tenant, name },

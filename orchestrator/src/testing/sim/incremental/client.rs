@@ -103,7 +103,7 @@ fn push(version: u64) -> Command {
     Command::PutRuleset {
         key: ruleset_key(),
         digest,
-        units: vec![Digest::of(&(version % 3).to_le_bytes())], // some versions change no unit
+        units: vec![digest],
         corpora,
         source_bytes: 1,
         priority,

@@ -91,7 +91,8 @@ impl Confirmation<'_, '_> {
             Method::Unguided | Method::Full | Method::YaraX => None,
         };
         let is_full = matches!(run.method, Method::Full);
-        let owns = |rule: &yara::Rule<'_>| is_full || program.owns(wanted, rule.namespace, rule.identifier);
+        let is_wanted = program.owns(wanted);
+        let owns = |rule: &yara::Rule<'_>| is_full || is_wanted(rule.namespace, rule.identifier);
         let scanned = self.timed(run, |this, deadline| {
             scanner.scan_into(this.bytes, this.vars, guide, deadline, &mut this.hits, owns)
         });

@@ -207,7 +207,7 @@ impl<'p> ProgramScanner<'p> {
         for Group { units, wanted } in program.yara_x_groups(program.yara_x_units.to_vec(), true) {
             deadline.remaining()?;
             program.yara_x_program_for(&units)?.scan(bytes, vars, self.reporting, deadline, |results| {
-                results.append_to(&mut hits, |namespace, rule| program.owns(&wanted, namespace, rule));
+                results.append_to(&mut hits, program.owns(&wanted));
                 if results.limited().is_empty() { Ok(()) } else { Err(ScanError::TooManyMatches) }
             })??;
         }

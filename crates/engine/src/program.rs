@@ -8,7 +8,7 @@
 
 use std::{
     cell::{Cell, OnceCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     rc::Rc,
     sync::Arc,
     time::Duration,
@@ -36,6 +36,9 @@ use crate::{
 pub(crate) const PARSING_MODULES: [&str; 5] = ["pe", "elf", "dotnet", "macho", "dex"];
 /// The further such modules of YARA-X.
 const YARA_X_PARSING_MODULES: [&str; 3] = ["crx", "lnk", "zip"];
+
+/// A rule's part, namespace and name. Without a name, it stands for all rules in the namespace.
+type OwnedRule<'a> = (usize, &'a str, Option<&'a str>);
 
 /// The units of one ruleset.
 #[derive(Clone, Debug)]
@@ -300,15 +303,31 @@ impl Program {
         part.units.is_unfiltered(unit)
     }
 
-    /// Returns whether any of `units` is responsible for reporting matches of `rule`. A unit does not report a rule
-    /// that it includes only as a dependency.
-    pub(crate) fn owns(&self, units: &[usize], namespace: &str, rule: &str) -> bool {
-        units.iter().any(|unit| {
-            let (number, part, unit) = self.unit(*unit);
-            let is_in_namespace =
-                || namespace.split_once(':') == Some((&number.to_string(), part.units.namespace(unit)));
-            unit.owns(rule) && is_in_namespace()
-        })
+    /// Returns a function that tells, from a compiled namespace and a rule's name, whether any of `units` reports that
+    /// rule's matches. A unit does not report a rule that it includes only as a dependency.
+    ///
+    /// The first call indexes `units`, so a scan without matches costs nothing. Later calls take constant time.
+    pub(crate) fn owns<'a>(&'a self, units: &'a [usize]) -> impl Fn(&str, &str) -> bool + 'a {
+        let owned = OnceCell::new();
+        move |namespace: &str, rule: &str| {
+            let Some((part, namespace)) = namespace.split_once(':') else { return false };
+            let Ok(part) = part.parse::<usize>() else { return false };
+            let rules: &HashSet<OwnedRule<'_>> = owned.get_or_init(|| self.owned_rules(units));
+            rules.contains(&(part, namespace, Some(rule))) || rules.contains(&(part, namespace, None))
+        }
+    }
+
+    fn owned_rules(&self, units: &[usize]) -> HashSet<OwnedRule<'_>> {
+        let mut owned = HashSet::with_capacity(units.len());
+        for (number, part, unit) in units.iter().map(|unit| self.unit(*unit)) {
+            let namespace = part.units.namespace(unit);
+            if unit.is_whole_source() {
+                owned.insert((number, namespace, None));
+            } else {
+                owned.extend(unit.rules.iter().map(|rule| (number, namespace, Some(rule.as_str()))));
+            }
+        }
+        owned
     }
 
     pub(crate) fn is_one_rule(&self, units: &[usize]) -> bool {

@@ -79,7 +79,12 @@ impl Unit {
     pub fn owns(&self, rule: &str) -> bool {
         // A unit without ranges covers a whole source and owns all its rules, so there is no need to search thousands
         // of names.
-        self.ranges.is_empty() || self.rules.iter().any(|own| own == rule)
+        self.is_whole_source() || self.rules.iter().any(|own| own == rule)
+    }
+
+    /// Returns whether the unit is a source that was not split into rules.
+    pub fn is_whole_source(&self) -> bool {
+        self.ranges.is_empty()
     }
 }
 

@@ -20,9 +20,10 @@ impl Confirmation<'_, '_> {
             compiled.scan(this.bytes, this.vars, reporting, deadline, |results| {
                 let failed: Vec<_> =
                     wanted.iter().copied().filter(|unit| is_limited(program, *unit, results)).collect();
-                results.append_to(&mut this.hits, |namespace, rule| {
-                    let is_unknown = reporting.unmatched && program.owns(&failed, namespace, rule);
-                    !is_unknown && program.owns(wanted, namespace, rule)
+                let (has_failed, is_wanted) = (program.owns(&failed), program.owns(wanted));
+                results.append_to(&mut this.hits, move |namespace, rule| {
+                    let is_unknown = reporting.unmatched && has_failed(namespace, rule);
+                    !is_unknown && is_wanted(namespace, rule)
                 });
                 failed
             })
@@ -43,6 +44,6 @@ fn is_limited(program: &Program, unit: usize, results: &Results<'_, '_>) -> bool
     let contains = |(namespace, rule): &(&str, &str)| {
         *namespace == source.namespace && rules::rule_names(&source.text).iter().any(|name| name == rule)
     };
-    let matches = || results.any_match(|namespace, rule| program.owns(&[unit], namespace, rule));
+    let matches = || results.any_match(program.owns(&[unit]));
     results.limited().iter().any(contains) && !(program.is_one_rule(&[unit]) && matches())
 }

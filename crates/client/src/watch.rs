@@ -14,7 +14,7 @@ use crate::{Cluster, Error, Notice, Result, cluster::REQUEST_TIMEOUT};
 
 /// How long a watch keeps trying to reconnect, so that it survives elections and restarts.
 const WATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Minimum interval between watch updates from the leader.
+/// Minimum interval between watch updates from the leader, unless a hunt catches up.
 const WATCH_INTERVAL_MS: u64 = 250;
 /// Idle time after which a watch reconnects. The leader sends nothing while no hunt changes, so an idle connection
 /// cannot be told apart from a dead one.
@@ -70,6 +70,7 @@ impl<'a> HuntWatch<'a> {
                 interval_ms: WATCH_INTERVAL_MS,
                 include_superseded: false,
                 as_viewer: false,
+                expedite_caught_up: true,
             };
             let time_limit = WATCH_RETRY_TIMEOUT
                 .saturating_sub(disconnected_at.get_or_insert_with(Instant::now).elapsed())

@@ -332,6 +332,7 @@ impl TenantClient {
             include_superseded: false,
             // Viewers can read the status of resources.
             as_viewer: true,
+            expedite_caught_up: false,
         };
         let watch = async |channel: Channel, request: tonic::Request<v1::WatchHuntsRequest>| {
             ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).watch_hunts(request).await

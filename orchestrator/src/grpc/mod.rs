@@ -6,6 +6,7 @@ mod approvals;
 mod batch;
 pub(crate) mod bootstrap;
 mod candidates;
+mod catch_up;
 mod cluster;
 mod corpora;
 mod coverage;

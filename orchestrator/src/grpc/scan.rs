@@ -10,12 +10,13 @@ use protocol::{
     v1::{self, scan_server},
 };
 use scheduling::{AUTHORS_FORMAT, Command, Event, Priority, RescanScope, RulesetState, location};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
-    corpora::Change, findings, findings_list, gate, redact::Redactor, replaced_findings, ruleset, segments, views,
+    catch_up::Behind, corpora::Change, findings, findings_list, gate, redact::Redactor, replaced_findings, ruleset,
+    segments, views,
 };
 use crate::{
     artifacts, audit,
@@ -234,7 +235,8 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::WatchHuntsRequest>,
     ) -> Result<Response<Self::WatchHuntsStream>, Status> {
-        let (caller, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded, as_viewer }) = admit(request)?;
+        let (caller, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded, as_viewer, expedite_caught_up }) =
+            admit(request)?;
         let redactor = if as_viewer { Redactor::VIEWER } else { Redactor::new(&caller) };
         gate::read_snapshot(&self.0, &tenant).await?;
         let interval = match interval_ms {
@@ -244,11 +246,11 @@ impl scan_server::Scan for Service {
         let node = Arc::clone(&self.0);
         let applied = node.replica.view.watch_applied();
         let stop = node.stop.clone();
-        let hunts = stream::unfold((node, applied, None::<Unlogged>), move |(node, mut applied, seen)| {
+        let hunts = stream::unfold((node, applied, None::<(Unlogged, Behind)>), move |(node, mut applied, seen)| {
             let tenant = tenant.clone();
             async move {
-                if let Some(seen) = &seen {
-                    sleep(interval).await;
+                if let Some((seen, behind)) = &seen {
+                    behind.wait(&node.replica, interval).await;
                     // A leader that is cut off applies nothing more, so the watch must notice that by itself.
                     while timeout(WATCH_LEADER_CHECK_INTERVAL, applied.changed()).await.is_err()
                         && node.replica.raft.is_leader()
@@ -268,7 +270,8 @@ impl scan_server::Scan for Service {
                 node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
                 redactor.hunts(&state, &mut hunts.hunts);
-                Some((Ok(hunts), (node, applied, Some(Unlogged { datasets_revision, progress }))))
+                let behind = if expedite_caught_up { Behind::new(&state, &hunts.hunts) } else { Behind::default() };
+                Some((Ok(hunts), (node, applied, Some((Unlogged { datasets_revision, progress }, behind)))))
             }
         });
         Ok(Response::new(hunts.take_until(stop.cancelled_owned()).boxed()))

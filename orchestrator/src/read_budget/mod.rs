@@ -17,7 +17,7 @@ use scheduling::{BudgetChange, BudgetCommand, Command, ReadPlan, ReadStage, Stat
 use store::Store;
 use tokio::{
     sync::Notify,
-    time::{Instant, MissedTickBehavior, interval, sleep},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 use tonic::Status;
 use tracing::{info, warn};
@@ -33,7 +33,7 @@ use crate::{
 };
 
 const TICK: Duration = Duration::from_millis(250);
-/// Interval at which a waiting client's estimates are checked.
+/// Interval at which a waiting client's estimates are checked, unless one finishes earlier.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time before a failed estimate is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -61,6 +61,7 @@ pub(crate) struct ReadBudgets {
     /// At most one entry for each hunt of a current version.
     estimates: Mutex<BTreeMap<Hunt, Progress>>,
     wanted: Notify,
+    finished: Notify,
     pub(crate) health: LoopHealth,
 }
 
@@ -78,6 +79,7 @@ impl ReadBudgets {
             store,
             estimates: Mutex::default(),
             wanted: Notify::new(),
+            finished: Notify::new(),
             health: LoopHealth::default(),
         }
     }
@@ -117,6 +119,7 @@ impl ReadBudgets {
     pub(crate) async fn of(&self, key: &RulesetKey, wait: Duration) -> Result<v1::EstimateReadsResponse, Status> {
         let deadline = Instant::now() + wait;
         loop {
+            let finished = self.finished.notified();
             let response = self.replica.view.read(|state| self.describe(state, key))?;
             let mut plans = response.corpora.iter().filter_map(|corpus| corpus.plan.as_ref());
             if !plans.any(|plan| plan.stage() == v1::ReadStage::Estimating && plan.error.is_empty()) {
@@ -126,7 +129,7 @@ impl ReadBudgets {
             if Instant::now() >= deadline {
                 return Ok(response);
             }
-            sleep(POLL_INTERVAL).await;
+            let _ = timeout(POLL_INTERVAL, finished).await;
         }
     }
 
@@ -198,6 +201,7 @@ impl ReadBudgets {
             }
         };
         self.lock().insert(hunt, progress);
+        self.finished.notify_waiters();
     }
 
     /// Estimates a hunt, and commits the plan if the hunt waits for it.

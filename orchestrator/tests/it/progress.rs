@@ -135,3 +135,22 @@ async fn progress_is_not_logged_and_returns_after_a_change_of_leader() {
     report(&worker, &[(leases[0], 31)]).await;
     wait_for_counts(&cluster, &[[200, 31, 310]; 2]).await;
 }
+
+#[tokio::test]
+async fn watch_reports_a_caught_up_hunt_before_its_interval_ends() {
+    let (cluster, channel) = start().await;
+    let mut worker = connect(&cluster, "w").await;
+    let leases = start_hunts(&channel, &mut worker, "default").await;
+    let request = v1::WatchHuntsRequest { interval_ms: 3_600_000, expedite_caught_up: true, ..Default::default() };
+    let mut watch = ScanClient::new(channel).watch_hunts(request).await.unwrap().into_inner();
+    let mut next = async || timeout(TIMEOUT, watch.message()).await.unwrap().unwrap().unwrap().hunts;
+    let ruleset_id = next().await[0].ruleset_id;
+
+    for (lease, request, pending) in [(leases[0], 3, 100), (leases[1], 4, 0)] {
+        let verdict = Some(v1::ruleset_result::Verdict::Done(v1::ScanDone::default()));
+        let results = vec![v1::RulesetResult { ruleset_id, to: 1, verdict }];
+        worker.send(Message::Settle(v1::Settle { request, lease, results, ..Default::default() })).await;
+        wait_for_counts(&cluster, &[[pending, 0, 0], [200, 0, 0]]).await;
+    }
+    assert_eq!(counts(&next().await), [[0, 0, 0], [200, 0, 0]], "other progress waits for the interval");
+}

@@ -1,11 +1,14 @@
 //! Computes the delta between two versions of a ruleset: the units to scan and the findings to reuse.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+};
 
 use serde::{Deserialize, Serialize};
 use types::{Digest, DisabledRules, RulesetArtifact, UnitSource};
 
-use crate::{Analyzer, Units, public_rule_names};
+use crate::{Analyzer, Units, excerpt::excerpt, public_rule_names};
 
 /// Maps a namespace and rule name to the unit that owns the rule's findings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -68,7 +71,7 @@ pub fn has_enabled_rules(artifact: &RulesetArtifact, disabled: &DisabledRules) -
 /// Plans the incremental rescan from ruleset version `from` to version `to`: the units to scan and the findings to
 /// reuse. Together they give the same findings as a full scan. If `from` is `None`, every unit is scanned.
 ///
-/// `to` must already have been validated. Only sources with new units are parsed.
+/// `to` must already have been validated. Only the text of new units is parsed.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
     Analyzer::default().program(to, from)
 }
@@ -86,28 +89,41 @@ impl Analyzer<'_> {
     }
 
     fn program_without(&self, to: &RulesetArtifact, from: Option<&RulesetArtifact>, disabled: &Disabled) -> Program {
-        let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
-        let must_run = |unit: &&UnitSource| {
-            rules_of(to, unit).any(|(namespace, rule)| {
-                !disabled.to.contains(namespace, rule)
-                    && (!old.contains(&unit.digest) || disabled.from.contains(namespace, rule))
-            })
-        };
-        let (new, others): (Vec<&UnitSource>, Vec<&UnitSource>) = to.units.iter().partition(must_run);
-        let mut units = Units::new(self, to, new.iter().copied());
-        units.disable(&disabled.to);
-        let rules = to.units.iter().flat_map(|unit| rules_of(to, unit));
-        let mut skipped = BTreeMap::<String, BTreeSet<String>>::new();
-        for (namespace, rule) in rules.filter(|(namespace, rule)| disabled.to.contains(namespace, rule)) {
-            skipped.entry(rule.to_owned()).or_default().insert(namespace.to_owned());
-        }
-        Program {
-            units,
-            owners: owners(to, new.into_iter(), &disabled.to),
-            carried: others.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
-            disabled: skipped,
-        }
+        let Ok(program) = program_using(to, from, disabled, |new| Ok::<_, Infallible>(Units::new(self, new)));
+        program
     }
+}
+
+/// Like [`program_without`], but parses no rules itself. `prepare` gets the units that must run, with only their text,
+/// and must return the result of [`Units::new`]. It is not called if there are no such units.
+pub fn program_using<E>(
+    to: &RulesetArtifact,
+    from: Option<&RulesetArtifact>,
+    disabled: &Disabled,
+    prepare: impl FnOnce(&RulesetArtifact) -> Result<Units, E>,
+) -> Result<Program, E> {
+    let old: BTreeSet<_> = from.iter().flat_map(|from| &from.units).map(|unit| unit.digest).collect();
+    let must_run = |unit: &&UnitSource| {
+        rules_of(to, unit).any(|(namespace, rule)| {
+            !disabled.to.contains(namespace, rule)
+                && (!old.contains(&unit.digest) || disabled.from.contains(namespace, rule))
+        })
+    };
+    let (new, others): (Vec<&UnitSource>, Vec<&UnitSource>) = to.units.iter().partition(must_run);
+    let mut units =
+        if new.is_empty() { Units::from_whole_sources(to.engine, Vec::new()) } else { prepare(&excerpt(to, &new))? };
+    units.disable(&disabled.to);
+    let rules = to.units.iter().flat_map(|unit| rules_of(to, unit));
+    let mut skipped = BTreeMap::<String, BTreeSet<String>>::new();
+    for (namespace, rule) in rules.filter(|(namespace, rule)| disabled.to.contains(namespace, rule)) {
+        skipped.entry(rule.to_owned()).or_default().insert(namespace.to_owned());
+    }
+    Ok(Program {
+        units,
+        owners: owners(to, new.into_iter(), &disabled.to),
+        carried: others.iter().map(|unit| unit.digest).filter(|digest| old.contains(digest)).collect(),
+        disabled: skipped,
+    })
 }
 
 /// Returns the namespace and name of each rule that `unit` reports.

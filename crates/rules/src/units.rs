@@ -44,7 +44,7 @@ pub struct Units {
     search_method: Option<SearchMethod>,
 }
 
-fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
+pub(crate) fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
     let mut by_source: BTreeMap<u32, Vec<&UnitSource>> = BTreeMap::new();
     units.for_each(|unit| by_source.entry(unit.source).or_default().push(unit));
     by_source
@@ -89,13 +89,9 @@ impl Unit {
 }
 
 impl Units {
-    /// Prepares the units in `wanted` for scanning, which includes deriving their preconditions.
-    pub(crate) fn new<'u>(
-        analyzer: &Analyzer<'_>,
-        artifact: &RulesetArtifact,
-        wanted: impl Iterator<Item = &'u UnitSource>,
-    ) -> Self {
-        let by_source = by_source(wanted);
+    /// Prepares the units of a valid artifact for scanning, which includes deriving their preconditions.
+    pub fn new(analyzer: &Analyzer<'_>, artifact: &RulesetArtifact) -> Self {
+        let by_source = by_source(artifact.units.iter());
         let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
         let (texts, key) = cache_key(&sources, &by_source);
         let engine = artifact.engine;
@@ -290,13 +286,11 @@ impl Units {
     pub fn sources_for<'u>(&self, units: impl IntoIterator<Item = &'u Unit>) -> Vec<RulesetSource> {
         let mut texts: BTreeMap<u32, Selection> = BTreeMap::new();
         for unit in units {
-            let wanted = texts.entry(unit.source).or_default();
-            wanted.is_whole |= unit.ranges.is_empty();
-            wanted.ranges.extend(&unit.ranges);
+            texts.entry(unit.source).or_default().add(&unit.ranges);
         }
         let text = |(index, wanted): (&u32, &Selection)| {
             let RulesetSource { namespace, text } = &self.sources[*index as usize];
-            let text = if wanted.is_whole { text.clone() } else { wanted.extract(text) };
+            let text = wanted.extract(text);
             let text = match self.disabled.is_empty() {
                 true => text,
                 false => silence(&text, |rule| self.disabled.contains(namespace, rule)).unwrap_or(text),
@@ -340,21 +334,37 @@ fn units_of(
 
 /// The parts of one source to compile.
 #[derive(Default)]
-struct Selection {
+pub(crate) struct Selection {
     is_whole: bool,
     /// Byte ranges of the units. They overlap where units share dependencies.
     ranges: BTreeSet<(u32, u32)>,
 }
 
 impl Selection {
-    fn extract(&self, text: &str) -> String {
+    /// Adds the ranges of a unit.
+    pub(crate) fn add(&mut self, ranges: &[(u32, u32)]) {
+        self.is_whole |= ranges.is_empty();
+        self.ranges.extend(ranges);
+    }
+
+    /// Returns the selected ranges, merged and sorted. As in a unit, an empty list means the whole source.
+    pub(crate) fn pieces(&self) -> Vec<(u32, u32)> {
         let mut merged: Vec<(u32, u32)> = Vec::new();
-        for &(start, end) in &self.ranges {
+        for &(start, end) in self.ranges.iter().filter(|_| !self.is_whole) {
             match merged.last_mut() {
                 Some(last) if start <= last.1 => last.1 = last.1.max(end),
                 _ => merged.push((start, end)),
             }
         }
+        merged
+    }
+
+    /// Returns the selected pieces of `text`, joined with line feeds.
+    pub(crate) fn extract(&self, text: &str) -> String {
+        if self.is_whole {
+            return text.to_owned();
+        }
+        let merged = self.pieces();
         let pieces: Vec<_> = merged.iter().map(|(start, end)| &text[*start as usize..*end as usize]).collect();
         pieces.join("\n")
     }

@@ -3,13 +3,14 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
-use rules::{Disabled, Program};
+use rules::{Analyzer, Disabled, Program, Units};
 use types::{Engine, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::compiler::{self, Error, Limits};
 
 pub(crate) const SPLIT: &str = "split";
 pub(crate) const PROGRAM: &str = "program";
+pub(crate) const UNITS: &str = "units";
 
 /// Maximum number of units in a ruleset. Their digests must fit into one Raft log entry, and take 20 MB at this limit.
 /// Splitting yields at most 500,000 units of single rules, so only a huge number of sources can exceed it.
@@ -32,7 +33,10 @@ pub fn program(
     disabled: &Disabled,
     limits: Limits,
 ) -> Result<Program, Error> {
-    // The sources of the old version are needed only for YARA-X.
+    if to.engine == Engine::Libyara {
+        return rules::program_using(to, from, disabled, |new| compiler::call_limited(UNITS, new, limits));
+    }
+    // YARA-X's search method depends on all sources of a version.
     let from = from.map(|from| {
         let sources = if from.engine == Engine::YaraX { &from.sources[..] } else { &[] };
         (from.engine, sources, &from.units)
@@ -50,6 +54,10 @@ pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
         return Err(format!("the ruleset has more than {MAX_UNITS} units; divide it into several rulesets"));
     }
     Ok(artifact)
+}
+
+pub(crate) fn serve_units(artifact: RulesetArtifact) -> Units {
+    Units::new(&Analyzer::default(), &artifact)
 }
 
 type OldVersion = (Engine, Vec<RulesetSource>, Vec<UnitSource>);

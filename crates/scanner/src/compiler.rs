@@ -299,6 +299,7 @@ fn dispatch(operation: &str) -> ExitCode {
         STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
         analysis::SPLIT => respond(analysis::serve_split),
         analysis::PROGRAM => respond(analysis::serve_program),
+        analysis::UNITS => respond(analysis::serve_units),
         document::READ => respond(document::serve_read),
         document::OPEN_LIST => respond(document::serve_open_list),
         _ => ExitCode::FAILURE,

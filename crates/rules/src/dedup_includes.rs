@@ -6,11 +6,12 @@ use types::{Digest, Engine, RulesetArtifact, UnitSource};
 
 use crate::{
     Analyzer, Definition, LoadedSource, Origin,
+    analyzer::Text,
     lexer::{Lexer, rule_name_spans},
-    split_for, substitute_variables,
+    substitute_variables,
 };
 
-/// Like [`split_for`], but keeps only one copy of a rule that several sources include. Also applies
+/// Like [`crate::split_for`], but keeps only one copy of a rule that several sources include. Also applies
 /// [`substitute_variables`], and returns the names of unused variables.
 ///
 /// The first source in namespace order keeps the rule. Another source keeps its copy only if the rule behaves
@@ -66,16 +67,24 @@ impl Analyzer<'_> {
     }
 }
 
-/// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split_for`].
+/// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`crate::split_for`].
 ///
 /// A client could hide findings by omitting a unit, pointing it at another rule's text, or reusing a digest from an
 /// older ruleset version. The only omissions that are preserved are duplicates, which [`split_loaded`] removes on
 /// purpose.
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
+    recompute_units_with(&Analyzer::default(), artifact)
+}
+
+/// Like [`recompute_units`], but parses only the rules that the analyzer's cache lacks. Looks up every rule there.
+#[must_use]
+pub fn recompute_units_with(analyzer: &Analyzer<'_>, artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
-    let mut artifact =
-        RulesetArtifact { extensions: artifact.extensions, ..split_for(artifact.engine, artifact.sources) };
+    let RulesetArtifact { engine, mut sources, extensions, .. } = artifact;
+    sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
+    let units = analyzer.split_sorted(engine, &sources, &Text::of_sources(&sources).0);
+    let mut artifact = RulesetArtifact { extensions, ..RulesetArtifact::new(engine, sources, units) };
     if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
         return artifact;
     }

@@ -3,12 +3,17 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
+mod memo;
+
 use rules::{Analyzer, Disabled, Program, Units};
-use types::{Engine, RulesetArtifact, RulesetSource, UnitSource};
+use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
 use crate::compiler::{self, Error, Limits};
+use memo::Memo;
+pub use memo::SplitCache;
 
 pub(crate) const SPLIT: &str = "split";
+pub(crate) const RECOMPUTE: &str = "recompute";
 pub(crate) const PROGRAM: &str = "program";
 pub(crate) const UNITS: &str = "units";
 
@@ -20,9 +25,49 @@ const MAX_UNITS: usize = 600_000;
 ///
 /// Returns the valid artifact, or the reason why it cannot be used.
 pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, String>, Error> {
+    Ok(split_with(json, &Memo::default(), limits)?.map(|(artifact, _)| artifact))
+}
+
+/// A result with the memo for the next version, or the reason why the artifact cannot be used.
+type Split<T> = Result<(T, Memo), String>;
+
+fn split_with(json: &[u8], memo: &Memo, limits: Limits) -> Result<Split<RulesetArtifact>, Error> {
     match str::from_utf8(json) {
-        Ok(json) => compiler::call_limited(SPLIT, &json, limits),
+        Ok(json) => compiler::call_limited(SPLIT, &(json, memo), limits),
         Err(error) => Ok(Err(unparsable(&error))),
+    }
+}
+
+impl SplitCache {
+    /// Like [`split`], but parses only the rules that the last split of `ruleset` did not have.
+    pub fn split(
+        &self,
+        ruleset: &RulesetKey,
+        json: &[u8],
+        limits: Limits,
+    ) -> Result<Result<RulesetArtifact, String>, Error> {
+        Ok(split_with(json, &self.get(ruleset), limits)?.map(|(artifact, memo)| {
+            self.insert(ruleset, memo);
+            artifact
+        }))
+    }
+
+    /// Like [`Self::split`], for an artifact that is already decoded.
+    pub fn recompute(
+        &self,
+        ruleset: &RulesetKey,
+        mut artifact: RulesetArtifact,
+        limits: Limits,
+    ) -> Result<Result<RulesetArtifact, String>, Error> {
+        let split: Split<Vec<UnitSource>> = compiler::call_limited(RECOMPUTE, &(&artifact, self.get(ruleset)), limits)?;
+        Ok(split.and_then(|(units, memo)| {
+            // The new units refer to the sources in this order.
+            artifact.sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
+            artifact.units = units;
+            artifact.validate().map_err(|error| error.to_string())?;
+            self.insert(ruleset, memo);
+            Ok(artifact)
+        }))
     }
 }
 
@@ -44,16 +89,24 @@ pub fn program(
     compiler::call_limited(PROGRAM, &(to, from, disabled), limits)
 }
 
-pub(crate) fn serve_split(json: String) -> Result<RulesetArtifact, String> {
+pub(crate) fn serve_split((json, memo): (String, Memo)) -> Split<RulesetArtifact> {
     let artifact: RulesetArtifact = serde_json::from_str(&json).map_err(|error| unparsable(&error))?;
     drop(json);
+    recompute(artifact, &memo)
+}
+
+pub(crate) fn serve_recompute((artifact, memo): (RulesetArtifact, Memo)) -> Split<Vec<UnitSource>> {
+    recompute(artifact, &memo).map(|(artifact, memo)| (artifact.units, memo))
+}
+
+fn recompute(artifact: RulesetArtifact, memo: &Memo) -> Split<RulesetArtifact> {
     artifact.validate().map_err(|error| error.to_string())?;
-    let artifact = rules::recompute_units(artifact);
+    let (artifact, memo) = memo.run(|analyzer| rules::recompute_units_with(analyzer, artifact));
     artifact.validate().map_err(|error| error.to_string())?;
     if artifact.units.len() > MAX_UNITS {
         return Err(format!("the ruleset has more than {MAX_UNITS} units; divide it into several rulesets"));
     }
-    Ok(artifact)
+    Ok((artifact, memo))
 }
 
 pub(crate) fn serve_units(artifact: RulesetArtifact) -> Units {

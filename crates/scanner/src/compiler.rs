@@ -298,6 +298,7 @@ fn dispatch(operation: &str) -> ExitCode {
         MESSAGES => respond(compile_messages),
         STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
         analysis::SPLIT => respond(analysis::serve_split),
+        analysis::RECOMPUTE => respond(analysis::serve_recompute),
         analysis::PROGRAM => respond(analysis::serve_program),
         analysis::UNITS => respond(analysis::serve_units),
         document::READ => respond(document::serve_read),

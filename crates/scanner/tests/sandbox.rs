@@ -169,6 +169,11 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
         analysis::program(&new, Some(&old), &rules::Disabled::default(), limits).unwrap(),
         rules::program(&new, Some(&old))
     );
+    let cache = analysis::SplitCache::default();
+    let key = types::RulesetKey { tenant: types::Tenant::default(), name: "rules".parse().unwrap() };
+    assert_eq!(cache.recompute(&key, old.clone(), limits).unwrap(), Ok(old));
+    assert_eq!(cache.split(&key, &json, limits).unwrap(), Ok(new.clone()));
+    assert_eq!(cache.recompute(&key, forged.clone(), limits).unwrap(), Ok(new));
     assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
 
     forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);

@@ -15,7 +15,8 @@ use store::{Store, keys};
 use tokio::sync::{Mutex, RwLock};
 use tonic::Status;
 use types::{
-    CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, SkippedSource, Tenant, Timestamp, UnitSource,
+    CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, RulesetKey, SkippedSource, Tenant, Timestamp,
+    UnitSource,
 };
 
 use crate::{
@@ -65,7 +66,12 @@ impl Artifacts {
 
     /// Parses an artifact that `tenant` sent, and recomputes its units from the sources.
     pub(crate) async fn parse_and_recompute(&self, tenant: &Tenant, json: Bytes) -> Result<RulesetArtifact, Status> {
-        self.splitter.split(tenant, json).await
+        self.splitter.split(tenant, None, json).await
+    }
+
+    /// Like [`Self::parse_and_recompute`], but reuses this member's work on the ruleset's previous version.
+    pub(crate) async fn parse_version(&self, key: &RulesetKey, json: Bytes) -> Result<RulesetArtifact, Status> {
+        self.splitter.split(&key.tenant, Some(&key.name), json).await
     }
 
     /// Stores a pushed ruleset and returns it.
@@ -99,7 +105,7 @@ impl Artifacts {
             match blocking(move || read(&json).map(|received| (received.digest(), received))).await? {
                 Ok((stored_digest, received)) if stored_digest == digest => {
                     let recomputed =
-                        if received == sent { sent.clone() } else { self.splitter.split(tenant, stored).await? };
+                        if received == sent { sent.clone() } else { self.splitter.split(tenant, None, stored).await? };
                     let recomputed = RulesetArtifact { extensions: sent.extensions.clone(), ..recomputed };
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
                     if received == recomputed && self.replica.view.read(|state| is_referenced(state, digest)) {

@@ -7,12 +7,12 @@ use std::{
 
 use bytes::Bytes;
 use scanner::{
-    analysis,
+    analysis::{self, SplitCache},
     compiler::{Error, Limits},
 };
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
-use types::{RulesetArtifact, Tenant};
+use types::{Name, RulesetArtifact, RulesetKey, Tenant};
 
 /// Maximum number of concurrent processes. A tenant runs one at a time, so it cannot occupy them all.
 const MAX_PROCESSES: usize = 2;
@@ -23,24 +23,36 @@ pub(crate) struct Splitter {
     processes: Arc<Semaphore>,
     /// A lock for each tenant that has a split in progress.
     turns: std::sync::Mutex<BTreeMap<Tenant, Weak<Mutex<()>>>>,
+    cache: Arc<SplitCache>,
 }
 
 impl Default for Splitter {
     fn default() -> Self {
-        Self { processes: Arc::new(Semaphore::new(MAX_PROCESSES)), turns: Default::default() }
+        Self { processes: Arc::new(Semaphore::new(MAX_PROCESSES)), turns: Default::default(), cache: Arc::default() }
     }
 }
 
 impl Splitter {
     /// Decodes an artifact and recomputes its units from the sources. Fails with `INVALID_ARGUMENT` if the artifact is
-    /// invalid, or if splitting it exceeds a limit.
-    pub(crate) async fn split(&self, tenant: &Tenant, json: Bytes) -> Result<RulesetArtifact, Status> {
+    /// invalid, or if splitting it exceeds a limit. With the name of a `ruleset`, its unchanged rules are not parsed.
+    pub(crate) async fn split(
+        &self,
+        tenant: &Tenant,
+        ruleset: Option<&Name>,
+        json: Bytes,
+    ) -> Result<RulesetArtifact, Status> {
         let turn = self.turn(tenant).lock_owned().await;
         let process = Arc::clone(&self.processes).acquire_owned().await;
+        let key = ruleset.map(|name| RulesetKey { tenant: tenant.clone(), name: name.clone() });
+        let cache = Arc::clone(&self.cache);
         let split = tokio::task::spawn_blocking(move || {
             let _held = (turn, process); // the process continues even if the client disconnects
             let limits = limits(json.len(), service::memory::limit());
-            analysis::split(&json, limits).map_err(|error| status(&error, limits))?.map_err(Status::invalid_argument)
+            let split = match key {
+                Some(key) => cache.split(&key, &json, limits),
+                None => analysis::split(&json, limits),
+            };
+            split.map_err(|error| status(&error, limits))?.map_err(Status::invalid_argument)
         });
         split.await.map_err(|error| Status::internal(error.to_string()))?
     }

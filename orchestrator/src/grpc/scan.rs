@@ -354,7 +354,7 @@ impl Service {
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
         self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
-        let sent = self.0.artifacts.parse_and_recompute(&key.tenant, Bytes::from(artifact)).await?;
+        let sent = self.0.artifacts.parse_version(&key, Bytes::from(artifact)).await?;
         let (digest, engine) = (sent.digest(), sent.engine);
         if !allow_engine_change {
             self.0.replica.view.read(|state| ruleset::check_engine(state, &key, engine))?;

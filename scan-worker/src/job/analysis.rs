@@ -4,10 +4,10 @@
 
 use rules::{Disabled, Program};
 use scanner::{
-    analysis,
+    analysis::{self, SplitCache},
     compiler::{self, Limits},
 };
-use types::RulesetArtifact;
+use types::{RulesetArtifact, RulesetKey};
 
 /// Factor by which a worker's time limit exceeds the leader's, because scanners keep a worker's cores busy.
 const TIME_FACTOR: u32 = 4;
@@ -36,6 +36,19 @@ pub(super) fn split(json: &[u8]) -> Result<RulesetArtifact, Error> {
         return serde_json::from_slice(json).map(rules::recompute_units).map_err(|it| Error::Invalid(it.to_string()));
     }
     analysis::split(json, limits(json.len()))?.map_err(Error::Invalid)
+}
+
+/// Recomputes the units of a version of `ruleset`, without parsing the rules that `cache` has.
+pub(super) fn recompute(
+    cache: &SplitCache,
+    ruleset: &RulesetKey,
+    artifact: RulesetArtifact,
+) -> Result<RulesetArtifact, Error> {
+    if cfg!(test) {
+        return Ok(rules::recompute_units(artifact));
+    }
+    let limits = limits(artifact.source_bytes());
+    cache.recompute(ruleset, artifact, limits)?.map_err(Error::Invalid)
 }
 
 /// Plans the scan from version `from` to version `to`; see [`rules::program_without`].

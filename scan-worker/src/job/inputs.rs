@@ -6,6 +6,7 @@ use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use futures::{StreamExt as _, stream};
 use objects::Loss;
+use scanner::analysis::SplitCache;
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
 use tracing::warn;
@@ -122,12 +123,21 @@ pub struct Inputs {
     /// Like `build_lock`, for reading a ruleset and splitting it into units.
     read_lock: tokio::sync::Mutex<()>,
     disk_cache: RulesetDiskCache,
+    splits: Arc<SplitCache>,
 }
 
 impl Inputs {
     pub fn new(store: Store, disk_cache: RulesetDiskCache) -> Self {
         let (artifacts, parts) = (Cache::new(ARTIFACTS_BYTES), Cache::new(PARTS_BYTES));
-        Self { store, artifacts, parts, build_lock: Default::default(), read_lock: Default::default(), disk_cache }
+        Self {
+            store,
+            artifacts,
+            parts,
+            build_lock: Default::default(),
+            read_lock: Default::default(),
+            disk_cache,
+            splits: Arc::default(),
+        }
     }
 
     pub fn store(&self) -> &Store {
@@ -338,7 +348,14 @@ impl Inputs {
         }
         let bytes = self.store.get_optional(&keys::ruleset(&digest)).await?.ok_or(Error::RulesetMissing { digest })?;
         let weight = bytes.len();
-        let artifact = spawn_blocking(move || read_artifact(digest, &bytes)).await??;
+        let (splits, key) = (Arc::clone(&self.splits), target.key.clone());
+        let read = move || {
+            let artifact = read_artifact(digest, &bytes)?;
+            drop(bytes);
+            // The digest covers only the sources, so the units supplied by the client cannot be trusted.
+            analysis::recompute(&splits, &key, artifact).map_err(|source| Error::Analysis { digest, source })
+        };
+        let artifact = spawn_blocking(read).await??;
         Ok(self.artifacts.insert(digest, user(target), weight, artifact))
     }
 }
@@ -354,9 +371,7 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
     if artifact.digest() != digest {
         return Err(Error::RulesetDigest { digest });
     }
-    // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-    drop(artifact);
-    analysis::split(bytes).map_err(|source| Error::Analysis { digest, source })
+    Ok(artifact)
 }
 
 #[cfg(test)]

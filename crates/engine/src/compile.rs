@@ -184,6 +184,17 @@ fn compile_new<'p>(
 }
 
 fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, LazyExternals), String> {
+    let (compiler, lazy_externals) = add_parts(parts)?;
+    Ok((finish(compiler)?, lazy_externals))
+}
+
+/// Returns whether libyara accepts `sources`. Does not build the automaton that a scan would need.
+pub(crate) fn accepts(sources: &[RulesetSource]) -> bool {
+    let part = Part { name: "", sources };
+    sources.iter().try_for_each(reject_unsafe).is_ok() && add_parts([(0, &part)].into_iter()).is_ok()
+}
+
+fn add_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Compiler, LazyExternals), String> {
     let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
     let mut lazy_externals = LazyExternals::default();
     for (index, part) in parts {
@@ -201,7 +212,7 @@ fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Resu
                 .map_err(|error| format!("{}: {}", source.namespace, first_error(&error)))?;
         }
     }
-    Ok((finish(compiler)?, lazy_externals))
+    Ok((compiler, lazy_externals))
 }
 
 /// Rejects rule text that would make the `yara` crate abort the process.

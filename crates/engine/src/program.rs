@@ -108,11 +108,15 @@ pub struct Program {
 }
 
 impl Program {
-    /// Compiles all parts; see [`compile()`].
+    /// Compiles the parts; see [`compile()`]. Those that are [known to compile](Units::is_checked) are treated as by
+    /// [`Program::lazy`].
     pub fn new(parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
-        let compiled = compile_all(&parts)?;
+        let is_needed = |part: &ProgramPart| mode == PrefilterMode::Off || !part.units.is_checked();
+        let compiled = compile_all(&parts, is_needed)?;
         let program = Self::uncompiled(parts, mode);
-        program.full.compile_once(|| Some(compiled));
+        if program.parts.iter().all(is_needed) {
+            program.full.compile_once(|| Some(compiled));
+        }
         Ok(program)
     }
 
@@ -174,7 +178,7 @@ impl Program {
     /// Compiles the full program, unless that has been tried before.
     pub(crate) fn compile_full(&self) {
         // After a failure, small programs still give the results of the units that do compile.
-        self.full.compile_once(|| compile_all(&self.parts).ok());
+        self.full.compile_once(|| compile_all(&self.parts, |_| true).ok());
     }
 
     /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see
@@ -389,12 +393,12 @@ fn estimate_compile_time(parts: &[ProgramPart], bytes: fn(&Units) -> usize) -> D
     time(Engine::Libyara) + time(Engine::YaraX)
 }
 
-/// Compiles all units, in one program per engine.
-fn compile_all(parts: &[ProgramPart]) -> Result<AllUnits, CompileFailure> {
+/// Compiles all units of the needed parts, in one program per engine.
+fn compile_all(parts: &[ProgramPart], is_needed: impl Fn(&ProgramPart) -> bool) -> Result<AllUnits, CompileFailure> {
     let (mut all, mut failures) = (AllUnits::default(), Vec::<PartFailure>::new());
     for engine in Engine::ALL {
-        let is_own = |part: &ProgramPart| part.units.engine() == engine;
-        // The other engine's parts stay in the list without sources, so that every part keeps its index.
+        let is_own = |part: &ProgramPart| part.units.engine() == engine && is_needed(part);
+        // The other parts stay in the list without sources, so that every part keeps its index.
         let texts = parts.iter().map(|part| part.units.sources_for(part.units.iter().filter(|_| is_own(part))));
         let texts: Vec<_> = texts.collect();
         if texts.iter().all(Vec::is_empty) {

@@ -42,6 +42,9 @@ pub struct Units {
     /// See [`Units::search_method`].
     #[serde(default)]
     search_method: Option<SearchMethod>,
+    /// See [`Units::is_checked`].
+    #[serde(default)]
+    is_checked: bool,
 }
 
 pub(crate) fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
@@ -104,15 +107,7 @@ impl Units {
             }
             analyzed
         });
-        Self {
-            sources,
-            units,
-            literals,
-            unfiltered: BTreeSet::new(),
-            search_method: None,
-            disabled: DisabledRules::default(),
-            engine,
-        }
+        Self { sources, units, literals, engine, ..Self::default() }
     }
 
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
@@ -155,15 +150,22 @@ impl Units {
             ranges: Vec::new(),
         };
         let units = sources.iter().zip(0..).map(unit).collect();
-        Self {
-            sources,
-            units,
-            literals: Vec::new(),
-            unfiltered: BTreeSet::new(),
-            search_method: None,
-            disabled: DisabledRules::default(),
-            engine,
-        }
+        Self { sources, units, engine, ..Self::default() }
+    }
+
+    /// Returns the units of a valid artifact without parsing them. They have no preconditions, and none is private.
+    pub fn unanalyzed(artifact: RulesetArtifact) -> Self {
+        let unit = |UnitSource { digest, source, rules, ranges, file_types: _ }| Unit {
+            digest,
+            rules,
+            precondition: Precondition::Always,
+            is_private: false,
+            source,
+            ranges,
+        };
+        let mut units: Vec<Unit> = artifact.units.into_iter().map(unit).collect();
+        units.sort_by_key(|unit| (unit.source, unit.ranges.last().copied()));
+        Self { sources: artifact.sources, units, engine: artifact.engine, ..Self::default() }
     }
 
     /// Keeps the `disabled` rules from reporting hits, and from running unless an enabled rule depends on them.
@@ -192,6 +194,15 @@ impl Units {
 
     pub fn set_search_method(&mut self, method: SearchMethod) {
         self.search_method = Some(method);
+    }
+
+    /// Returns whether the units are known to compile, so that a scanner need compile only those that it runs.
+    pub fn is_checked(&self) -> bool {
+        self.is_checked
+    }
+
+    pub fn set_checked(&mut self, is_checked: bool) {
+        self.is_checked = is_checked;
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Unit> {

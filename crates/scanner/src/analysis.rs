@@ -5,6 +5,8 @@
 
 mod memo;
 
+use std::{ops::Range, thread, time::Duration};
+
 use rules::{Analyzer, Disabled, Program, Units};
 use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
@@ -16,6 +18,13 @@ pub(crate) const SPLIT: &str = "split";
 pub(crate) const RECOMPUTE: &str = "recompute";
 pub(crate) const PROGRAM: &str = "program";
 pub(crate) const UNITS: &str = "units";
+pub(crate) const CHECK_UNITS: &str = "check-units";
+
+/// Sizes of the rule text that is checked in advance. Less is not worth a process. More may exceed a scanner's memory,
+/// which must show when the rules are loaded.
+const CHECKED_BYTES: Range<usize> = (256 << 10)..(16 << 20);
+/// Time after which the check is left to the scanners.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of units in a ruleset. Their digests must fit into one Raft log entry, and take 20 MB at this limit.
 /// Splitting yields at most 500,000 units of single rules, so only a huge number of sources can exceed it.
@@ -89,6 +98,33 @@ pub fn program(
     compiler::call_limited(PROGRAM, &(to, from, disabled), limits)
 }
 
+/// Like [`program`], but also tries to confirm that the units compile; see [`Units::is_checked`].
+pub fn checked_program(
+    to: &RulesetArtifact,
+    from: Option<&RulesetArtifact>,
+    disabled: &Disabled,
+    limits: Limits,
+) -> Result<Program, Error> {
+    match to.engine {
+        Engine::Libyara => rules::program_using(to, from, disabled, |new| checked_units(new, limits)),
+        Engine::YaraX => program(to, from, disabled, limits),
+    }
+}
+
+/// Runs libyara in a process of its own, so that it can neither crash nor alter the analysis.
+fn checked_units(artifact: &RulesetArtifact, limits: Limits) -> Result<Units, Error> {
+    let check = || {
+        CHECKED_BYTES.contains(&artifact.source_bytes())
+            && compiler::call_limited(CHECK_UNITS, artifact, Limits { time: CHECK_TIMEOUT, ..limits }).unwrap_or(false)
+    };
+    thread::scope(|scope| {
+        let check = scope.spawn(check);
+        let mut units: Units = compiler::call_limited(UNITS, artifact, limits)?;
+        units.set_checked(check.join().unwrap_or(false));
+        Ok(units)
+    })
+}
+
 pub(crate) fn serve_split((json, memo): (String, Memo)) -> Split<RulesetArtifact> {
     let artifact: RulesetArtifact = serde_json::from_str(&json).map_err(|error| unparsable(&error))?;
     drop(json);
@@ -111,6 +147,10 @@ fn recompute(artifact: RulesetArtifact, memo: &Memo) -> Split<RulesetArtifact> {
 
 pub(crate) fn serve_units(artifact: RulesetArtifact) -> Units {
     Units::new(&Analyzer::default(), &artifact)
+}
+
+pub(crate) fn serve_check_units(artifact: RulesetArtifact) -> bool {
+    engine::check_units(&Units::unanalyzed(artifact))
 }
 
 type OldVersion = (Engine, Vec<RulesetSource>, Vec<UnitSource>);

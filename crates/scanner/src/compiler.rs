@@ -301,6 +301,7 @@ fn dispatch(operation: &str) -> ExitCode {
         analysis::RECOMPUTE => respond(analysis::serve_recompute),
         analysis::PROGRAM => respond(analysis::serve_program),
         analysis::UNITS => respond(analysis::serve_units),
+        analysis::CHECK_UNITS => respond(analysis::serve_check_units),
         document::READ => respond(document::serve_read),
         document::OPEN_LIST => respond(document::serve_open_list),
         _ => ExitCode::FAILURE,

@@ -176,6 +176,12 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     assert_eq!(cache.recompute(&key, forged.clone(), limits).unwrap(), Ok(new));
     assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
 
+    for (condition, is_valid) in [("true", true), ("undeclared", false)] {
+        let large = artifact(format!("{first} rule b {{ condition: {condition} }} // {}", "x".repeat(300_000)));
+        let program = analysis::checked_program(&large, None, &rules::Disabled::default(), limits).unwrap();
+        assert_eq!((program.units.len(), program.units.is_checked()), (2, is_valid));
+    }
+
     forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);
     let json = serde_json::to_vec(&forged).unwrap();
     let timed_out = analysis::split(&json, Limits { time: Duration::ZERO, ..limits });

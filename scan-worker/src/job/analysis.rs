@@ -60,7 +60,7 @@ pub(super) fn program(
     if cfg!(test) {
         return Ok(engine::with_search_method(to, from.cloned(), |from| rules::program_without(to, from, disabled)));
     }
-    Ok(analysis::program(to, from, disabled, limits(to.source_bytes()))?)
+    Ok(analysis::checked_program(to, from, disabled, limits(to.source_bytes()))?)
 }
 
 fn limits(bytes: usize) -> Limits {

@@ -82,3 +82,34 @@ fn first_small_files_get_the_same_candidates_as_later_ones() {
         assert_eq!((hits.len(), scanner.last_candidates()), (2, &[17, 2007][..]));
     }
 }
+
+#[test]
+fn units_are_confirmed_only_if_they_compile_together() {
+    for (text, is_valid) in [
+        ("import \"pe\" rule a1 { condition: pe.is_pe } rule b { condition: any of (a*) and filename == \"x\" }", true),
+        ("rule a { condition: true } rule b { condition: undeclared }", false),
+        ("rule a { condition: true } rule a { condition: false }", false),
+        ("rule a { condition: pe.is_pe } import \"pe\"", false),
+        ("rule a { condition: filename == \"x\" } rule filename { condition: true }", false),
+    ] {
+        let units = Units::unanalyzed(rules::split(vec![source("n", text)]));
+        assert_eq!(engine::check_units(&units), is_valid, "{text}");
+        assert_eq!(lazy(units, PrefilterMode::Off).is_ok(), is_valid, "{text}");
+    }
+}
+
+#[test]
+fn only_unchecked_parts_are_compiled_in_advance() {
+    let part = |condition: &str, is_checked: bool| {
+        let mut units = units(&format!("rule r {{ condition: {condition} }}"));
+        units.set_checked(is_checked);
+        ProgramPart { name: "rules".to_owned(), units: Arc::new(units) }
+    };
+    let mode = PrefilterMode::On { check_every: 1 };
+    let failure = Program::new(vec![part("undeclared", true), part("undeclared", false)], mode).unwrap_err();
+    assert_eq!(failure.parts.iter().map(|it| it.part).collect::<Vec<_>>(), [1]);
+    for mode in [mode, PrefilterMode::Off] {
+        let program = Program::new(vec![part("true", true), part("true", false)], mode).unwrap();
+        assert_eq!(program_hits(&program, b"x").iter().map(|hit| hit.part).collect::<Vec<_>>(), [0, 1]);
+    }
+}

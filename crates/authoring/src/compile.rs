@@ -60,7 +60,7 @@ impl CompileErrors {
     }
 }
 
-impl Compiled {
+impl<P> Compiled<P> {
     pub fn rule_count(&self) -> usize {
         self.artifact.units.iter().map(|unit| unit.rules.len()).sum()
     }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use rules::{LoadedSource, Problem, Severity, Unit, Units};
-use types::FileKind;
+use rules::{Analyzer, Literal, LoadedSource, Problem, Severity, Unit, Units};
+use types::{FileKind, RulesetArtifact};
 
 use crate::Compiled;
 
@@ -14,12 +14,16 @@ const HINT: &str =
 /// Returns a phrase that describes which files `unit` runs on despite the prefilter, such as "nearly every ELF file".
 /// Returns `None` if the unit's precondition is selective.
 pub fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
+    files_passing(unit, units.literals())
+}
+
+fn files_passing(unit: &Unit, literals: &[Literal]) -> Option<&'static str> {
     // Private rules run only with the rules that reference them.
     if unit.is_private {
         return None;
     }
     use FileKind::{Elf, Other, Pe};
-    match prefilter::weak_kinds(&unit.precondition, units.literals())[..] {
+    match prefilter::weak_kinds(&unit.precondition, literals)[..] {
         [] => None,
         [Elf] => Some("nearly every ELF file"),
         [Pe] => Some("nearly every Windows program"),
@@ -32,9 +36,10 @@ pub fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
 }
 
 /// Returns the names of the weak rules, in source order.
-pub fn names(units: &Units) -> Vec<&str> {
-    let weak = units.iter().filter(|unit| runs_on(units, unit).is_some());
-    weak.flat_map(|unit| &unit.rules).map(String::as_str).collect()
+pub fn names(analyzer: &Analyzer<'_>, artifact: &RulesetArtifact) -> Vec<String> {
+    // The prefilter's statistics can change between releases.
+    const TEST: &str = concat!("weak in ", env!("CARGO_PKG_VERSION"));
+    analyzer.select_rules(artifact, TEST, |unit, literals| files_passing(unit, literals).is_some())
 }
 
 /// Returns a warning at the header of each weak rule, up to [`rules::MAX_PROBLEMS`] warnings.

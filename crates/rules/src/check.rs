@@ -12,10 +12,9 @@ use serde::{Deserialize, Serialize};
 use types::Digest;
 
 use crate::{
-    Analyzer, MAX_PROBLEMS, MAX_SET_MEMBERS, SyntaxProblem,
+    Analyzer, MAX_SET_MEMBERS, SyntaxProblem,
     analyzer::Text,
     index::{IndexedRule, SourceIndex},
-    parallel,
 };
 
 /// Target size of an excerpt. Large enough to amortize starting a compiler, which costs about as much as compiling 2 KB
@@ -72,8 +71,7 @@ impl Analyzer<'_> {
         let key = Digest::of_parts(texts.iter().map(|text| &text.digest.as_bytes()[..]));
         let cached = self.memo.get::<Vec<Vec<SyntaxProblem>>>(ALL_LINTS, &key);
         let lints = cached.filter(|all| all.len() == texts.len()).unwrap_or_else(|| {
-            let lints: Vec<Vec<SyntaxProblem>> =
-                parallel::map(&texts, |text| crate::lints(text.text).into_iter().take(MAX_PROBLEMS).collect());
+            let lints = self.lints(&texts);
             self.memo.insert(ALL_LINTS, &key, &lints);
             lints
         });

@@ -1,6 +1,7 @@
 //! Prepares units for scanning. Provides each unit's precondition and the text to compile for it.
 
 mod encoded;
+mod select;
 
 pub use encoded::{DecodedUnits, EncodedUnits};
 

@@ -245,12 +245,12 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     let started = tokio::time::Instant::now();
-    let compiled = compile::compile(path, options, ctx.out.is_json())?;
+    let compiled = compile::compile_with(path, options, ctx.out.is_json(), authoring::weak::names)?;
     let (rules, sources) = (compiled.rule_count(), compiled.source_count());
-    let Compiled { artifact, program, skipped, unused, .. } = compiled;
+    let Compiled { artifact, program: weak_rules, skipped, unused, .. } = compiled;
     let quoted_path = shell_quote(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
     let explain_command = format!("dragnet rules explain --rules {quoted_path}{}", options.to_shell_args());
-    weak::warn(&program.units, path, &explain_command, ctx.out.is_json())?;
+    weak::warn(&weak_rules, path, &explain_command, ctx.out.is_json())?;
     warn_unused(&unused);
     if ctx.out.is_json() {
         return ctx.out.value(&serde_json::json!({
@@ -359,12 +359,12 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         None => current_engine(&ctx.cluster, &name).await,
     };
     options.engine = lookup.as_ref().ok().copied().flatten();
-    let Compiled { artifact, program, skipped, unused, .. } = compile::compile(&path, &options, ctx.out.is_json())
-        .inspect_err(|error| {
-            if lookup.is_err() && error.is::<AlreadyReported>() && !ctx.out.is_json() {
-                notify("note: failed to get the ruleset's engine from the cluster, so libyara checked the rules");
-            }
-        })?;
+    let compiled = compile::compile_with(&path, &options, ctx.out.is_json(), authoring::weak::names);
+    let Compiled { artifact, program: weak_rules, skipped, unused, .. } = compiled.inspect_err(|error| {
+        if lookup.is_err() && error.is::<AlreadyReported>() && !ctx.out.is_json() {
+            notify("note: failed to get the ruleset's engine from the cluster, so libyara checked the rules");
+        }
+    })?;
     // Checked only now, so that errors in the rules are reported even if the cluster is unreachable.
     lookup?;
     warn_unused(&unused);
@@ -373,12 +373,10 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
     let stopped = stopped::find(&ctx.cluster, &name, before, &artifact, &skipped).await;
     let pushed = if selective_first {
-        let (cluster, units) = (&ctx.cluster, &program.units);
         let push = selective::TwoStepPush {
-            cluster,
+            cluster: &ctx.cluster,
             name: &name,
             artifact: &artifact,
-            units,
             corpora: &corpora,
             priority,
             allow_engine_change,
@@ -388,7 +386,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_engine_change).await?
     };
     stopped::warn(&stopped);
-    weak::warn(&program.units, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
+    weak::warn(&weak_rules, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {
         notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));

@@ -12,7 +12,6 @@ use authoring::{
 use client::{Cluster, receipt::Receipt};
 use futures::TryStreamExt as _;
 use protocol::v1;
-use rules::Units;
 use tokio::time::timeout;
 use types::{Name, RulesetArtifact};
 
@@ -28,7 +27,6 @@ pub(super) struct TwoStepPush<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) name: &'a Name,
     pub(super) artifact: &'a RulesetArtifact,
-    pub(super) units: &'a Units,
     pub(super) corpora: &'a [Name],
     pub(super) priority: Priority,
     pub(super) allow_engine_change: bool,
@@ -38,7 +36,7 @@ impl TwoStepPush<'_> {
     /// Pushes the ruleset without its slow new rules, waits up to `time_limit` for the hunts to catch up, and then
     /// pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
-        let Self { cluster, name, artifact, corpora, priority, allow_engine_change, .. } = *self;
+        let Self { cluster, name, artifact, corpora, priority, allow_engine_change } = *self;
         let Some(first) = self.first_version(exists).await? else {
             return put(cluster, name, artifact, corpora, priority, allow_engine_change).await;
         };
@@ -103,7 +101,7 @@ impl TwoStepPush<'_> {
         let response = self.cluster.test_rules(request).await;
         Ok(Some(RuleTest::new(
             response.context("nothing was pushed; try again without --selective-first")?,
-            self.units,
+            &rules::program(self.artifact, None).units,
         )))
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use rules::{Problem, Severity, Units};
+use rules::{Problem, Severity};
 use serde::Serialize;
 
 use crate::{
@@ -23,8 +23,8 @@ struct JsonWarning<'u> {
 }
 
 /// Prints one warning about all weak rules to standard error. The warning suggests `explain_command` for details.
-pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool) -> Result<()> {
-    let rules = authoring::weak::names(units);
+pub(super) fn warn(rules: &[String], path: &Path, explain_command: &str, json: bool) -> Result<()> {
+    let rules: Vec<&str> = rules.iter().map(String::as_str).collect();
     if rules.is_empty() {
         return Ok(());
     }

@@ -145,3 +145,33 @@ fn results_do_not_depend_on_the_cache_during_random_edits() {
     }
     assert!(valid > 200 && invalid > 20, "{valid} valid and {invalid} invalid sources");
 }
+
+#[test]
+fn cached_lints_move_with_their_rule() {
+    let settings = CompilerSettings { identity: Digest::of(b""), variables: BTreeMap::new() };
+    let (mut cache, rule) = (MemoryCache::default(), r"rule anchor { strings: $a = /\Aabcd/ condition: $a }");
+    for text in [rule.to_owned(), format!("{RULES}{rule}"), format!("{rule} rule unfinished {{")] {
+        let checked =
+            Analyzer::with_cache(&cache).check_and_lint(&[text.as_str()], &settings, |all| vec![None; all.len()]);
+        assert_eq!(checked[0].1.iter().map(|lint| &text[lint.span.clone()]).collect::<Vec<_>>(), [r"\A"]);
+        cache.next_run();
+    }
+}
+
+#[test]
+fn selecting_rules_tests_only_changed_units() {
+    let mut cache = MemoryCache::default();
+    let mut select = |text: &str| {
+        let (artifact, tested) = (rules::split(vec![source("n", text)]), AtomicUsize::new(0));
+        let names = Analyzer::with_cache(&cache).select_rules(&artifact, "always", |unit, _| {
+            tested.fetch_add(1, Ordering::Relaxed);
+            unit.precondition == rules::Precondition::Always
+        });
+        cache.next_run();
+        (names.join(" "), tested.into_inner())
+    };
+    let text = r#"rule z { condition: true } rule y { strings: $a = "needle" condition: $a } rule x { condition: y }"#;
+    assert_eq!(select(text), ("z".to_owned(), 3));
+    assert_eq!(select(text), ("z".to_owned(), 0));
+    assert_eq!(select(&text.replace("condition: $a", "condition: not $a")), ("z y x".to_owned(), 2));
+}

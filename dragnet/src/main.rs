@@ -42,7 +42,7 @@ const PROGRAMS: [(&str, EntryPoint); 7] = [
 ];
 
 fn main() -> ExitCode {
-    let _fork_server = match scanner::ForkServer::start_if(is_scan) {
+    let _fork_server = match scanner::ForkServer::start_if(needs_fork_server) {
         ControlFlow::Continue(server) => server,
         ControlFlow::Break(code) => return code,
     };
@@ -63,11 +63,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether `args` run `scan` or `yara`, whose time may be mostly that of starting scanners.
-fn is_scan(args: &[&OsStr]) -> bool {
+/// Returns whether `args` run a command that may spend much of its time on starting scanners or compilers.
+fn needs_fork_server(args: &[&OsStr]) -> bool {
     let [program, rest @ ..] = args else { return false };
-    let command = rest.iter().find(|arg| **arg != "--json");
-    Path::new(program).ends_with("yara") || command.is_some_and(|command| *command == "scan" || *command == "yara")
+    let mut words = rest.iter().map(|arg| arg.to_str().unwrap_or_default()).filter(|arg| *arg != "--json");
+    Path::new(program).ends_with("yara")
+        || matches!((words.next(), words.next()), (Some("scan" | "yara"), _) | (Some("rules"), Some("push" | "check")))
 }
 
 /// Returns the program that `args` selects, and the arguments to pass to it. The first argument is the program's name.

@@ -24,7 +24,7 @@ use types::LeaseId;
 use crate::{
     config::Config,
     dataset_probe::DatasetProbe,
-    job::{Inputs, RulesetDiskCache, Runner, ScanJob},
+    job::{Inputs, RulesetCache, RulesetDiskCache, Runner, ScanJob},
     leader::{self, Event, RequestOutcome, Session, StealEvent},
     listing::Lister,
     maintenance,
@@ -119,7 +119,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs, &buffer)?;
     // The scanner for on-demand scans starts with its first file, then stays running.
     let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs, &buffer)?;
-    let disk_cache = RulesetDiskCache::new(cache_dir);
+    let rulesets = Arc::new(RulesetCache::new(RulesetDiskCache::new(cache_dir)));
     let client = Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone()));
     let connected_to = tokio::sync::watch::Sender::new(String::new());
     let on_demand = on_demand::Server {
@@ -129,7 +129,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         pool: reserved.handle(),
         scanners,
         launcher: launcher.clone(),
-        disk_cache: disk_cache.clone(),
+        rulesets: Arc::clone(&rulesets),
         datasets: Arc::clone(&datasets),
         buckets: Arc::new(Buckets::new(buckets_only, profiles.clone())),
         passwords: passwords.clone(),
@@ -157,7 +157,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         metrics,
         client,
         excluded_dirs,
-        disk_cache,
+        rulesets,
         buckets_only,
         profiles,
         range_files,
@@ -204,7 +204,7 @@ struct Worker {
     metrics: Metrics,
     client: Arc<LeaderClient>,
     excluded_dirs: Vec<PathBuf>,
-    disk_cache: RulesetDiskCache,
+    rulesets: Arc<RulesetCache>,
     buckets_only: bool,
     profiles: CurrentProfiles,
     range_files: u64,
@@ -276,6 +276,7 @@ impl Worker {
                 self.storage_url = storage_url;
                 self.storage_marker.clear();
                 self.runners = None; // cached corpus state is stale if the cluster was restored from a backup
+                self.rulesets.reset();
             }
             // Ignore an empty marker: during an upgrade, leadership may move to an older release that sends none.
             Event::StorageMarker(marker) if marker.is_empty() || marker == self.storage_marker => {}
@@ -400,7 +401,7 @@ impl Worker {
         let datasets = Arc::clone(&self.datasets);
         let metrics = self.metrics.clone();
         let buckets = Arc::new(Buckets::new(self.buckets_only, self.profiles.clone()));
-        let inputs = Inputs::new(store.clone(), self.disk_cache.clone());
+        let inputs = Inputs::new(store.clone(), Arc::clone(&self.rulesets));
         let leader = Arc::clone(&self.client);
         let runner = Runner {
             inputs,

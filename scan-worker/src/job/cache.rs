@@ -59,6 +59,12 @@ impl<K: Ord + Clone, V> Cache<K, V> {
         self.inner.locked().get(key, user)
     }
 
+    pub(super) fn clear(&self) {
+        let mut inner = self.inner.locked();
+        inner.entries.clear();
+        inner.newest.clear();
+    }
+
     /// Inserts `value` unless the key is present. Returns the cached value, so that all callers share one copy.
     pub(super) fn insert(&self, key: K, user: User, weight: usize, value: V) -> Arc<V> {
         let mut inner = self.inner.locked();

@@ -111,10 +111,10 @@ pub(super) struct TargetInputs {
     pub(super) parts: Result<TargetRules, Error>,
 }
 
-/// Loader and cache for job inputs. The first job with a new version of a ruleset releases the earlier versions.
+/// A worker's analyzed rules, which its jobs and on-demand requests share. The first use of a new version of a ruleset
+/// releases the earlier versions.
 #[derive(Debug)]
-pub struct Inputs {
-    store: Store,
+pub struct RulesetCache {
     artifacts: Cache<Digest, RulesetArtifact>,
     parts: Cache<(Option<Digest>, Digest), AnalyzedRules>,
     /// A lock that is held while a ruleset is analyzed, which uses all cores for seconds. After a push, all jobs need
@@ -123,21 +123,39 @@ pub struct Inputs {
     /// Like `build_lock`, for reading a ruleset and splitting it into units.
     read_lock: tokio::sync::Mutex<()>,
     disk_cache: RulesetDiskCache,
-    splits: Arc<SplitCache>,
+    splits: SplitCache,
 }
 
-impl Inputs {
-    pub fn new(store: Store, disk_cache: RulesetDiskCache) -> Self {
+impl RulesetCache {
+    pub fn new(disk_cache: RulesetDiskCache) -> Self {
         let (artifacts, parts) = (Cache::new(ARTIFACTS_BYTES), Cache::new(PARTS_BYTES));
         Self {
-            store,
             artifacts,
             parts,
             build_lock: Default::default(),
             read_lock: Default::default(),
             disk_cache,
-            splits: Arc::default(),
+            splits: SplitCache::default(),
         }
+    }
+
+    /// Forgets compile errors and version numbers, which may not hold in a new session or a restored cluster.
+    pub fn reset(&self) {
+        self.artifacts.clear();
+        self.parts.clear();
+    }
+}
+
+/// Loader for job inputs.
+#[derive(Debug)]
+pub struct Inputs {
+    store: Store,
+    cache: Arc<RulesetCache>,
+}
+
+impl Inputs {
+    pub fn new(store: Store, cache: Arc<RulesetCache>) -> Self {
+        Self { store, cache }
     }
 
     pub fn store(&self) -> &Store {
@@ -212,7 +230,7 @@ impl Inputs {
         let delta = self.part(target, false).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
-            Some(_) if target.excepted.is_empty() => self.parts.get(&(None, delta.to), user(target)),
+            Some(_) if target.excepted.is_empty() => self.cache.parts.get(&(None, delta.to), user(target)),
             Some(_) => Some(self.part(target, true).await?),
         };
         self.release_superseded(target).await?;
@@ -221,12 +239,12 @@ impl Inputs {
 
     /// Frees what only earlier versions of the target's ruleset have used. Running jobs keep their own references.
     async fn release_superseded(&self, target: &Target) -> Result<(), Error> {
-        let artifacts = self.artifacts.release_superseded(user(target), Instant::now());
-        let parts = self.parts.release_superseded(user(target), Instant::now());
+        let artifacts = self.cache.artifacts.release_superseded(user(target), Instant::now());
+        let parts = self.cache.parts.release_superseded(user(target), Instant::now());
         if artifacts.is_empty() && parts.is_empty() {
             return Ok(());
         }
-        let disk_cache = self.disk_cache.clone();
+        let disk_cache = self.cache.disk_cache.clone();
         let release = move || {
             parts.into_iter().for_each(|((from, to), _)| disk_cache.remove(from, to));
             drop(artifacts);
@@ -306,15 +324,15 @@ impl Inputs {
     async fn part(&self, target: &Target, is_full: bool) -> Result<Arc<AnalyzedRules>, Error> {
         let (from, to) = target.rules_digests();
         let from = from.filter(|_| !is_full);
-        if let Some(part) = self.parts.get(&(from, to), user(target)) {
+        if let Some(part) = self.cache.parts.get(&(from, to), user(target)) {
             return Ok(part);
         }
-        let _guard = self.build_lock.lock().await;
-        if let Some(part) = self.parts.get(&(from, to), user(target)) {
+        let _guard = self.cache.build_lock.lock().await;
+        if let Some(part) = self.cache.parts.get(&(from, to), user(target)) {
             return Ok(part);
         }
         let name = format!("{} v{}", target.key, target.to.number);
-        let disk_cache = self.disk_cache.clone();
+        let disk_cache = self.cache.disk_cache.clone();
         let cached = spawn_blocking(move || disk_cache.get(from, to)).await?;
         let program = match cached {
             Some(program) => program,
@@ -325,7 +343,7 @@ impl Inputs {
                     Some(from) => Some(self.artifact(target, from.digest).await?),
                     None => None,
                 };
-                let (disk_cache, disabled) = (self.disk_cache.clone(), target.disabled.clone());
+                let (disk_cache, disabled) = (self.cache.disk_cache.clone(), target.disabled.clone());
                 let build = move || {
                     let program = analysis::program(&new, old.as_deref(), &disabled);
                     program.inspect(|program| disk_cache.insert(from, to, program))
@@ -335,28 +353,28 @@ impl Inputs {
         };
         let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
         let weight = part.source_bytes() + size_of_val(part.reused_units.as_slice()) + 1024;
-        Ok(self.parts.insert((from, to), user(target), weight, part))
+        Ok(self.cache.parts.insert((from, to), user(target), weight, part))
     }
 
     pub(super) async fn artifact(&self, target: &Target, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
-        if let Some(artifact) = self.artifacts.get(&digest, user(target)) {
+        if let Some(artifact) = self.cache.artifacts.get(&digest, user(target)) {
             return Ok(artifact);
         }
-        let _guard = self.read_lock.lock().await;
-        if let Some(artifact) = self.artifacts.get(&digest, user(target)) {
+        let _guard = self.cache.read_lock.lock().await;
+        if let Some(artifact) = self.cache.artifacts.get(&digest, user(target)) {
             return Ok(artifact);
         }
         let bytes = self.store.get_optional(&keys::ruleset(&digest)).await?.ok_or(Error::RulesetMissing { digest })?;
         let weight = bytes.len();
-        let (splits, key) = (Arc::clone(&self.splits), target.key.clone());
+        let (cache, key) = (Arc::clone(&self.cache), target.key.clone());
         let read = move || {
             let artifact = read_artifact(digest, &bytes)?;
             drop(bytes);
             // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-            analysis::recompute(&splits, &key, artifact).map_err(|source| Error::Analysis { digest, source })
+            analysis::recompute(&cache.splits, &key, artifact).map_err(|source| Error::Analysis { digest, source })
         };
         let artifact = spawn_blocking(read).await??;
-        Ok(self.artifacts.insert(digest, user(target), weight, artifact))
+        Ok(self.cache.artifacts.insert(digest, user(target), weight, artifact))
     }
 }
 
@@ -381,6 +399,10 @@ mod tests {
 
     use super::*;
     use crate::job::request::Version;
+
+    fn cache(dir: Option<std::path::PathBuf>) -> Arc<RulesetCache> {
+        Arc::new(RulesetCache::new(RulesetDiskCache::new(dir)))
+    }
 
     async fn store_version(store: &Store, number: u32, text: &str) -> Version {
         let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }]);
@@ -422,7 +444,7 @@ mod tests {
             ..Default::default()
         };
         let job = ScanJob { targets: vec![target; 3], ..ScanJob::from_wire(lease, job).unwrap() };
-        let inputs = Inputs::new(store, RulesetDiskCache::default());
+        let inputs = Inputs::new(store, cache(None));
 
         // The marker, the shared rules, and each ruleset's findings and rule failures.
         bucket.expect_concurrent_reads(2 + 3 * 2);
@@ -434,7 +456,7 @@ mod tests {
     async fn new_version_releases_earlier_ones_from_memory_and_disk() {
         let (dir, store) = (tempfile::tempdir().unwrap(), testbucket::Bucket::in_memory().store());
         let mut target = incremental_target(&store).await;
-        let inputs = Inputs::new(store.clone(), RulesetDiskCache::new(Some(dir.path().to_owned())));
+        let inputs = Inputs::new(store.clone(), cache(Some(dir.path().to_owned())));
         let (mut parts, mut artifacts) = (Vec::new(), Vec::new());
         for number in 3..7 {
             let to = store_version(&store, number, &format!("rule r{number} {{ condition: true }}")).await;
@@ -448,11 +470,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn job_and_estimate_share_one_analysis_until_a_reset() {
+        let (cache, store) = (cache(None), testbucket::Bucket::in_memory().store());
+        let target = incremental_target(&store).await;
+        let [job, estimate] = [store.clone(), store].map(|store| Inputs::new(store, Arc::clone(&cache)));
+        let (first, second) = tokio::join!(Box::pin(job.parts(&target)), Box::pin(estimate.parts(&target)));
+        let first = first.unwrap().delta;
+        assert!(Arc::ptr_eq(&first, &second.unwrap().delta));
+        cache.reset();
+        assert!(!Arc::ptr_eq(&first, &job.parts(&target).await.unwrap().delta));
+    }
+
+    #[tokio::test]
     async fn full_version_is_built_only_for_files_without_a_result() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
         let mut target = incremental_target(&store).await;
-        let inputs = Inputs::new(store, RulesetDiskCache::default());
+        let inputs = Inputs::new(store, cache(None));
         let unit_counts = async |target: &Target| -> Vec<usize> {
             inputs.parts(target).await.unwrap().loaded().map(|part| part.units.snapshot().iter().count()).collect()
         };

@@ -44,7 +44,7 @@ mod verdict;
 mod versions;
 
 pub use disk_cache::RulesetDiskCache;
-pub use inputs::{Error as InputError, Inputs};
+pub use inputs::{Error as InputError, Inputs, RulesetCache};
 pub use on_demand::OnDemandFile;
 pub use request::{Corpus, ScanJob, Target};
 

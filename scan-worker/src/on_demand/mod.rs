@@ -41,7 +41,7 @@ use self::{
     work::Work,
 };
 use crate::{
-    job::{Corpus, Inputs, OnDemandFile, RulesetDiskCache, Runner, Target},
+    job::{Corpus, Inputs, OnDemandFile, RulesetCache, Runner, Target},
     metrics::Metrics,
     origin::{Buckets, Origin, Upload},
     passwords::CurrentPasswords,
@@ -85,7 +85,7 @@ pub(crate) struct Server {
     pub(crate) launcher: Launcher,
     /// The number of scanners that run hunts.
     pub(crate) scanners: u32,
-    pub(crate) disk_cache: RulesetDiskCache,
+    pub(crate) rulesets: Arc<RulesetCache>,
     pub(crate) datasets: Arc<Datasets>,
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) passwords: CurrentPasswords,
@@ -243,7 +243,7 @@ impl Server {
         }
         let store = Store::open_marked(storage_url, marker).map_err(|error| chain(&error))?;
         let runner = Arc::new(Runner {
-            inputs: Inputs::new(store, self.disk_cache.clone()),
+            inputs: Inputs::new(store, Arc::clone(&self.rulesets)),
             pool: self.pool.clone(),
             leader: Arc::clone(&self.leader),
             datasets: Arc::clone(&self.datasets),

@@ -8,7 +8,7 @@ use super::{Unit, Units, by_source};
 use crate::{Analyzer, Literal, analyzer::Text, lexer, preconditions::StepBudget};
 
 impl Analyzer<'_> {
-    /// Returns the rules of the units that pass `test`, in source order. Analyses only the units without a cached answer.
+    /// Returns the rules of the units that pass `test`, in source order. Analyses only units without a cached answer.
     ///
     /// `name` must identify the test and its version.
     pub fn select_rules(

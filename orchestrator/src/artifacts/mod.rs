@@ -123,8 +123,12 @@ impl Artifacts {
                 }
             }
         }
-        let (bytes, sent) = blocking(move || (serde_json::to_vec(&sent), sent)).await?;
-        let bytes = bytes.map_err(|error| Status::internal(error.to_string()))?;
+        // Other tenants may be using this version, so its new copy must not derive from this tenant's parse cache.
+        if self.replica.view.read(|state| is_referenced(state, digest)) {
+            let (bytes, _) = encode(sent).await?;
+            sent = self.splitter.split(tenant, None, bytes.into()).await?;
+        }
+        let (bytes, sent) = encode(sent).await?;
         self.storage.store.put(&object, bytes.into()).await.map_err(failed)?;
         Ok(sent)
     }
@@ -145,6 +149,11 @@ impl Artifacts {
             })
             .is_ok()
     }
+}
+
+async fn encode(artifact: RulesetArtifact) -> Result<(Vec<u8>, RulesetArtifact), Status> {
+    let (bytes, artifact) = blocking(move || (serde_json::to_vec(&artifact), artifact)).await?;
+    Ok((bytes.map_err(|error| Status::internal(error.to_string()))?, artifact))
 }
 
 fn is_referenced(state: &State, digest: Digest) -> bool {

@@ -36,7 +36,7 @@ struct Entry<V> {
     weight: usize,
     last_use: u64,
     used_at: Instant,
-    /// The newest version of each ruleset that has used the entry. Rulesets with the same sources share entries.
+    /// The newest version of each ruleset that has used the entry. A tenant's rulesets can share entries.
     users: BTreeMap<RulesetId, RulesetVersion>,
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use rules::{ANALYZER_VERSION, Program};
 use tracing::{debug, info};
-use types::Digest;
+use types::{Digest, Tenant};
 
 /// Maximum number of cache files.
 const MAX_FILES: usize = 32;
@@ -23,17 +23,24 @@ const DIGEST_BYTES: usize = 32;
 pub struct RulesetDiskCache {
     /// `None` disables the cache.
     dir: Option<PathBuf>,
+    tenant: Tenant,
 }
 
 impl RulesetDiskCache {
+    /// Creates the default tenant's cache.
     pub fn new(dir: Option<PathBuf>) -> Self {
-        Self { dir }
+        Self { dir, tenant: Tenant::default() }
+    }
+
+    /// Returns the cache of `tenant`. Tenants share the directory and its limits, but no entries.
+    pub(super) fn of(&self, tenant: &Tenant) -> Self {
+        Self { dir: self.dir.clone(), tenant: tenant.clone() }
     }
 
     /// Returns the cached analysis of the rules that must run when a ruleset changes from version `from` to version
     /// `to`.
     pub fn get(&self, from: Option<Digest>, to: Digest) -> Option<Program> {
-        let file = Self::file(self.dir.as_ref()?, from, to);
+        let file = self.file(self.dir.as_ref()?, from, to);
         let program = read(&file);
         debug!(file = %file.display(), hit = program.is_some(), "ruleset cache lookup");
         program
@@ -43,7 +50,7 @@ impl RulesetDiskCache {
     /// next start.
     pub fn insert(&self, from: Option<Digest>, to: Digest, program: &Program) {
         let Some(dir) = &self.dir else { return };
-        if let Err(error) = write(dir, &Self::file(dir, from, to), program) {
+        if let Err(error) = write(dir, &self.file(dir, from, to), program) {
             info!(%error, dir = %dir.display(), "failed to cache analyzed ruleset");
         }
     }
@@ -51,12 +58,13 @@ impl RulesetDiskCache {
     /// Deletes an entry, so that it does not push out those of other rulesets.
     pub(super) fn remove(&self, from: Option<Digest>, to: Digest) {
         if let Some(dir) = &self.dir {
-            let _ = fs::remove_file(Self::file(dir, from, to)); // another process may have deleted it
+            let _ = fs::remove_file(self.file(dir, from, to)); // another process may have deleted it
         }
     }
 
-    fn file(dir: &Path, from: Option<Digest>, to: Digest) -> PathBuf {
-        dir.join(format!("{to}-{}.program", from.map(|from| from.to_string()).unwrap_or_default()))
+    fn file(&self, dir: &Path, from: Option<Digest>, to: Digest) -> PathBuf {
+        let tenant = Digest::of(self.tenant.0.as_str().as_bytes());
+        dir.join(format!("{to}-{}-{tenant}.program", from.map(|from| from.to_string()).unwrap_or_default()))
     }
 }
 
@@ -138,7 +146,7 @@ mod tests {
         };
         assert_eq!([get(None), get(None), get(Some(to)), get(Some(to)), get(None)], [1, 1, 2, 2, 2]);
 
-        let file = dir.path().join("kept").join(format!("{to}-.program"));
+        let file = cache.file(&dir.path().join("kept"), None, to);
         let intact = fs::read(&file).unwrap();
         let other_analyzer = rmp_serde::to_vec(&("another", &expected_program)).unwrap();
         let other_analyzer = [Digest::of(&other_analyzer).as_bytes(), &other_analyzer[..]].concat();

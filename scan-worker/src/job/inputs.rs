@@ -10,7 +10,7 @@ use scanner::analysis::SplitCache;
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
 use tracing::warn;
-use types::{Digest, FileOrdinal, RulesetArtifact, RulesetVersion};
+use types::{Digest, FileOrdinal, RulesetArtifact, RulesetVersion, Tenant};
 
 use super::{
     analysis,
@@ -113,10 +113,12 @@ pub(super) struct TargetInputs {
 
 /// A worker's analyzed rules, which its jobs and on-demand requests share. The first use of a new version of a ruleset
 /// releases the earlier versions.
+///
+/// Tenants share no entries, because an entry derives from the parsing of its tenant's earlier rules.
 #[derive(Debug)]
 pub struct RulesetCache {
-    artifacts: Cache<Digest, RulesetArtifact>,
-    parts: Cache<(Option<Digest>, Digest), AnalyzedRules>,
+    artifacts: Cache<(Tenant, Digest), RulesetArtifact>,
+    parts: Cache<(Tenant, Option<Digest>, Digest), AnalyzedRules>,
     /// A lock that is held while a ruleset is analyzed, which uses all cores for seconds. After a push, all jobs need
     /// the same ruleset. The lock keeps the jobs from running the same analysis concurrently.
     build_lock: tokio::sync::Mutex<()>,
@@ -230,7 +232,9 @@ impl Inputs {
         let delta = self.part(target, false).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
-            Some(_) if target.excepted.is_empty() => self.cache.parts.get(&(None, delta.to), user(target)),
+            Some(_) if target.excepted.is_empty() => {
+                self.cache.parts.get(&(target.key.tenant.clone(), None, delta.to), user(target))
+            }
             Some(_) => Some(self.part(target, true).await?),
         };
         self.release_superseded(target).await?;
@@ -246,7 +250,7 @@ impl Inputs {
         }
         let disk_cache = self.cache.disk_cache.clone();
         let release = move || {
-            parts.into_iter().for_each(|((from, to), _)| disk_cache.remove(from, to));
+            parts.into_iter().for_each(|((tenant, from, to), _)| disk_cache.of(&tenant).remove(from, to));
             drop(artifacts);
             heap::trim();
         };
@@ -324,15 +328,16 @@ impl Inputs {
     async fn part(&self, target: &Target, is_full: bool) -> Result<Arc<AnalyzedRules>, Error> {
         let (from, to) = target.rules_digests();
         let from = from.filter(|_| !is_full);
-        if let Some(part) = self.cache.parts.get(&(from, to), user(target)) {
+        let key = (target.key.tenant.clone(), from, to);
+        if let Some(part) = self.cache.parts.get(&key, user(target)) {
             return Ok(part);
         }
         let _guard = self.cache.build_lock.lock().await;
-        if let Some(part) = self.cache.parts.get(&(from, to), user(target)) {
+        if let Some(part) = self.cache.parts.get(&key, user(target)) {
             return Ok(part);
         }
         let name = format!("{} v{}", target.key, target.to.number);
-        let disk_cache = self.cache.disk_cache.clone();
+        let disk_cache = self.cache.disk_cache.of(&target.key.tenant);
         let cached = spawn_blocking(move || disk_cache.get(from, to)).await?;
         let program = match cached {
             Some(program) => program,
@@ -343,7 +348,7 @@ impl Inputs {
                     Some(from) => Some(self.artifact(target, from.digest).await?),
                     None => None,
                 };
-                let (disk_cache, disabled) = (self.cache.disk_cache.clone(), target.disabled.clone());
+                let (disk_cache, disabled) = (self.cache.disk_cache.of(&target.key.tenant), target.disabled.clone());
                 let build = move || {
                     let program = analysis::program(&new, old.as_deref(), &disabled);
                     program.inspect(|program| disk_cache.insert(from, to, program))
@@ -353,28 +358,29 @@ impl Inputs {
         };
         let part = spawn_blocking(move || AnalyzedRules::new(name, from, to, program)).await?;
         let weight = part.source_bytes() + size_of_val(part.reused_units.as_slice()) + 1024;
-        Ok(self.cache.parts.insert((from, to), user(target), weight, part))
+        Ok(self.cache.parts.insert(key, user(target), weight, part))
     }
 
     pub(super) async fn artifact(&self, target: &Target, digest: Digest) -> Result<Arc<RulesetArtifact>, Error> {
-        if let Some(artifact) = self.cache.artifacts.get(&digest, user(target)) {
+        let key = (target.key.tenant.clone(), digest);
+        if let Some(artifact) = self.cache.artifacts.get(&key, user(target)) {
             return Ok(artifact);
         }
         let _guard = self.cache.read_lock.lock().await;
-        if let Some(artifact) = self.cache.artifacts.get(&digest, user(target)) {
+        if let Some(artifact) = self.cache.artifacts.get(&key, user(target)) {
             return Ok(artifact);
         }
         let bytes = self.store.get_optional(&keys::ruleset(&digest)).await?.ok_or(Error::RulesetMissing { digest })?;
         let weight = bytes.len();
-        let (cache, key) = (Arc::clone(&self.cache), target.key.clone());
+        let (cache, ruleset) = (Arc::clone(&self.cache), target.key.clone());
         let read = move || {
             let artifact = read_artifact(digest, &bytes)?;
             drop(bytes);
             // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-            analysis::recompute(&cache.splits, &key, artifact).map_err(|source| Error::Analysis { digest, source })
+            analysis::recompute(&cache.splits, &ruleset, artifact).map_err(|source| Error::Analysis { digest, source })
         };
         let artifact = spawn_blocking(read).await??;
-        Ok(self.cache.artifacts.insert(digest, user(target), weight, artifact))
+        Ok(self.cache.artifacts.insert(key, user(target), weight, artifact))
     }
 }
 
@@ -395,7 +401,7 @@ fn read_artifact(digest: Digest, bytes: &[u8]) -> Result<RulesetArtifact, Error>
 #[cfg(test)]
 mod tests {
     use protocol::v1;
-    use types::{CorpusKey, LeaseId, RulesetId, RulesetKey, RulesetSource, Tenant};
+    use types::{CorpusKey, LeaseId, RulesetId, RulesetKey, RulesetSource};
 
     use super::*;
     use crate::job::request::Version;
@@ -479,6 +485,20 @@ mod tests {
         assert!(Arc::ptr_eq(&first, &second.unwrap().delta));
         cache.reset();
         assert!(!Arc::ptr_eq(&first, &job.parts(&target).await.unwrap().delta));
+    }
+
+    #[tokio::test]
+    async fn tenants_with_the_same_sources_share_no_analysis() {
+        let (dir, store) = (tempfile::tempdir().unwrap(), testbucket::Bucket::in_memory().store());
+        let first = incremental_target(&store).await;
+        let mut second = Target { id: RulesetId(2), ..first.clone() };
+        second.key.tenant = "other".parse().unwrap();
+        let cache = cache(Some(dir.path().to_owned()));
+        Inputs::new(store, Arc::clone(&cache)).parts(&first).await.unwrap();
+
+        let without_sources = Inputs::new(testbucket::Bucket::in_memory().store(), cache);
+        assert!(without_sources.parts(&first).await.is_ok());
+        assert!(matches!(without_sources.parts(&second).await, Err(Error::RulesetMissing { .. })));
     }
 
     #[tokio::test]

@@ -75,7 +75,9 @@ fn read(file: &Path) -> Option<Program> {
     if Digest::of(body).as_bytes() != digest {
         return None;
     }
-    let (analyzer, program): (String, Program) = rmp_serde::from_slice(body).ok()?;
+    let (analyzer, mut program): (String, Program) = rmp_serde::from_slice(body).ok()?;
+    // The analyzer version does not cover libyara, which may have been replaced since.
+    program.units.set_checked(false);
     (analyzer == ANALYZER_VERSION).then_some(program)
 }
 
@@ -157,6 +159,16 @@ mod tests {
             assert_eq!([get(None), get(None)], [expected; 2]);
             assert_eq!(fs::read(&file).unwrap(), intact);
         }
+    }
+
+    #[test]
+    fn stored_rules_are_not_known_to_compile() {
+        let dir = tempfile::tempdir().unwrap();
+        let (cache, to) = (RulesetDiskCache::new(Some(dir.path().to_owned())), Digest::of(b"to"));
+        let mut program = program("rule r { condition: true }");
+        program.units.set_checked(true);
+        cache.insert(None, to, &program);
+        assert!(!cache.get(None, to).unwrap().units.is_checked());
     }
 
     #[test]

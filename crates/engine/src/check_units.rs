@@ -5,6 +5,9 @@ use types::Engine;
 
 use crate::{EXTERNALS, check::in_parallel, compile::accepts, module_names};
 
+/// Size of the rule text from which a program is compiled in advance, even if it is checked. It may exceed a scanner's
+/// memory, which must show when the rules are loaded.
+pub const MAX_DEFERRED_BYTES: usize = 16 << 20;
 /// Number of batches. It is fixed, because every batch compiles the rules that its units share with other batches.
 const BATCHES: usize = 16;
 

@@ -18,6 +18,11 @@ impl Deadline {
         Self { started: Instant::now(), timeout }
     }
 
+    /// Returns this deadline as if the work had started `time` later.
+    pub(crate) fn postponed(self, time: Duration) -> Self {
+        Self { started: self.started + time, ..self }
+    }
+
     pub(crate) fn elapsed(self) -> Duration {
         self.started.elapsed()
     }

@@ -46,7 +46,7 @@ mod yara_x;
 
 pub use bytes::with_contents;
 pub use check::{check, check_each, describe_warnings, summarize};
-pub use check_units::check_units;
+pub use check_units::{MAX_DEFERRED_BYTES, check_units};
 pub use compile::{CompileFailure, Compiled, Part, PartFailure, compile};
 pub use cost::UnitCost;
 pub use cross_file_refs::add_include_hints;

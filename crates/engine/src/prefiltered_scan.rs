@@ -147,7 +147,7 @@ impl<'p> ProgramScanner<'p> {
         bytes: &[u8],
         vars: &FileVars,
         limit: &TimeLimit,
-        deadline: Deadline,
+        mut deadline: Deadline,
         self_check: bool,
     ) -> Result<Vec<Hit>, ScanError> {
         self.rule_failures.clear();
@@ -160,8 +160,16 @@ impl<'p> ProgramScanner<'p> {
         let self_check = self_check && self.rule_failures.is_empty();
         // Compile only if it fits in this file's remaining time, so that compiling cannot cause a timeout or look like
         // a hang.
-        if self_check && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining)) {
+        if self_check
+            && !program.full.remaining_cost().is_zero()
+            && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining))
+        {
             program.compile_full();
+            let compile_time = deadline.elapsed() - scan_time;
+            program.self_check.record_setup(compile_time);
+            // The file's archive members still need their time.
+            limit.refund(compile_time);
+            deadline = deadline.postponed(compile_time);
         }
         if self_check {
             // If the self-check fails or times out, keep the prefiltered result.

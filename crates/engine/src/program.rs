@@ -19,7 +19,7 @@ use rules::{SearchMethod, Unit, Units};
 use types::{Digest, Engine, RulesetSource};
 
 use crate::{
-    CompileFailure, Hit, Part, PartFailure, ProgramScanner, ScanError, UnitCost,
+    CompileFailure, Hit, MAX_DEFERRED_BYTES, Part, PartFailure, ProgramScanner, ScanError, UnitCost,
     compile::{SerializedProgram, blame, compile, namespace},
     cost::Usage,
     externals::{MD5, with_aliases},
@@ -108,15 +108,17 @@ pub struct Program {
 }
 
 impl Program {
-    /// Compiles the parts; see [`compile()`]. Those that are [known to compile](Units::is_checked) are treated as by
-    /// [`Program::lazy`].
+    /// Compiles all parts; see [`compile()`]. If all are [known to compile](Units::is_checked), that may be deferred
+    /// until the first self-check.
     pub fn new(parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
-        let is_needed = |part: &ProgramPart| mode == PrefilterMode::Off || !part.units.is_checked();
-        let compiled = compile_all(&parts, is_needed)?;
-        let program = Self::uncompiled(parts, mode);
-        if program.parts.iter().all(is_needed) {
-            program.full.compile_once(|| Some(compiled));
+        if mode != PrefilterMode::Off && can_defer(&parts) {
+            let mut program = Self::uncompiled(parts, mode);
+            program.self_check.is_setup_required = true;
+            return Ok(program);
         }
+        let compiled = compile_all(&parts)?;
+        let program = Self::uncompiled(parts, mode);
+        program.full.compile_once(|| Some(compiled));
         Ok(program)
     }
 
@@ -168,7 +170,8 @@ impl Program {
     /// Compiles the full program in advance if compiling it on demand might make a scan time out. `timeout` is the time
     /// limit per file.
     pub fn prepare_for(&self, timeout: Duration) {
-        if !self.full.compiles_within(timeout) && !fits(self.candidates_compile_time, timeout) {
+        let is_needed = self.self_check.is_setup_required || !fits(self.candidates_compile_time, timeout);
+        if is_needed && !self.full.compiles_within(timeout) {
             self.compile_full();
             self.is_short_of_time.set(self.full.get().is_some());
             self.separate_units();
@@ -178,7 +181,7 @@ impl Program {
     /// Compiles the full program, unless that has been tried before.
     pub(crate) fn compile_full(&self) {
         // After a failure, small programs still give the results of the units that do compile.
-        self.full.compile_once(|| compile_all(&self.parts, |_| true).ok());
+        self.full.compile_once(|| compile_all(&self.parts).ok());
     }
 
     /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see
@@ -384,6 +387,12 @@ impl Program {
     }
 }
 
+/// Returns whether the parts can be compiled later without hiding an error.
+fn can_defer(parts: &[ProgramPart]) -> bool {
+    parts.iter().all(|part| part.units.is_checked())
+        && parts.iter().map(|part| part.units.bytes()).sum::<usize>() < MAX_DEFERRED_BYTES
+}
+
 /// Estimates the time to compile `bytes` of each part, in one program per engine.
 fn estimate_compile_time(parts: &[ProgramPart], bytes: fn(&Units) -> usize) -> Duration {
     let time = |engine: Engine| {
@@ -393,12 +402,12 @@ fn estimate_compile_time(parts: &[ProgramPart], bytes: fn(&Units) -> usize) -> D
     time(Engine::Libyara) + time(Engine::YaraX)
 }
 
-/// Compiles all units of the needed parts, in one program per engine.
-fn compile_all(parts: &[ProgramPart], is_needed: impl Fn(&ProgramPart) -> bool) -> Result<AllUnits, CompileFailure> {
+/// Compiles all units, in one program per engine.
+fn compile_all(parts: &[ProgramPart]) -> Result<AllUnits, CompileFailure> {
     let (mut all, mut failures) = (AllUnits::default(), Vec::<PartFailure>::new());
     for engine in Engine::ALL {
-        let is_own = |part: &ProgramPart| part.units.engine() == engine && is_needed(part);
-        // The other parts stay in the list without sources, so that every part keeps its index.
+        let is_own = |part: &ProgramPart| part.units.engine() == engine;
+        // The other engine's parts stay in the list without sources, so that every part keeps its index.
         let texts = parts.iter().map(|part| part.units.sources_for(part.units.iter().filter(|_| is_own(part))));
         let texts: Vec<_> = texts.collect();
         if texts.iter().all(Vec::is_empty) {

@@ -22,6 +22,8 @@ const SCAN_TIME_PER_KIB: Duration = Duration::from_micros(30);
 #[derive(Debug)]
 pub(crate) struct SelfCheck {
     mode: PrefilterMode,
+    /// Whether regular checks start on time whatever their setup costs. Otherwise it comes out of their share.
+    pub(crate) is_setup_required: bool,
     files: Cell<u32>,
     /// Time spent on files, excluding self-checks.
     scanning: Cell<Duration>,
@@ -30,7 +32,13 @@ pub(crate) struct SelfCheck {
 
 impl SelfCheck {
     pub(crate) fn new(mode: PrefilterMode) -> Self {
-        Self { mode, files: Cell::new(0), scanning: Cell::default(), checking: Cell::default() }
+        Self {
+            mode,
+            is_setup_required: false,
+            files: Cell::new(0),
+            scanning: Cell::default(),
+            checking: Cell::default(),
+        }
     }
 
     /// Returns whether this file should get a self-check, which is a second scan without the prefilter. Also increments
@@ -46,6 +54,7 @@ impl SelfCheck {
                 if scanning < INITIAL_DELAY {
                     return files == EARLY_CHECK_FILE && setup + scan_time() <= EARLY_CHECK_TIME;
                 }
+                let setup = if self.is_setup_required { Duration::ZERO } else { setup };
                 (self.checking.get() + setup) * TIME_RATIO <= scanning && scan_time() * SINGLE_CHECK_RATIO <= scanning
             }
             PrefilterMode::On { check_every } => files.checked_rem(check_every) == Some(check_every / 2),
@@ -55,6 +64,12 @@ impl SelfCheck {
 
     pub(crate) fn record_scan(&self, time: Duration) {
         self.scanning.set(self.scanning.get() + time);
+    }
+
+    pub(crate) fn record_setup(&self, time: Duration) {
+        if !self.is_setup_required {
+            self.record_check(time);
+        }
     }
 
     pub(crate) fn record_check(&self, time: Duration) {
@@ -80,6 +95,19 @@ mod tests {
             schedule.record_scan(MILLISECOND);
         }
         assert_eq!(checks, 50);
+    }
+
+    #[test]
+    fn required_setup_delays_no_regular_check() {
+        for is_setup_required in [true, false] {
+            let schedule = SelfCheck { is_setup_required, ..SelfCheck::new(PrefilterMode::Paced) };
+            let setup = 700 * MILLISECOND;
+            assert!(!schedule.is_due(setup, || 4096));
+            schedule.record_scan(INITIAL_DELAY);
+            assert_eq!(schedule.is_due(setup, || 4096), is_setup_required);
+            schedule.record_setup(setup);
+            assert_eq!(schedule.is_due(Duration::ZERO, || 4096), is_setup_required);
+        }
     }
 
     #[test]

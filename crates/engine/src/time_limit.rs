@@ -28,7 +28,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The time limit for one file and its archive members.
 pub struct TimeLimit {
-    deadline: Deadline,
+    deadline: Cell<Deadline>,
     timeout: Duration,
     /// Zero if the limit is strict.
     overtime: Duration,
@@ -58,7 +58,7 @@ impl TimeLimit {
     /// Creates a limit without overtime. As in `yara`, a slow rule then fails the whole file.
     pub fn strict(timeout: Duration) -> Self {
         Self {
-            deadline: Deadline::after(timeout),
+            deadline: Cell::new(Deadline::after(timeout)),
             timeout,
             overtime: Duration::ZERO,
             rule_time: Cell::default(),
@@ -90,17 +90,17 @@ impl TimeLimit {
     }
 
     pub(crate) fn is_past_timeout(&self) -> bool {
-        self.deadline.remaining().is_err()
+        self.deadline.get().remaining().is_err()
     }
 
     /// Returns the deadline for work that starts now and gets no overtime.
     pub(crate) fn without_overtime(&self) -> Deadline {
-        Deadline::after(self.deadline.remaining().unwrap_or_default())
+        Deadline::after(self.deadline.get().remaining().unwrap_or_default())
     }
 
     /// Returns the time until the timeout, and after that until the end of overtime.
     pub(crate) fn remaining(&self) -> Result<Duration, ScanError> {
-        let elapsed = self.deadline.elapsed();
+        let elapsed = self.deadline.get().elapsed();
         if let Some(remaining) = self.timeout.checked_sub(elapsed) {
             return Ok(remaining);
         }
@@ -129,6 +129,14 @@ impl TimeLimit {
         }
         let shares = SHARES.saturating_add(u32::try_from(self.slow_units.borrow().len()).unwrap_or(u32::MAX));
         Ok(share.min(remaining / shares).min(self.timeout).max(MIN_ALLOWANCE))
+    }
+
+    /// Gives back `time` that was just spent on other work than this file.
+    pub(crate) fn refund(&self, time: Duration) {
+        self.deadline.set(self.deadline.get().postponed(time));
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat();
+        }
     }
 
     pub(crate) fn add_rule_time(&self, time: Duration) {
@@ -164,6 +172,15 @@ mod tests {
     fn past_timeout(limit: TimeLimit, rule_time: Duration) -> TimeLimit {
         limit.add_rule_time(rule_time);
         TimeLimit { timeout: Duration::ZERO, ..limit }
+    }
+
+    #[test]
+    fn refund_postpones_the_timeout_and_tells_the_supervisor() {
+        let beats = Rc::new(Cell::new(0_u32));
+        let counter = Rc::clone(&beats);
+        let limit = TimeLimit::strict(Duration::ZERO).with_heartbeat(Rc::new(move || counter.set(counter.get() + 1)));
+        limit.refund(TIMEOUT);
+        assert_eq!((limit.is_expired(), beats.get()), (false, 1));
     }
 
     #[test]

@@ -20,9 +20,8 @@ pub(crate) const PROGRAM: &str = "program";
 pub(crate) const UNITS: &str = "units";
 pub(crate) const CHECK_UNITS: &str = "check-units";
 
-/// Sizes of the rule text that is checked in advance. Less is not worth a process. More may exceed a scanner's memory,
-/// which must show when the rules are loaded.
-const CHECKED_BYTES: Range<usize> = (256 << 10)..(16 << 20);
+/// Sizes of the rule text that is checked in advance. Less is not worth a process.
+const CHECKED_BYTES: Range<usize> = (256 << 10)..engine::MAX_DEFERRED_BYTES;
 /// Time after which the check is left to the scanners.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -99,17 +99,16 @@ fn units_are_confirmed_only_if_they_compile_together() {
 }
 
 #[test]
-fn only_unchecked_parts_are_compiled_in_advance() {
+fn compiling_is_deferred_only_if_all_parts_are_checked() {
     let part = |condition: &str, is_checked: bool| {
         let mut units = units(&format!("rule r {{ condition: {condition} }}"));
         units.set_checked(is_checked);
         ProgramPart { name: "rules".to_owned(), units: Arc::new(units) }
     };
     let mode = PrefilterMode::On { check_every: 1 };
-    let failure = Program::new(vec![part("undeclared", true), part("undeclared", false)], mode).unwrap_err();
-    assert_eq!(failure.parts.iter().map(|it| it.part).collect::<Vec<_>>(), [1]);
-    for mode in [mode, PrefilterMode::Off] {
-        let program = Program::new(vec![part("true", true), part("true", false)], mode).unwrap();
-        assert_eq!(program_hits(&program, b"x").iter().map(|hit| hit.part).collect::<Vec<_>>(), [0, 1]);
-    }
+    assert!(Program::new(vec![part("undeclared", true)], mode).is_ok());
+    assert!(Program::new(vec![part("undeclared", true)], PrefilterMode::Off).is_err());
+    assert!(Program::new(vec![part("undeclared", true), part("true", false)], mode).is_err());
+    let program = Program::new(vec![part("true", true), part("true", true)], mode).unwrap();
+    assert_eq!(program_hits(&program, b"x").iter().map(|hit| hit.part).collect::<Vec<_>>(), [0, 1]);
 }

@@ -86,6 +86,7 @@ pub struct Metrics {
     scanner_restarts: Family<ReasonLabels, Counter>,
     false_negatives: Counter,
     index_excluded: Counter,
+    reused_files: Counter,
     hints: Counter,
     invalid_events: Counter,
     watches: Gauge,
@@ -115,6 +116,7 @@ impl Metrics {
             scanner_restarts,
             false_negatives,
             index_excluded,
+            reused_files,
             hints,
             invalid_events,
             watches,
@@ -160,6 +162,8 @@ impl Metrics {
         registry.register("wrong_proofs", help, false_negatives.clone());
         let help = "Files that were not read because a content index excluded them";
         registry.register("index_excluded_files", help, index_excluded.clone());
+        let help = "Files that got the result of an identical file instead of a scan";
+        registry.register("reused_files", help, reused_files.clone());
         registry.register("event_keys", "Keys from SQS or inotify that the leader has acknowledged", hints.clone());
         let help = "SQS messages that could not be parsed, counted each time they are received";
         registry.register("invalid_events", help, invalid_events.clone());
@@ -188,14 +192,14 @@ impl Metrics {
         }
     }
 
-    /// Counts a processed file.
-    pub(crate) fn record_file(&self, outcome: Outcome) {
+    /// Counts processed files.
+    pub(crate) fn record_files(&self, outcome: Outcome, files: u64) {
         let outcome = match outcome {
             Outcome::Matched => "matched",
             Outcome::Clean => "clean",
             Outcome::Excepted(exception) => exception.as_str(),
         };
-        self.files.get_or_create(&OutcomeLabels { outcome }).inc();
+        self.files.get_or_create(&OutcomeLabels { outcome }).inc_by(files);
     }
 
     pub(crate) fn record_scanned_bytes(&self, bytes: u64) {
@@ -242,6 +246,10 @@ impl Metrics {
 
     pub(crate) fn record_index_excluded(&self, files: u64) {
         self.index_excluded.inc_by(files);
+    }
+
+    pub(crate) fn record_reused(&self, files: u64) {
+        self.reused_files.inc_by(files);
     }
 
     pub(crate) fn record_hints(&self, keys: u64) {

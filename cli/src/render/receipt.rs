@@ -44,6 +44,9 @@ pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> 
         let excluded = plural(receipt.index_excluded, "clean file");
         lines.push(format!("  not read: {excluded}, excluded by the content index"));
     }
+    if receipt.reused_files > 0 {
+        lines.push(format!("  reused: {} got the result of an identical file", plural(receipt.reused_files, "file")));
+    }
     let how_to_enable = if corpus_opens_archives && receipt.state == "paused" {
         format!("to open them: dragnet rules resume {}", receipt.ruleset)
     } else {

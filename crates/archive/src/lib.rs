@@ -108,6 +108,11 @@ pub fn unpack_noting_passwords(
     Some(Walker::new(name, options, visit).run(&layout))
 }
 
+/// Returns whether `name` can make a file an archive that is none under other names.
+pub fn is_format_hint(name: &str) -> bool {
+    format::Format::is_hint(name)
+}
+
 /// Returns whether [`unpack`] would return a report for this file.
 pub fn is_archive(bytes: &[u8], name: &str) -> bool {
     Layout::detect(bytes, name).is_some()

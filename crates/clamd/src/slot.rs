@@ -72,6 +72,7 @@ impl<'s> Slot<'s> {
             enrichment: None,
             unpack: self.server.config.unpack.clone(),
             index_percent: None,
+            known_contents: None,
         };
         // After an error, the driver kills the scanner and reports its exit.
         let _ = self.driver.scan(PROGRAM, vec![input], true);

@@ -62,7 +62,7 @@ impl Rules {
                 (hashes, hits, rule_failures, unpacked)
             }
             ScanOutcome::TimedOut => return Verdict::incomplete(Cause::TimedOut, "the scan timed out"),
-            ScanOutcome::Unreadable => {
+            ScanOutcome::Unreadable | ScanOutcome::Skipped { .. } => {
                 return Verdict::incomplete(Cause::Unreadable, "failed to read a temporary file");
             }
             ScanOutcome::Failed { message } => return Verdict::incomplete(Cause::Crashed, message),

@@ -1,6 +1,10 @@
 //! The public interface for listing and opening a corpus's files.
 
-use std::{collections::BTreeMap, fs::File, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs::{File, Metadata},
+    path::PathBuf,
+};
 
 use types::{Exception, Mount, Skipped};
 use url::Url;
@@ -177,6 +181,13 @@ impl Source {
     pub fn is_unchanged(&self, entry: &FileEntry, file: &File) -> bool {
         match &self.kind {
             Kind::Local(_) => local::is_unchanged(entry, file),
+        }
+    }
+
+    /// Like [`Source::is_unchanged`], for a caller that has the file's metadata.
+    pub fn is_as_listed(&self, entry: &FileEntry, metadata: &Metadata) -> bool {
+        match &self.kind {
+            Kind::Local(_) => local::is_as_listed(entry, metadata),
         }
     }
 

@@ -32,6 +32,13 @@ pub struct External {
     pub from_datasets: bool,
 }
 
+impl External {
+    /// Returns whether the rules in `text` may use this variable.
+    pub fn is_mentioned_in(&self, text: &str) -> bool {
+        rules::mentions(text, &[self.name, alias(self.name)])
+    }
+}
+
 const fn external(name: &'static str, kind: ExternalKind, description: &'static str) -> External {
     External { name, kind, description, from_datasets: false }
 }

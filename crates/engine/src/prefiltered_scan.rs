@@ -100,6 +100,18 @@ impl<'p> ProgramScanner<'p> {
         self.scan(bytes, vars, limit, deadline, self_check)
     }
 
+    /// Returns whether all of `units`, which must be sorted, complete without a hit. It bypasses the prefilter, and
+    /// records neither costs nor failures.
+    pub fn matches_none(&mut self, units: &[usize], bytes: &[u8], vars: &FileVars, limit: &TimeLimit) -> bool {
+        let (program, reporting) = (self.program, self.reporting);
+        let Self { locator, full, .. } = self;
+        let (unrecorded, mut failures) = (Costs::default(), Vec::new());
+        let (costs, rule_failures, hits) = (&unrecorded, &mut failures, Hits::new(reporting));
+        let confirmation =
+            Confirmation { program, reporting, costs, locator, full, rule_failures, bytes, vars, limit, hits };
+        confirmation.scan(units).is_ok_and(|hits| hits.into_sorted().is_empty()) && failures.is_empty()
+    }
+
     /// Scans an open file; see [`Self::scan_mem`].
     pub fn scan_fd(&mut self, file: &File, vars: &FileVars, timeout: Duration) -> Result<Vec<Hit>, ScanError> {
         self.scan_fd_within(file, vars, &TimeLimit::new(timeout))

@@ -67,12 +67,21 @@ pub enum ScanFailure {
 impl From<ScanOutcome> for Outcome {
     fn from(outcome: ScanOutcome) -> Self {
         match outcome {
-            ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output, signature: _ } => {
+            ScanOutcome::Scanned {
+                size,
+                hashes,
+                hits,
+                rule_failures,
+                unpacked,
+                output,
+                signature: _,
+                candidates: _,
+            } => {
                 let sha256 = hashes.map(|hashes| *hashes.sha256.as_bytes());
                 Self::Scanned { size, sha256, hits, rule_failures, output, archive: unpacked.map(|it| it.report) }
             }
             ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),
-            ScanOutcome::Unreadable => Self::Failed(ScanFailure::Unreadable),
+            ScanOutcome::Unreadable | ScanOutcome::Skipped { .. } => Self::Failed(ScanFailure::Unreadable),
             ScanOutcome::Failed { message } => Self::Failed(ScanFailure::Engine(message)),
         }
     }

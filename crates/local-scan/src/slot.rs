@@ -140,6 +140,7 @@ impl<'a> ScannerSlot<'a> {
                         enrichment: None,
                         unpack,
                         index_percent: None,
+                        known_contents: None,
                     });
                 }
                 Err(failure) => self.report_failure(queued, failure)?,
@@ -201,7 +202,7 @@ impl<'a> ScannerSlot<'a> {
         let may_discard = match &outcome {
             ScanOutcome::Scanned { hits, rule_failures, .. } => hits.is_empty() && rule_failures.is_empty(),
             ScanOutcome::Unreadable => true,
-            ScanOutcome::TimedOut | ScanOutcome::Failed { .. } => false,
+            ScanOutcome::TimedOut | ScanOutcome::Skipped { .. } | ScanOutcome::Failed { .. } => false,
         };
         if has_changed && may_discard && queued.rescans < MAX_RESCANS {
             self.suspects.push_back(QueuedFile { rescans: queued.rescans + 1, ..queued });

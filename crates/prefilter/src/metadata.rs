@@ -14,6 +14,15 @@ pub fn metadata_may_match(units: &Units, size: i64, texts: TextVariables<'_>) ->
     units.iter().any(|unit| !unit.is_private && file.may_hold(&unit.precondition))
 }
 
+impl TextVariables<'_> {
+    /// Returns whether `variable` may satisfy `test`, the operand of a [`Precondition::Text`]. Returns `None` for the
+    /// owner.
+    pub fn may_satisfy(self, variable: TextVariable, test: &Precondition, literals: &[Literal]) -> Option<bool> {
+        let file = Subject { literals, texts: self, size: 0, bytes: None };
+        Some(file.variable(variable)?.may_hold(test))
+    }
+}
+
 /// The file or string variable that a precondition applies to.
 #[derive(Clone, Copy)]
 struct Subject<'a> {

@@ -135,6 +135,7 @@ fn scan(driver: &mut Driver<()>, content: &[u8]) -> ScanOutcome {
         enrichment: None,
         unpack: None,
         index_percent: None,
+        known_contents: None,
     };
     driver.scan(PROGRAM, vec![input], false).unwrap();
     match next_event(driver) {

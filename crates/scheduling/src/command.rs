@@ -32,6 +32,9 @@ pub const UNCHANGED_FORMAT: u32 = 13;
 /// The log format that introduced recovery from wrong clocks, lost events and changing files.
 pub const RECOVERY_FORMAT: u32 = 12;
 
+/// The log format that introduced [`ScanDone::reused_files`].
+pub const REUSED_FILES_FORMAT: u32 = 14;
+
 /// The log format that introduced the counts of [`BucketReads`].
 pub const BUCKET_READS_FORMAT: u32 = 12;
 
@@ -319,6 +322,14 @@ impl Command {
         match self {
             Self::EnableFormat14 => 14,
             Self::AdvanceSegments(_) => ADVANCE_FORMAT,
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_reused_files()) => {
+                REUSED_FILES_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_reused_files() || others.iter().any(|it| it.outcome.has_reused_files()) =>
+            {
+                REUSED_FILES_FORMAT
+            }
             Self::EnableFormat13 => 13,
             Self::Verdicts { .. } | Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
             Self::Alerts(AlertCommand::Put { spec, .. }) if spec.receives_verdicts() => VERDICTS_FORMAT,
@@ -632,6 +643,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if !done.bucket_reads.is_empty())
     }
 
+    fn has_reused_files(&self) -> bool {
+        matches!(self, Self::Done(done) if done.reused_files > 0)
+    }
+
     fn has_identities(&self) -> bool {
         matches!(self, Self::Done(done) if done.identity_level.is_some())
     }
@@ -661,7 +676,8 @@ impl AttemptResult {
                 let reads = if self.has_bucket_reads() { 48 } else { 0 };
                 let level = if self.has_identities() { 20 } else { 0 };
                 let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
-                let files = done.excepted.len() * 20 + partly_scanned;
+                let reused = if self.has_reused_files() { 20 } else { 0 };
+                let files = done.excepted.len() * 20 + partly_scanned + reused;
                 let unchanged = if done.unchanged { 12 } else { 0 };
                 96 + index + reads + level + unchanged + files + named + done.reasons.estimated_size() + archives
             }
@@ -814,6 +830,9 @@ pub struct ScanDone {
     /// This target's share of what the job read from the corpus's bucket. Added in log format 12.
     #[serde(default, skip_serializing_if = "BucketReads::is_empty")]
     pub bucket_reads: BucketReads,
+    /// Number of files that got the result of an identical file instead of a scan. Added in log format 14.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub reused_files: u32,
     /// The level at which the job recorded the identities of the files that it read. It is the same for every target,
     /// and counts only in the segment's first scan.
     ///

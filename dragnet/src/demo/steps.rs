@@ -398,7 +398,7 @@ impl Demo<'_> {
             let slowest =
                 before.iter().filter_map(|hunt| Receipt::from_hunt(hunt).ok()?.time()).max().unwrap_or_default();
             self.print(format!(
-                "version {number} took {} and read {}; version 1 took {} together with all other rulesets and read {}",
+                "version {number} took {} and scanned {}; version 1 took {} with all other rulesets and scanned {}",
                 elapsed(duration),
                 scanned(&mut hunts.iter()),
                 elapsed(slowest),

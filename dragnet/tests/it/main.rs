@@ -13,6 +13,7 @@ mod certificates;
 mod clamd;
 mod cluster;
 mod content_index;
+mod copies;
 mod corpus_fixture;
 mod corpus_settings;
 mod costly_rules;

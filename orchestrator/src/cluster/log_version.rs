@@ -15,8 +15,8 @@ use std::{
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
 use scheduling::{
-    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, SCALE_FORMAT, State,
-    UNCHANGED_FORMAT, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, REUSED_FILES_FORMAT,
+    SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
 };
 use tokio::time::timeout;
 use tonic::Status;
@@ -90,6 +90,9 @@ fn downgrade_to(format: u32, settle: &mut v1::Settle) {
             continue;
         }
         done.partly_scanned.retain(|_| format >= PARTLY_SCANNED_FORMAT);
+        if format < REUSED_FILES_FORMAT {
+            done.reused_files = 0;
+        }
         if format < BUCKET_READS_FORMAT {
             (done.bucket_requests, done.bucket_bytes) = (0, 0);
         }
@@ -287,6 +290,19 @@ mod tests {
             let mut reported = settle(2, 30, Some(1));
             downgrade_to(format, &mut reported);
             assert_eq!(reported, expected);
+        }
+    }
+
+    #[test]
+    fn reused_files_are_logged_only_when_all_members_support_them() {
+        let settle = |reused_files| {
+            let verdict = Some(v1::ruleset_result::Verdict::Done(v1::ScanDone { reused_files, ..Default::default() }));
+            v1::Settle { results: vec![v1::RulesetResult { verdict, ..Default::default() }], ..Default::default() }
+        };
+        for (format, expected) in [(14, 5), (13, 0)] {
+            let mut reported = settle(5);
+            downgrade_to(format, &mut reported);
+            assert_eq!(reported, settle(expected));
         }
     }
 

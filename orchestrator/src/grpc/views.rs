@@ -392,6 +392,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         uncommitted_files: 0,
         uncommitted_bytes: 0,
         index_excluded: hunt.index_excluded,
+        reused_files: hunt.reused_files,
         bucket_requests: hunt.bucket_reads.requests,
         bucket_bytes: hunt.bucket_reads.bytes,
     }

@@ -107,6 +107,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 reasons: reasons(&done),
                 index: index_report(&done),
                 index_excluded: done.index_excluded,
+                reused_files: done.reused_files,
                 matched: done.matched,
                 findings: done.findings,
                 unchanged: done.unchanged,

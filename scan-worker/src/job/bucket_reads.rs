@@ -11,7 +11,7 @@ pub(super) fn charge(source: &Origin, results: &mut [v1::RulesetResult]) {
     }
 }
 
-/// Gives equal shares to the completed rulesets that scanned anything, or to all completed rulesets if none did.
+/// Gives equal shares to the completed rulesets that scanned or reused anything, or to all of them if none did.
 ///
 /// The first also gets the remainder. The other results thus stay equal, and the log stores them only once.
 fn divide(requests: u64, bytes: u64, results: &mut [v1::RulesetResult]) {
@@ -20,8 +20,10 @@ fn divide(requests: u64, bytes: u64, results: &mut [v1::RulesetResult]) {
         Some(Verdict::Failed(_) | Verdict::Hindered(_)) | None => None,
     });
     let mut payers: Vec<_> = completed.collect();
-    if payers.iter().any(|done| done.scanned_bytes > 0) {
-        payers.retain(|done| done.scanned_bytes > 0);
+    // A first scan downloads the copies that it reuses a result for.
+    let needed_files = |done: &&mut v1::ScanDone| done.scanned_bytes > 0 || done.reused_files > 0;
+    if payers.iter().any(needed_files) {
+        payers.retain(needed_files);
     }
     let count = payers.len() as u64;
     for (position, done) in payers.into_iter().enumerate() {
@@ -45,6 +47,17 @@ mod tests {
         let mut results = [failed.clone(), done(0, 0, 0), done(9, 0, 0), done(5, 0, 0), done(9, 0, 0)];
         divide(11, 100, &mut results);
         assert_eq!(results, [failed, done(0, 0, 0), done(9, 5, 34), done(5, 3, 33), done(9, 3, 33)]);
+    }
+
+    #[test]
+    fn ruleset_that_only_reused_results_pays_for_its_downloads() {
+        let reused = |bucket_requests| {
+            let done = v1::ScanDone { reused_files: 4, bucket_requests, ..Default::default() };
+            v1::RulesetResult { verdict: Some(Verdict::Done(done)), ..Default::default() }
+        };
+        let mut results = [done(0, 0, 0), reused(0)];
+        divide(4, 0, &mut results);
+        assert_eq!(results, [done(0, 0, 0), reused(4)]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  prepare: manifest, hashes, identities, rules and prior findings
-//!     └──► scan: passes ──► content index and stored hashes ──► pool ──► results and lookups
+//!     └──► scan: passes ──► content index and stored hashes ──► cached results ──► pool ──► results and lookups
 //!             └──► merge with prior findings ──► output to object storage ──► verdicts
 //! ```
 //!
@@ -33,6 +33,8 @@ mod predecessors;
 mod prepare;
 mod reasons;
 mod request;
+mod reuse;
+mod rounds;
 mod rule_test;
 mod scan;
 mod search;
@@ -148,6 +150,7 @@ impl Runner {
         files.copies_changed = true;
         identities.request(job, prepared, &mut files);
         self.skip_unmatchable(&files, prepared, &mut passes).await;
+        files.reuse = self.plan_reuse(job, &files, prepared, &passes);
 
         // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
         // only for a large segment.

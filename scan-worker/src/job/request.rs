@@ -29,6 +29,8 @@ pub struct ScanJob {
     pub predecessor_findings: Vec<String>,
     /// The key for [`super::false_negatives::Cache`].
     pub results_epoch: Vec<u8>,
+    /// Whether a file may get the result of an identical one.
+    pub may_reuse_results: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -93,8 +95,17 @@ pub struct Version {
 
 impl ScanJob {
     pub fn from_wire(lease: LeaseId, job: v1::ScanJob) -> Result<Self, ConvertError> {
-        let v1::ScanJob { corpus, segment, targets, gone, index_format, identity_level, predecessors, results_epoch } =
-            job;
+        let v1::ScanJob {
+            corpus,
+            segment,
+            targets,
+            gone,
+            index_format,
+            identity_level,
+            predecessors,
+            results_epoch,
+            may_reuse_results,
+        } = job;
         let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
@@ -110,6 +121,7 @@ impl ScanJob {
             predecessor_manifests: manifests.into_iter().map(digest).collect::<Result<_, _>>()?,
             predecessor_findings: findings_keys,
             results_epoch,
+            may_reuse_results,
         })
     }
 }

@@ -7,7 +7,6 @@ use std::{
 
 use corpus::Hashes;
 use protocol::v1::ruleset_result::Verdict;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use types::{ArchiveReport, Digest, FileOrdinal, Name, SegmentOrdinal};
@@ -17,11 +16,12 @@ use super::{
     lookups::LookupResults,
     merge::{Merged, SegmentContext, merge},
     prepare::PreparedTarget,
+    rounds::{CancelOnDrop, PoolScan},
 };
 use crate::{
     metrics::Outcome,
     pool::{
-        self, FileOutcome, FileResult, FindingsBudget, MemoryPermit, SegmentFiles, Task, TaskOwner, TaskResult,
+        FileOutcome, FileResult, FindingsBudget, MemoryPermit, SegmentFiles, Task, TaskOwner, TaskResult,
         plan::{Pass, passes},
     },
 };
@@ -79,34 +79,22 @@ impl Runner {
         let uses_enrichment = !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment);
         let mut pending: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
         let mut result = TaskResult::new(findings_budget(files.scale(), prepared));
-        let (mut lookups, mut memory) = (LookupResults::default(), None);
+        let mut lookups = LookupResults::default();
         // Adding archives to a content index rewrites all of it.
         let scale = if files.reindexed.is_empty() { files.scale_of(pending.iter().copied()) } else { files.scale() };
+        let mut scan = PoolScan { pool: &self.pool, owner: &owner, passes: &passes, prepared, scale, memory: None };
         while !pending.is_empty() {
-            let round = if uses_enrichment {
+            let batch = if uses_enrichment {
                 self.enrich_round(&owner, &mut files, &pending, datasets, &mut lookups, cancel).await?
             } else {
-                pending.clone()
+                std::mem::take(&mut pending)
             };
-            pending.retain(|file| !round.contains(file));
-            let member_enrichment = std::mem::take(&mut files.member_enrichment);
-            let round_files = SegmentFiles { member_enrichment, ..files.clone() };
-            let round_passes = passes.iter().filter_map(|pass| pass.restricted_to(&round)).collect();
-            let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
-            let (task, scanned) = Task::resume(owner.clone(), round_files, parts, round_passes, result);
-            let _cancel_on_drop = CancelOnDrop::new(&self.pool, &task);
-            if scale > 1 && memory.is_none() {
-                self.pool.park(Arc::clone(&task));
-                let reserved = cancel.run_until_cancelled(self.pool.memory().reserve(scale)).await;
-                memory = Some(reserved.ok_or(ScanError::Cancelled)?);
-            }
-            self.pool.submit(task);
-            result = wait_for(scanned, cancel).await.ok_or(ScanError::Cancelled)?;
-            if let Some(reason) = result.transient_failure {
-                return Err(ScanError::Transient(reason));
-            }
+            pending.retain(|file| !batch.contains(file));
+            let scanned = cancel.run_until_cancelled(Box::pin(scan.run(&mut files, batch, result))).await;
+            result = scanned.ok_or(ScanError::Cancelled)??;
             lookups.retain_members(&members_with_hits(&result));
         }
+        let memory = scan.memory;
         let mut hashes = files.hashes.clone().unwrap_or_else(|| Hashes::unknown(files.manifest.files.len()));
         collect_hashes(&mut hashes, &result);
         Ok(ScannedSegment {
@@ -139,7 +127,7 @@ impl Runner {
     ) -> Option<TaskResult> {
         let _cancel_on_drop = CancelOnDrop::new(&self.pool, &task);
         self.pool.submit(task);
-        wait_for(scanned, cancel).await
+        cancel.run_until_cancelled(scanned).await?.ok()
     }
 
     /// Updates the metrics. Each file's outcome is counted once, regardless of the number of rulesets and passes.
@@ -153,7 +141,10 @@ impl Runner {
             let worst = outcomes.entry(file_result.file).or_insert(outcome);
             *worst = outcome.max(*worst);
         }
-        outcomes.into_values().for_each(|outcome| self.metrics.record_file(outcome));
+        let mut counts: BTreeMap<Outcome, u64> = BTreeMap::new();
+        outcomes.into_values().for_each(|outcome| *counts.entry(outcome).or_default() += 1);
+        counts.into_iter().for_each(|(outcome, files)| self.metrics.record_files(outcome, files));
+        self.metrics.record_reused(scanned.result.reused.len() as u64);
         scanned.archive_reports().values().for_each(|report| self.metrics.record_archive(report));
     }
 }
@@ -198,41 +189,19 @@ impl ScannedSegment {
             follows_moves: self.follows_moves,
             now: crate::leader::cluster_time(),
         };
+        let reused_files = self.result.reused.difference(&self.superseded).count();
+        let reused_files = u32::try_from(reused_files).expect("a segment's file count fits in u32");
         let merge_one = |prepared: PreparedTarget| {
-            (prepared.target.clone(), merge_target(&segment, prepared, &self.passes, &mut self.result))
+            let (index, target) = (prepared.index, prepared.target.clone());
+            let mut merged = merge_target(&segment, prepared, &self.passes, &mut self.result);
+            if let Ok(merged) = &mut merged
+                && self.files.reuse.as_ref().is_some_and(|reuse| reuse.covers(index))
+            {
+                merged.done.reused_files = reused_files;
+            }
+            (target, merged)
         };
         prepared.into_iter().map(merge_one).collect()
-    }
-}
-
-/// Waits for a task's result. Returns `None` if the job was cancelled.
-async fn wait_for(
-    scanned: tokio::sync::oneshot::Receiver<TaskResult>,
-    cancel: &CancellationToken,
-) -> Option<TaskResult> {
-    tokio::select! {
-        scanned = scanned => scanned.ok(),
-        () = cancel.cancelled() => None,
-    }
-}
-
-/// Guard that removes a task from the pool's queue when its job ends.
-struct CancelOnDrop {
-    pool: pool::Handle,
-    task: Arc<Task>,
-    since: Instant,
-}
-
-impl CancelOnDrop {
-    fn new(pool: &pool::Handle, task: &Arc<Task>) -> Self {
-        Self { pool: pool.clone(), task: Arc::clone(task), since: Instant::now() }
-    }
-}
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.pool.cancel(&self.task);
-        self.task.owner.meter.add_time_in_pool(self.since.elapsed());
     }
 }
 

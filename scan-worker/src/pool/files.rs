@@ -12,6 +12,7 @@ use corpus::{Ctimes, Hashes, Manifest};
 use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
 use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
+use super::Reuse;
 use crate::{
     origin::{Copied, ObjectReads, OpenError, Origin},
     passwords,
@@ -57,6 +58,10 @@ pub struct SegmentFiles {
     pub fully_hashed: BTreeSet<FileOrdinal>,
     /// The archives whose stored member list is complete. Only their members with hits are hashed and listed again.
     pub listed_archives: BTreeSet<FileOrdinal>,
+    /// The files whose stored identity lacks nothing. They get no MD5 or SHA-1, even if they match.
+    pub identified: BTreeSet<FileOrdinal>,
+    /// The access to the worker's cache of results. If `None`, every file is scanned.
+    pub reuse: Option<Arc<Reuse>>,
 }
 
 impl SegmentFiles {
@@ -78,6 +83,8 @@ impl SegmentFiles {
             identifies: false,
             fully_hashed: BTreeSet::new(),
             listed_archives: BTreeSet::new(),
+            identified: BTreeSet::new(),
+            reuse: None,
         }
     }
 
@@ -129,11 +136,16 @@ impl SegmentFiles {
 
     pub(super) fn unpack(&self, file: FileOrdinal) -> Option<Unpack> {
         let member_enrichment = self.member_enrichment.get(&file).cloned().unwrap_or_default();
-        let list_members = match self.all_hashes_policy(file) {
+        let list_members = self.list_members_policy(file);
+        self.unpack.clone().map(|unpack| Unpack { member_enrichment, list_members, ..unpack })
+    }
+
+    /// Returns when to hash and list the file's members.
+    pub(super) fn list_members_policy(&self, file: FileOrdinal) -> HashPolicy {
+        match self.all_hashes_policy(file) {
             HashPolicy::IfMatched if !self.listed_archives.contains(&file) => HashPolicy::Always,
             policy => policy,
-        };
-        self.unpack.clone().map(|unpack| Unpack { member_enrichment, list_members, ..unpack })
+        }
     }
 
     /// Returns whether a scan would open the file. A file that is not opened has the outcome `gone` or `too_large`.
@@ -176,9 +188,12 @@ impl SegmentFiles {
         self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != verified)
     }
 
-    /// Returns whether the scanned content is still the content that was listed.
-    pub(super) fn is_unchanged(&self, file: FileOrdinal, open: &File) -> bool {
-        self.source.is_unchanged(&self.manifest.files[file.0 as usize], open)
+    /// Returns whether an open file with this metadata has the content that was listed.
+    pub(super) fn is_as_listed(&self, file: FileOrdinal, metadata: &Metadata) -> bool {
+        match &self.source {
+            Origin::Directory(source) => source.is_as_listed(&self.manifest.files[file.0 as usize], metadata),
+            Origin::Bucket(_) | Origin::Uploaded(_) => true,
+        }
     }
 
     pub(super) fn size(&self, file: FileOrdinal) -> u64 {
@@ -198,6 +213,8 @@ impl SegmentFiles {
     pub fn hash_policy(&self, file: FileOrdinal) -> HashPolicy {
         match &self.hashes {
             Some(hashes) if hashes.0.is_empty() => HashPolicy::IfMatched,
+            // The hash reveals a match in other content than the stored identity describes.
+            Some(_) if self.identified.contains(&file) => HashPolicy::IfMatched,
             Some(hashes) if hashes.get(file).is_some() => HashPolicy::Never,
             Some(_) | None => HashPolicy::Always,
         }
@@ -205,7 +222,7 @@ impl SegmentFiles {
 
     /// Returns when to compute the file's MD5 and SHA-1.
     pub(super) fn all_hashes_policy(&self, file: FileOrdinal) -> HashPolicy {
-        match (self.identifies, self.fully_hashed.contains(&file)) {
+        match (self.identifies && !self.identified.contains(&file), self.fully_hashed.contains(&file)) {
             (false, _) => HashPolicy::Never,
             (true, false) => HashPolicy::IfMatched,
             (true, true) => HashPolicy::Always,

@@ -24,6 +24,7 @@ mod meter;
 pub mod plan;
 mod priority;
 mod program;
+mod reuse;
 mod scanner_thread;
 mod scanners;
 mod task;
@@ -36,6 +37,7 @@ pub use findings_budget::FindingsBudget;
 pub use memory::{MemoryPermit, SegmentMemory};
 pub use meter::Meter;
 pub use program::{AnalyzedRules, Program, ProgramKey};
+pub use reuse::{Reuse, ReusedFile, Round};
 pub use task::{
     Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetRules, Task, TaskOwner, TaskResult,
 };
@@ -210,6 +212,7 @@ impl Handle {
 #[derive(Debug)]
 struct Queue {
     buffer: Buffer,
+    results: Arc<Mutex<reuse::ResultCache>>,
     state: Mutex<QueueState>,
     ready: Condvar,
 }
@@ -244,7 +247,7 @@ enum Next {
 
 impl Queue {
     fn new(buffer: Buffer) -> Self {
-        Self { buffer, state: Mutex::default(), ready: Condvar::new() }
+        Self { buffer, results: Arc::default(), state: Mutex::default(), ready: Condvar::new() }
     }
 
     /// Takes the next batch of files. `weight` limits the batch's estimated work, in bytes to scan. If `wait` is true,

@@ -29,6 +29,11 @@ impl Handle {
         self.queue.lock().priorities.leases.insert(lease);
         Priority { queue: Arc::clone(&self.queue), lease }
     }
+
+    /// Returns whether the job under `lease` has priority.
+    pub fn is_prioritized(&self, lease: LeaseId) -> bool {
+        self.queue.lock().priorities.leases.contains(&lease)
+    }
 }
 
 impl Drop for Priority {

@@ -8,7 +8,7 @@ use std::{
 use rules::Units;
 use types::{Digest, Engine, Lock as _, RulesetSource};
 
-use super::DraftCosts;
+use super::{DraftCosts, TargetRules, plan::PassTarget, reuse::Dependencies};
 
 /// One ruleset's part of a `Program`.
 ///
@@ -37,6 +37,8 @@ pub struct AnalyzedRules {
     pub uses_enrichment: bool,
     /// Collects the scan costs of a rule test, which are kept out of the stored statistics. `None` outside rule tests.
     pub draft_costs: Option<DraftCosts>,
+    /// Computed when a job first reuses results.
+    pub(crate) dependencies: OnceLock<Dependencies>,
 }
 
 impl AnalyzedRules {
@@ -55,7 +57,12 @@ impl AnalyzedRules {
             failure: OnceLock::new(),
             uses_enrichment,
             draft_costs: None,
+            dependencies: OnceLock::new(),
         }
+    }
+
+    pub(super) fn dependencies(&self) -> &Dependencies {
+        self.dependencies.get_or_init(|| Dependencies::new(self.units.snapshot()))
     }
 
     /// Returns whether every file must be scanned. A first scan reads the files even if all rules are disabled, to hash
@@ -123,6 +130,13 @@ pub struct Program {
 }
 
 impl Program {
+    /// Returns the program of a pass, and sorts `pass_targets` into the order of its parts.
+    pub(super) fn of_pass(pass_targets: &mut [PassTarget], parts: &[TargetRules]) -> Self {
+        let part = |pass_target: &PassTarget| parts[pass_target.target].part(pass_target);
+        pass_targets.sort_by_key(|pass_target| (part(pass_target).from, part(pass_target).to, pass_target.target));
+        Self { parts: pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect() }
+    }
+
     pub fn key(&self) -> ProgramKey {
         self.parts.iter().map(|part| (part.from, part.to, part.units.false_negative_count())).collect()
     }

@@ -21,6 +21,7 @@ use super::{
     meter::BillingInterval,
     plan::PassTarget,
     program::{AnalyzedRules, Program},
+    reuse::{Mismatch, Probe, Reuse, ReusedFile},
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
     task::{Batch, FileOutcome, FileResult, Task},
 };
@@ -210,11 +211,12 @@ impl ScannerThread {
         let mut results = Vec::new();
         let mut transient_failure = None;
         let (mut changed, files) = task.split_unstable(files);
+        let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
             let opened = downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file);
             match opened.and_then(|it| WatchedFile::new(it).map_err(|_| OpenError::Outcome(Exception::Unreadable))) {
-                Ok(open) => inputs.push(scan_input(&batch, file, open, None)),
+                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
                 Err(OpenError::Transient(reason)) => {
@@ -226,7 +228,7 @@ impl ScannerThread {
         drop(open);
         for (file, copy) in changed.iter().copied().zip(task.files.copy_current(&changed)) {
             match copy.and_then(|(copy, copied)| Some((WatchedFile::new(copy).ok()?, copied))) {
-                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied))),
+                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied), None)),
                 None => results.push(excepted(file, pass_targets, Exception::Gone)),
             }
         }
@@ -316,25 +318,28 @@ impl ScannerThread {
         let engine_us = u64::try_from(engine_time.as_micros()).unwrap_or(u64::MAX);
         self.batch_weight = weights.fold(0, u64::saturating_add).saturating_mul(TARGET_BATCH_US) / engine_us.max(1);
         // Costs are recorded only with the prefilter. Without it, every rule runs on every file.
-        if let (Some(first), true) = (files.first(), self.launcher.prefilter) {
+        let scanned = || files.iter().filter(|file| !matches!(file.outcome, ScanOutcome::Skipped { .. }));
+        if let (Some(first), true) = (scanned().next(), self.launcher.prefilter) {
             match first.context.program.draft_costs() {
                 Some(draft_costs) => draft_costs.record(costs),
-                None => self.costs.record(&first.context.program, files.len(), costs),
+                None => self.costs.record(&first.context.program, scanned().count(), costs),
             }
         }
     }
 
     fn record_results(&self, files: Vec<ScannedFile<InFlight>>) {
         let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
-        for ScannedFile { context, outcome, false_negatives } in files {
+        for ScannedFile { mut context, outcome, false_negatives } in files {
             if has_changed(&context) {
                 self.on_changed(context);
                 continue;
             }
             // Only now, because a file that changed between the two scans of a self-check can also give different results.
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
-            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _ } = context;
-            let result = FileResult { file, pass_targets, outcome: file_outcome(&task, file, copied, outcome) };
+            let reused = self.consult_cache(&mut context, &outcome);
+            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _, probe: _ } = context;
+            let outcome = reused.map_or_else(|| file_outcome(&task, file, copied, outcome), |it| task.reuse(it));
+            let result = FileResult { file, pass_targets, outcome };
             match grouped.last_mut() {
                 Some((last_task, last_pass, results)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
                     results.push(result);
@@ -346,6 +351,23 @@ impl ScannerThread {
             task.record_results(pass, results);
             self.queue.task_changed(&task);
         }
+    }
+
+    /// Returns the cached result for a file that the scanner skipped. Offers any other outcome to the cache.
+    ///
+    /// A cached result that proves wrong is handled like a prefilter false negative, so its hunts are scanned again.
+    fn consult_cache(&self, context: &mut InFlight, outcome: &ScanOutcome) -> Option<ReusedFile> {
+        let probe = context.probe.take()?;
+        let (files, file) = (&context.task.files, context.file);
+        let reuse = files.reuse.as_ref()?;
+        if let ScanOutcome::Skipped { sha256 } = outcome {
+            return reuse.resolve(probe, files.size(file), *sha256).map(|result| ReusedFile { file, result });
+        }
+        for Mismatch { part, unit, rule } in reuse.record(probe, outcome) {
+            error!(rule, %unit, "identical files have different results; scans with this rule no longer reuse any");
+            self.on_false_negative(context, &wire::FalseNegative { part, unit, rule, sequence: 0 });
+        }
+        None
     }
 
     /// Handles a file that changed while it was scanned in place. The result of that scan is unusable.
@@ -439,13 +461,25 @@ impl ScannerThread {
     }
 }
 
-fn scan_input(batch: &Batch, file: FileOrdinal, open: WatchedFile, copied: Option<Copied>) -> ScanInput<InFlight> {
+fn scan_input(
+    batch: &Batch,
+    file: FileOrdinal,
+    open: WatchedFile,
+    copied: Option<Copied>,
+    reuse: Option<&Reuse>,
+) -> ScanInput<InFlight> {
     let files = &batch.task.files;
     // The stored hash may not describe a file that has changed or was touched.
     let is_touched = copied.is_some() || files.is_touched(file, &open.opened);
     if is_touched {
         batch.task.record_touched(file);
     }
+    let (path, owner) = (files.path(file), wire::owner_in(&open.opened));
+    let hash = if is_touched { HashPolicy::Always } else { files.hash_policy(file) };
+    let all_hashes = files.all_hashes_policy(file);
+    let is_hashed = hash == HashPolicy::Always || all_hashes == HashPolicy::Always;
+    let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
+    let known_contents = probe.as_ref().map(Probe::known_contents);
     let context = InFlight {
         task: Arc::clone(&batch.task),
         pass: batch.pass,
@@ -454,18 +488,20 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: WatchedFile, copied: Optio
         file,
         open: open.clone(),
         copied,
+        probe,
     };
     ScanInput {
         context,
-        owner: wire::owner_in(&open.opened),
+        owner,
         file: open.file,
         size: copied.map_or(files.size(file), |copied| copied.size),
-        path: files.path(file),
-        hash: if is_touched { HashPolicy::Always } else { files.hash_policy(file) },
-        all_hashes: files.all_hashes_policy(file),
+        path,
+        hash: if known_contents.is_some() { HashPolicy::Always } else { hash },
+        all_hashes,
         enrichment: files.enrichment(file),
         unpack: files.unpack(file),
         index_percent: files.signature_percent(file),
+        known_contents,
     }
 }
 
@@ -483,7 +519,7 @@ fn log_send_error(result: Result<(), wire::Error>) {
 
 /// Returns whether a file that was scanned in place has changed since it was listed.
 fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
-    copied.is_none() && (!task.files.is_unchanged(*file, &open.file) || open.has_changed())
+    copied.is_none() && (!task.files.is_as_listed(*file, &open.opened) || open.has_changed())
 }
 
 /// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner
@@ -491,7 +527,16 @@ fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
 fn file_outcome(task: &Task, file: FileOrdinal, copied: Option<Copied>, outcome: ScanOutcome) -> FileOutcome {
     match outcome {
         // Use the listed size instead of the scanned size, because receipts add up listed sizes.
-        ScanOutcome::Scanned { size: _, hashes, hits, rule_failures, unpacked, output: _, signature } => {
+        ScanOutcome::Scanned {
+            size: _,
+            hashes,
+            hits,
+            rule_failures,
+            unpacked,
+            output: _,
+            signature,
+            candidates: _,
+        } => {
             match copied.zip(hashes) {
                 Some((copied, hashes)) => task.record_copy(file, hashes.sha256, copied),
                 None => task.record_signature(file, &signature),
@@ -499,6 +544,8 @@ fn file_outcome(task: &Task, file: FileOrdinal, copied: Option<Copied>, outcome:
             let archive = unpacked.map(|unpacked| Box::new((*unpacked).into()));
             FileOutcome::Scanned { bytes: task.files.size(file), hashes, hits, rule_failures, archive }
         }
+        // The scanner named a content that it was not offered.
+        ScanOutcome::Skipped { .. } => FileOutcome::Excepted(Exception::Crashed),
         ScanOutcome::TimedOut => FileOutcome::Excepted(Exception::TimedOut),
         ScanOutcome::Unreadable => FileOutcome::Excepted(Exception::Unreadable),
         ScanOutcome::Failed { message } => {

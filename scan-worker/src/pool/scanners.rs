@@ -16,6 +16,7 @@ use types::{FileOrdinal, Tenant};
 use super::{
     plan::PassTarget,
     program::{AnalyzedRules, Program, ProgramKey},
+    reuse::Probe,
     task::Task,
 };
 
@@ -57,6 +58,8 @@ pub(super) struct InFlight {
     pub(super) open: WatchedFile,
     /// Set if `open` is a private copy of a file that has changed.
     pub(super) copied: Option<crate::origin::Copied>,
+    /// Set if the file may reuse a cached result, or add its own.
+    pub(super) probe: Option<Probe>,
 }
 
 /// A thread's idle scanners, least recently used first.

@@ -24,13 +24,13 @@ use crate::{
 
 const GOOD: &str = r#"{"package":"coreutils","version":"9.1-1","known_good":true,"prevalence":7}"#;
 
-struct Kv {
+pub(crate) struct Kv {
     process: Process,
     port: u16,
 }
 
 impl Kv {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let port = free_port();
         let flags = ["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
         let kv = Self { process: Process::spawn(Command::new("redis-server").args(flags)), port };
@@ -44,7 +44,7 @@ impl Kv {
     }
 
     /// Stores `value` under the hash of `content`.
-    fn set(&self, content: &[u8], value: &str) {
+    pub(crate) fn set(&self, content: &[u8], value: &str) {
         assert_eq!(self.command(&["SET", &digest_of(content).to_string(), value]).trim(), "OK");
     }
 
@@ -55,7 +55,7 @@ impl Kv {
     }
 
     /// Waits until the worker has sampled the dataset, then resets the counter behind [`Kv::lookups`].
-    async fn wait_for_probe(&self, fixture: &Fixture) -> v1::SurveyedDatasets {
+    pub(crate) async fn wait_for_probe(&self, fixture: &Fixture) -> v1::SurveyedDatasets {
         let survey = ready_report(fixture).await;
         assert_eq!(self.command(&["CONFIG", "RESETSTAT"]).trim(), "OK");
         survey
@@ -71,7 +71,7 @@ impl Kv {
     }
 
     /// Returns the worker's flag, with a timeout that only an unresponsive server exceeds.
-    fn flag(&self) -> String {
+    pub(crate) fn flag(&self) -> String {
         self.flag_with_timeout(20_000)
     }
 

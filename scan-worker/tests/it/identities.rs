@@ -16,7 +16,7 @@ use crate::{
 
 /// The levels of a corpus that opens archives, without and with the setting `all_hashes`.
 pub(crate) const MEMBERS: u32 = 3;
-const ALL_HASHES: u32 = 7;
+pub(crate) const ALL_HASHES: u32 = 7;
 pub(crate) const ABC_MD5: &str = "900150983cd24fb0d6963f7d28e17f72";
 
 /// Returns a job that opens archives, for a corpus that wants the identity level `wanted`.

@@ -23,6 +23,7 @@ mod look_up;
 mod processes;
 mod real_bucket;
 mod released;
+mod reuse;
 mod scans;
 mod sessions;
 mod storage_profiles;

@@ -127,9 +127,13 @@ pub(crate) fn detect(bytes: &[u8]) -> bool {
     Codec::detect(bytes).is_some()
 }
 
-/// Returns whether a file is named like a Brotli file and decodes as one. Breton translations have the same suffix.
-pub(crate) fn detect_brotli(bytes: &[u8], name: &str) -> bool {
-    Codec::Brotli.strip_suffix(name).is_some() && probe::decodes(Codec::Brotli, bytes)
+/// Returns whether a file that is named like a Brotli file decodes as one. Breton translations have the same suffix.
+pub(crate) fn detect_brotli(bytes: &[u8]) -> bool {
+    probe::decodes(Codec::Brotli, bytes)
+}
+
+pub(crate) fn is_brotli_name(name: &str) -> bool {
+    Codec::Brotli.strip_suffix(name).is_some()
 }
 
 pub(crate) fn unpack_brotli(bytes: &[u8], walker: &mut Walker<'_>) -> Result {

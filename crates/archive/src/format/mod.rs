@@ -35,8 +35,8 @@ enum Detector {
     /// Any of these signatures at this offset.
     Magic(usize, &'static [&'static [u8]]),
     Content(fn(&[u8]) -> bool),
-    /// A test of the content and the file's name, for a format without a signature.
-    Named(fn(&[u8], &str) -> bool),
+    /// A test of the file's name and then one that also has its content, for a format without a signature.
+    Named(fn(&str) -> bool, fn(&[u8], &str) -> bool),
 }
 
 /// The way to open a ZIP file that follows a container. It determines the paths of the ZIP file's members, which are
@@ -52,6 +52,11 @@ pub(crate) enum AppendedZip {
 }
 
 impl Format {
+    /// See [`crate::is_format_hint`].
+    pub(crate) fn is_hint(name: &str) -> bool {
+        FORMATS.iter().any(|format| matches!(format.detector, Detector::Named(is_hint, _) if is_hint(name)))
+    }
+
     /// Returns the first format in the table that matches. `name` is the last component of the file's path.
     pub(crate) fn detect(bytes: &[u8], name: &str) -> Option<&'static Self> {
         FORMATS.iter().find(|format| format.matches(bytes, name))
@@ -67,7 +72,7 @@ impl Format {
                 .iter()
                 .any(|signature| bytes.get(offset) == signature.first() && bytes[offset..].starts_with(signature)),
             Detector::Content(detect) => detect(bytes),
-            Detector::Named(detect) => detect(bytes, name),
+            Detector::Named(is_hint, detect) => is_hint(name) && detect(bytes, name),
         }
     }
 

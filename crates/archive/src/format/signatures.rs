@@ -184,6 +184,11 @@ pub(super) fn is_ufs(bytes: &[u8]) -> bool {
     })
 }
 
+/// Returns whether [`is_later_volume`] accepts this name for binary content.
+pub(super) fn is_volume_name(name: &str) -> bool {
+    is_later_volume(&[0], name)
+}
+
 /// Detects a later volume of a split archive by a name such as `a.7z.002`, `a.tar.gz.ab` or `a.z02`. Only the first
 /// volume has a signature.
 pub(super) fn is_later_volume(bytes: &[u8], name: &str) -> bool {

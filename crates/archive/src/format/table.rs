@@ -167,11 +167,15 @@ pub(super) static FORMATS: &[Format] = &[
     Format::opened("PyInstaller", Content(pyinstaller::detect), pyinstaller::unpack),
     Format::opened("e-mail, mbox, MHT, PKCS #7", Content(mail::detect), mail::unpack).with_trailing_zip(),
     Format::opened("PDF", Content(pdf::detect), pdf::unpack),
-    Format::opened("Brotli", Named(compression::detect_brotli), compression::unpack_brotli),
-    Format::reported("split archive", Named(signatures::is_later_volume)),
+    Format::opened(
+        "Brotli",
+        Named(compression::is_brotli_name, |bytes, _| compression::detect_brotli(bytes)),
+        compression::unpack_brotli,
+    ),
+    Format::reported("split archive", Named(signatures::is_volume_name, signatures::is_later_volume)),
     Format::opened("Base64 in text, uuencode", Content(text::detect), text::unpack),
-    Format::reported("bare Base64", Named(|bytes, name| !bytes.is_empty() && has_extension(name, "b64"))),
-    Format::reported("LZMA86", Named(|bytes, name| matches!(bytes, [0 | 1, ..]) && has_extension(name, "lzma86"))),
+    Format::reported("bare Base64", Named(|name| has_extension(name, "b64"), |bytes, _| !bytes.is_empty())),
+    Format::reported("LZMA86", Named(|name| has_extension(name, "lzma86"), |bytes, _| matches!(bytes, [0 | 1, ..]))),
     // A disk can start like any other format, and is then opened in addition to it.
     DISK,
 ];

@@ -13,8 +13,11 @@ mod tree;
 mod walk;
 
 use std::{
-    fs::File,
-    os::{fd::OwnedFd, unix::ffi::OsStrExt as _},
+    fs::{File, Metadata},
+    os::{
+        fd::OwnedFd,
+        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    },
     path::PathBuf,
 };
 
@@ -147,6 +150,11 @@ impl Root {
 
 pub(crate) fn is_unchanged(entry: &FileEntry, file: &File) -> bool {
     fstat(file).is_ok_and(|stat| matches_entry(entry, &stat))
+}
+
+pub(crate) fn is_as_listed(entry: &FileEntry, metadata: &Metadata) -> bool {
+    let modified_ns = i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
+    Etag::parse(&entry.etag) == Some(Etag { inode: metadata.ino(), modified_ns, size: metadata.len() })
 }
 
 fn matches_entry(entry: &FileEntry, stat: &Stat) -> bool {

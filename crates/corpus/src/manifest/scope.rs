@@ -21,6 +21,11 @@ impl ManifestScope {
         Self(Digest::of_parts(names.into_iter().chain([&created_at.0.to_le_bytes()[..]])))
     }
 
+    /// Returns a digest that no other corpus has.
+    pub fn digest(self) -> Digest {
+        self.0
+    }
+
     /// Returns the discriminator for newly listed files. It covers their change times, because a file that was
     /// rewritten with the same etag would otherwise inherit a stale hash.
     pub fn discriminator(self, ctimes: Option<&Ctimes>) -> u32 {

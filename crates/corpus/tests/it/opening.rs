@@ -157,12 +157,14 @@ fn detects_a_change_during_the_scan() {
     let file = source.open_file(&entry, NO_LIMIT).unwrap();
     dir.remove("file"); // the open file still has the listed content
     assert!(source.is_unchanged(&entry, &file));
+    assert!(source.is_as_listed(&entry, &file.metadata().unwrap()));
 
     dir.write("file", "x");
     let entry = dir.entry("file");
     let file = source.open_file(&entry, NO_LIMIT).unwrap();
     touch(&dir, "file", Duration::from_secs(7));
     assert!(!source.is_unchanged(&entry, &file));
+    assert!(!source.is_as_listed(&entry, &file.metadata().unwrap()));
 }
 
 #[test]

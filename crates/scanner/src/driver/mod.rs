@@ -31,8 +31,8 @@ use crate::{
     Launcher, Passwords, ProcessError,
     process::Process,
     wire::{
-        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, LoadPart, ProgramId, Received, Reply,
-        Request, Unpack,
+        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContent, LoadPart, ProgramId,
+        Received, Reply, Request, Unpack,
     },
 };
 
@@ -54,6 +54,7 @@ pub struct ScanInput<T> {
     pub enrichment: Option<EnrichmentVars>,
     pub unpack: Option<Unpack>,
     pub index_percent: Option<u8>,
+    pub known_contents: Option<Vec<KnownContent>>,
 }
 
 /// Controls one scanner process from the parent process. `T` is the data that the caller attaches to each file.
@@ -238,12 +239,35 @@ impl<T> Driver<T> {
         read_ahead(&batch);
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
-        for ScanInput { context, file, size, path, owner, hash, all_hashes, enrichment, unpack, index_percent } in batch
-        {
+        for input in batch {
+            let ScanInput {
+                context,
+                file,
+                size,
+                path,
+                owner,
+                hash,
+                all_hashes,
+                enrichment,
+                unpack,
+                index_percent,
+                known_contents,
+            } = input;
             running.last_sent += 1;
             let sequence = running.last_sent;
             self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
-            files.push(FileToScan { sequence, size, hash, all_hashes, enrichment, unpack, index_percent, owner, path });
+            files.push(FileToScan {
+                sequence,
+                size,
+                hash,
+                all_hashes,
+                enrichment,
+                unpack,
+                index_percent,
+                known_contents,
+                owner,
+                path,
+            });
             descriptors.push(file);
         }
         self.record(LifecycleEvent::SentFiles);
@@ -416,6 +440,7 @@ mod tests {
             enrichment: None,
             unpack: None,
             index_percent: None,
+            known_contents: None,
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use types::{ContentHashes, FileHash};
 
 use super::{
-    hashes::{Hasher, sha256_of_file},
+    hashes::{Hasher, sha256, sha256_of_file},
     members::{Container, Results},
     signature::Indexer,
 };
@@ -23,6 +23,8 @@ const MAX_READ_BYTES: u64 = 64 << 10;
 /// Maximum size of a buffer that is reused for the next file. Larger buffers are freed. It fits every file that
 /// [`engine::with_contents`] reads instead of mapping.
 const MAX_RETAINED_BUFFER_BYTES: usize = 4 << 20;
+/// The per-copy units of a known content get 1/10 of the timeout, because a scan with all units may have to follow.
+const PER_COPY_TIME_RATIO: u32 = 10;
 
 /// The scan of one open file.
 pub(super) struct FileScan<'a> {
@@ -70,13 +72,13 @@ impl FileScan<'_> {
         indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let size = self.request.size;
-        if self.request.unpack.is_some() {
-            // Detecting archives needs the whole content, so the scan shares it.
+        if self.request.unpack.is_some() || self.request.known_contents.is_some() {
+            // Detecting archives needs the whole content, and a cached result needs the hash of the scanned bytes.
             return engine::with_contents(self.file, buffer, |bytes| self.scan_content(scanner, bytes, size, indexer))?;
         }
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
         let hits = scanner.scan_fd_within(self.file, &self.vars(size), self.limit)?;
-        let (results, mut known) = (results(scanner, hits), scanner.take_hashes());
+        let (results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
         // The scan's result stands even if the file cannot be indexed.
         let index = |indexer: Indexer<'_>| {
             engine::with_contents(self.file, buffer, |bytes| indexer.run(bytes, &known, None)).ok()?
@@ -104,9 +106,19 @@ impl FileScan<'_> {
         mut indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
+        // Without a likely copy, the SHA-256 is cheaper to compute together with the other hashes.
+        let known_contents = self.request.known_contents.as_deref().unwrap_or_default();
+        let early_hash = (!known_contents.is_empty()).then(|| sha256(bytes, &[]));
+        if let Some(known) = known_contents.iter().find(|known| Some(known.sha256) == early_hash) {
+            let (units, limit) = (&known.per_copy_units, TimeLimit::strict(self.limit.timeout() / PER_COPY_TIME_RATIO));
+            if units.is_empty() || scanner.matches_none(units, bytes, &self.vars(size), &limit) {
+                return Ok(ScanOutcome::Skipped { sha256: known.sha256 });
+            }
+        }
         let container = self.container(hasher);
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
-        let (mut results, mut known) = (results(scanner, hits), scanner.take_hashes());
+        let (mut results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
+        known.extend(early_hash.map(FileHash::Sha256));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
@@ -135,10 +147,13 @@ impl FileScan<'_> {
         let is_requested = self.request.hash.applies(is_matched) || self.request.all_hashes.applies(is_matched);
         is_requested.then(|| hasher.hashes(bytes, known, is_matched))
     }
-}
 
-fn results(scanner: &mut ProgramScanner<'_>, hits: Vec<Hit>) -> Results {
-    Results { hits, rule_failures: scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect() }
+    fn results(&self, scanner: &mut ProgramScanner<'_>, hits: Vec<Hit>) -> Results {
+        let rule_failures = scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect();
+        let is_cached = self.request.known_contents.is_some();
+        let candidates = is_cached.then(|| scanner.last_candidates().iter().copied().collect());
+        Results { hits, rule_failures, candidates }
+    }
 }
 
 fn scanned(
@@ -148,8 +163,9 @@ fn scanned(
     unpacked: Option<Box<Unpacked>>,
     signature: Option<Vec<u8>>,
 ) -> ScanOutcome {
-    let (Results { hits, rule_failures }, signature) = (results, signature.unwrap_or_default());
-    ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature }
+    let Results { hits, rule_failures, candidates } = results;
+    let (signature, candidates) = (signature.unwrap_or_default(), candidates.unwrap_or_default());
+    ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature, candidates }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

@@ -45,6 +45,8 @@ pub(super) struct Container<'a> {
 pub(super) struct Results {
     pub(super) hits: Vec<Hit>,
     pub(super) rule_failures: Vec<RuleFailure>,
+    /// The units that passed the prefilter, or `None` if they are not reported.
+    pub(super) candidates: Option<BTreeSet<usize>>,
 }
 
 impl Container<'_> {
@@ -129,6 +131,9 @@ impl MemberScan<'_> {
             vars = vars.with_enrichment(enrichment.into());
         }
         let scanned = scanner.scan_mem_within(content, &vars, limit);
+        if let Some(candidates) = &mut self.results.candidates {
+            candidates.extend(scanner.last_candidates());
+        }
         let known = scanner.take_hashes();
         let is_matched = scanned.as_ref().is_ok_and(|hits| !hits.is_empty());
         if unpack.list_members.applies(is_matched) {

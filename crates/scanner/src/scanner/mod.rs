@@ -293,9 +293,12 @@ const ALL_HASHES_BYTES: usize = 35 + 43 + DIGEST_BYTES;
 
 /// Estimates the encoded size of a result in bytes.
 fn estimated_size(outcome: &ScanOutcome) -> usize {
-    let ScanOutcome::Scanned { hits, output, unpacked, signature, .. } = outcome else { return ENTRY_BYTES };
+    let ScanOutcome::Scanned { hits, output, unpacked, signature, candidates, .. } = outcome else {
+        return ENTRY_BYTES;
+    };
     let members = unpacked.as_deref().map_or(0, estimated_members_size);
-    output.len() + signature.len() + members + hits.iter().map(estimated_hit_size).sum::<usize>()
+    let hits: usize = hits.iter().map(estimated_hit_size).sum();
+    output.len() + signature.len() + members + hits + candidates.len() * size_of::<usize>()
 }
 
 fn estimated_members_size(unpacked: &wire::Unpacked) -> usize {

@@ -20,6 +20,7 @@ pub use trace::{ModuleData, Trace};
 pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
 use std::{
+    collections::BTreeSet,
     fs::{File, Metadata},
     os::unix::fs::MetadataExt as _,
     sync::Arc,
@@ -132,11 +133,22 @@ pub struct FileToScan {
     /// If set, the scanner also builds the file's content index entry. The value is the size of the entry's bitmap, as
     /// a percentage of the file's size.
     pub index_percent: Option<u8>,
+    /// If set, the supervisor caches results by content. The scanner may skip a file with one of these contents.
+    /// Otherwise it scans and hashes one read of the file, and reports the units that ran.
+    pub known_contents: Option<Vec<KnownContent>>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
     #[serde(with = "rules::as_bytes")]
     pub path: Vec<u8>,
+}
+
+/// A content for which the supervisor has a result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KnownContent {
+    pub sha256: Digest,
+    /// The numbers of the units that must run on each copy, in ascending order. The result holds if none matches.
+    pub per_copy_units: Vec<usize>,
 }
 
 /// Returns the UID of a file's owner, or `None` for an unlinked file. Objects from buckets are held in unlinked files.
@@ -181,7 +193,8 @@ pub enum HashPolicy {
 }
 
 impl HashPolicy {
-    pub(crate) fn applies(self, is_matched: bool) -> bool {
+    /// Returns whether a file gets the hash.
+    pub fn applies(self, is_matched: bool) -> bool {
         match self {
             Self::Always => true,
             Self::IfMatched => is_matched,
@@ -262,6 +275,13 @@ pub enum ScanOutcome {
         /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested, failed or timed out.
         #[serde(with = "rules::as_bytes")]
         signature: Vec<u8>,
+        /// The numbers of the units that passed the prefilter for the file or a member. Empty unless
+        /// [`FileToScan::known_contents`] is set.
+        candidates: BTreeSet<usize>,
+    },
+    /// The result of the first of the [`FileToScan::known_contents`] with this hash holds for the file.
+    Skipped {
+        sha256: Digest,
     },
     TimedOut,
     Unreadable,

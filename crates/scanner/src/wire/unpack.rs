@@ -41,6 +41,11 @@ impl Unpack {
             member_enrichment: BTreeMap::new(),
         }
     }
+
+    /// See [`archive::is_format_hint`].
+    pub fn depends_on_name(name: &[u8]) -> bool {
+        archive::is_format_hint(&String::from_utf8_lossy(name))
+    }
 }
 
 /// The result for a file that was recognized as an archive.

@@ -70,6 +70,7 @@ fn scan(
         enrichment: None,
         unpack,
         index_percent: None,
+        known_contents: None,
     };
     driver.scan(PROGRAM, vec![input], false).unwrap();
     let Event::Scanned { mut files, .. } = next_event(driver) else { panic!("expected a result") };

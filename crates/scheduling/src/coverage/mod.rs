@@ -162,6 +162,9 @@ pub struct Hunt {
     /// results were replaced. Added in log format 12.
     #[serde(default, skip_serializing_if = "BucketReads::is_empty")]
     pub bucket_reads: BucketReads,
+    /// Number of files that got the result of an identical file, counted like `bucket_reads`. Added in log format 14.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub reused_files: u64,
     /// The rules that run on existing files, if a read budget applied. Added in log format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_plan: Option<Arc<ReadPlan>>,
@@ -329,6 +332,11 @@ impl Coverage {
     /// Returns whether the segment has been scanned, but has failed files that await a rescan.
     pub(crate) fn is_marked_for_rescan(&self, segment: SegmentOrdinal) -> bool {
         self.marked_for_rescan.contains(segment.0)
+    }
+
+    /// Returns whether the segment's next scan is part of a rescan of all files.
+    pub fn is_in_full_rescan(&self, segment: SegmentOrdinal) -> bool {
+        self.reset_at != Timestamp::default() && self.done_version(segment).is_none() && !self.is_fresh(segment)
     }
 
     /// Returns a lower bound on result timestamps. Every current result was produced at or after this time.
@@ -608,6 +616,7 @@ impl Coverage {
         hunt.bytes = hunt.bytes.saturating_add(segment.bytes);
         hunt.scanned_bytes = hunt.scanned_bytes.saturating_add(scanned_bytes);
         hunt.bucket_reads = hunt.bucket_reads.saturating_add(done.bucket_reads);
+        hunt.reused_files = hunt.reused_files.saturating_add(done.reused_files.into());
         hunt.findings += u64::from(findings);
         hunt.rule_failures.add(rule_failures);
 

@@ -40,6 +40,10 @@ impl Coverage {
         self.hunts.values().any(|hunt| !hunt.bucket_reads.is_empty())
     }
 
+    pub(crate) fn has_reused_files(&self) -> bool {
+        self.hunts.values().any(|hunt| hunt.reused_files > 0)
+    }
+
     /// Returns whether the coverage records archive formats, which requires Raft log format 12.
     pub(crate) fn has_archive_formats(&self) -> bool {
         self.archive_formats > 0 || !self.outdated.is_empty()

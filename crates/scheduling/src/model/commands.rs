@@ -321,6 +321,7 @@ impl Model {
             };
             if is_current {
                 (row.done.scanned_bytes, row.done.bucket_reads) = (0, BucketReads::default());
+                row.done.reused_files = 0;
             }
         }
         if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
@@ -679,7 +680,12 @@ impl Model {
         let previous = previous.filter(|row| row.validity == Validity::PendingRescan && row.version == target.to);
         if let Some(previous) = previous {
             // Restore the previous result. Nothing was scanned for it.
-            let done = ScanDone { scanned_bytes: 0, bucket_reads: BucketReads::default(), ..previous.done.clone() };
+            let done = ScanDone {
+                scanned_bytes: 0,
+                bucket_reads: BucketReads::default(),
+                reused_files: 0,
+                ..previous.done.clone()
+            };
             let &ResultRow { is_abandoned, findings_version, stored_version, .. } = previous;
             let row = ResultRow {
                 is_abandoned,

@@ -99,6 +99,7 @@ impl Model {
                     let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, row.version)) else { continue };
                     hunt.before.scanned_bytes = hunt.before.scanned_bytes.saturating_add(row.done.scanned_bytes);
                     hunt.before.bucket_reads = hunt.before.bucket_reads.saturating_add(row.done.bucket_reads);
+                    hunt.before.reused_files = hunt.before.reused_files.saturating_add(row.done.reused_files.into());
                     if row.version != current && counts(&row) {
                         hunt.before.add(&row, &self.segments[&(corpus, key.2)]);
                     }

@@ -43,6 +43,7 @@ impl Model {
             bytes: done_bytes,
             scanned_bytes,
             bucket_reads,
+            reused_files,
             findings,
             rule_failures,
             index_excluded,
@@ -69,6 +70,9 @@ impl Model {
             bucket_reads: self
                 .all_results_of(key)
                 .fold(bucket_reads, |sum, (_, row)| sum.saturating_add(row.done.bucket_reads)),
+            reused_files: self
+                .all_results_of(key)
+                .fold(reused_files, |sum, (_, row)| sum.saturating_add(row.done.reused_files.into())),
             findings,
             rule_failures: RuleFailures { files: rule_failures, ..RuleFailures::default() },
             archives,

@@ -165,8 +165,13 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
 
 fn hunt_row(hunt: &Hunt, is_current: bool) -> HuntRow {
     let archives = if is_current { ArchiveTotals::new(hunt.archives.enabled) } else { hunt.archives.clone() };
-    let mut before =
-        Totals { scanned_bytes: hunt.scanned_bytes, bucket_reads: hunt.bucket_reads, archives, ..Totals::default() };
+    let mut before = Totals {
+        scanned_bytes: hunt.scanned_bytes,
+        bucket_reads: hunt.bucket_reads,
+        reused_files: hunt.reused_files,
+        archives,
+        ..Totals::default()
+    };
     if !is_current {
         (before.outcomes, before.held_files, before.bytes) = (hunt.outcomes, hunt.held_files, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);

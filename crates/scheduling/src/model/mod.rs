@@ -114,6 +114,7 @@ struct Totals {
     bytes: u64,
     scanned_bytes: u64,
     bucket_reads: BucketReads,
+    reused_files: u64,
     findings: u64,
     rule_failures: u64,
     index_excluded: u64,

@@ -39,6 +39,7 @@ impl State {
             SCALE_FORMAT => Some(Command::EnableScale),
             RECOVERY_FORMAT => Some(Command::EnableRecovery),
             13 => Some(Command::EnableFormat13),
+            14 => Some(Command::EnableFormat14),
             _ => None,
         }
     }

@@ -158,7 +158,9 @@ impl Contents {
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
+        if hunts.clone().any(|hunt| hunt.coverage.has_reused_files()) {
+            crate::REUSED_FILES_FORMAT
+        } else if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
             crate::REPORTS_FORMAT
         } else if self.corpora.iter().any(|it| it.corpus.spec.is_gated())
             || self.alerts.as_deref().is_some_and(Alerts::uses_verdicts)

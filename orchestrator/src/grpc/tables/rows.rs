@@ -157,6 +157,7 @@ pub(super) const TABLES: &[Table] = &[
             "bucket_bytes#",
             "partly_scanned#",
             "held_files#",
+            "reused_files#",
         ],
         rows: hunts,
     },
@@ -422,6 +423,7 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.bucket_reads.bytes),
             integer(hunt.partly_scanned),
             integer(held_files(source.state, &hunt)),
+            integer(hunt.reused_files),
         ])?;
     }
     ControlFlow::Continue(())

@@ -111,15 +111,15 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
                 Contents::archive(settings, &archive.report, members)
             }
         };
-        // A file has several results if it was retried with each ruleset.
+        let identity = Some(Identity { hashes: computed, first_seen: None, modified_at: None, contents });
         let row = &mut rows.files[file.0 as usize];
+        if row.is_none() {
+            *row = identity;
+            continue;
+        }
+        // A file has several results if it was retried with each ruleset.
         let mut merged = Identities::new(vec![row.take()]);
-        merged.merge(Identities::new(vec![Some(Identity {
-            hashes: computed,
-            first_seen: None,
-            modified_at: None,
-            contents,
-        })]));
+        merged.merge(Identities::new(vec![identity]));
         *row = merged.files.pop().flatten();
     }
     rows

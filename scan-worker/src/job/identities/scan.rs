@@ -105,6 +105,13 @@ impl SegmentIdentities {
             files.listed_archives =
                 files.ordinals().filter(|file| members(*file).is_some_and(|members| !members.is_empty())).collect();
         }
+        let is_identified = |file: &FileOrdinal| {
+            let identity = files.hashes.as_ref().and_then(|hashes| hashes.get(*file)).and(self.known.get(*file));
+            let is_archive = identity.is_some_and(|it| matches!(it.contents, Contents::Archive { .. }));
+            let is_listed_again = is_archive && settings.is_some() && !files.listed_archives.contains(file);
+            !is_incomplete(identity, true, settings) && !is_listed_again
+        };
+        files.identified = files.ordinals().filter(is_identified).collect();
         let hunts_weak_hashes = || prepared.iter().any(|it| it.parts.delta.units.snapshot().needs_all_hashes());
         if files.identifies && (job.corpus.identity_level.contains(IdentityLevel::ALL_HASHES) || hunts_weak_hashes()) {
             files.fully_hashed =

@@ -22,6 +22,7 @@ use super::{
     meter::Meter,
     plan::{Pass, PassTarget},
     program::{AnalyzedRules, Program},
+    reuse::ReusedFile,
 };
 use downloads::{Downloaded, Downloads};
 use steals::Steal;
@@ -151,16 +152,17 @@ impl Task {
         passes: Vec<Pass>,
         budget: FindingsBudget,
     ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
-        Self::resume(owner, files, parts, passes, TaskResult::new(budget))
+        Self::resume(owner, files, parts, passes, Vec::new(), TaskResult::new(budget))
     }
 
     /// Creates a task that continues an earlier one: it scans more files with the same rulesets, and adds their results
-    /// to `earlier`.
+    /// and those of the `reused` files to `earlier`.
     pub fn resume(
         owner: TaskOwner,
         files: SegmentFiles,
         parts: Vec<TargetRules>,
         passes: Vec<Pass>,
+        reused: Vec<ReusedFile>,
         earlier: TaskResult,
     ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
         let (done, result) = oneshot::channel();
@@ -184,6 +186,7 @@ impl Task {
             state.fail_target(target, &message, &parts);
         }
         let task = Arc::new(Self { owner, files, parts, state: Mutex::new(state) });
+        task.store_reused(reused);
         task.finish_if_done(&mut task.lock());
         (task, result)
     }
@@ -423,14 +426,7 @@ impl State {
 
 impl PassState {
     fn new(mut pass_targets: Vec<PassTarget>, parts: &[TargetRules]) -> Self {
-        let part = |pass_target: &PassTarget| parts[pass_target.target].part(pass_target);
-        pass_targets.sort_by_key(|pass_target| (part(pass_target).from, part(pass_target).to, pass_target.target));
-        let parts = pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect();
-        Self {
-            pass_targets: pass_targets.into(),
-            program: Arc::new(Program { parts }),
-            load_crashes: 0,
-            is_needed: true,
-        }
+        let program = Arc::new(Program::of_pass(&mut pass_targets, parts));
+        Self { pass_targets: pass_targets.into(), program, load_crashes: 0, is_needed: true }
     }
 }

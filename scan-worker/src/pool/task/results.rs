@@ -14,7 +14,7 @@ use crate::{
     metrics::Outcome,
     origin::Copied,
     pool::{
-        FindingsBudget, ScannedArchive,
+        FindingsBudget, ReusedFile, ScannedArchive,
         archives::{self, MemberBudgets},
     },
 };
@@ -45,6 +45,8 @@ pub struct TaskResult {
     pub touched: BTreeSet<FileOrdinal>,
     /// The private copies that were scanned in place of changed files, by file and SHA-256.
     pub copies: BTreeMap<(FileOrdinal, Digest), Copied>,
+    /// The files that got the result of an identical file instead of a scan.
+    pub reused: BTreeSet<FileOrdinal>,
     /// The files that changed while they were scanned in place, and must be copied.
     unstable: BTreeSet<FileOrdinal>,
     /// The budget that remains for further findings.
@@ -136,6 +138,23 @@ impl Task {
     pub(super) fn decode_signature(&self, file: FileOrdinal, encoded: &[u8]) -> Option<Signature> {
         let signature = Signature::decode(encoded, self.files.size(file), self.files.signature_percent(file)?)?;
         Some(signature.unpacked_with(self.files.unpacking()))
+    }
+
+    /// Records that a file reuses a result, and returns its outcome.
+    pub(in crate::pool) fn reuse(&self, ReusedFile { file, result }: ReusedFile) -> FileOutcome {
+        self.record_signature(file, &result.signature);
+        self.lock().result.reused.insert(file);
+        result.outcome(self.files.size(file))
+    }
+
+    /// Stores the results of files that are never queued. Each is copied only when the budget is applied to it.
+    pub(super) fn store_reused(&self, files: Vec<ReusedFile>) {
+        let Some(reuse) = &self.files.reuse else { return };
+        for reused in files {
+            let (file, pass_targets) = (reused.file, Arc::clone(&reuse.pass_targets));
+            let outcome = self.reuse(reused);
+            self.lock().store_result(FileResult { file, pass_targets, outcome }, self);
+        }
     }
 
     pub(in crate::pool) fn record_touched(&self, file: FileOrdinal) {

@@ -32,6 +32,8 @@ pub(crate) struct Hunt {
     pub(crate) outcomes: HuntOutcomes,
     /// The number of clean files that were not read, because the content index excluded them.
     pub(crate) index_excluded: u64,
+    /// The number of files that got the result of an identical file instead of a scan.
+    pub(crate) reused_files: u64,
     /// The total size of `files`.
     pub(crate) bytes: u64,
     /// The total size of the files that have an outcome.

@@ -160,13 +160,8 @@ const RESCAN_NOTES = {
 };
 
 /** Names the files that the bar counts although their scan was incomplete, and the entries that it does not count. */
-function Footnotes({
-  hunt: { partial_files, index_excluded, skipped, archives, bucket_requests, bucket_bytes, formats_rescan },
-  onShowPartial,
-}: {
-  hunt: Hunt;
-  onShowPartial: () => void;
-}) {
+function Footnotes({ hunt, onShowPartial }: { hunt: Hunt; onShowPartial: () => void }) {
+  const { partial_files, index_excluded, skipped, archives, bucket_requests, bucket_bytes, formats_rescan } = hunt;
   const uncounted = [
     skipped.unreadable > 0 && plural(skipped.unreadable, "unreadable entry", "unreadable entries"),
     skipped.symlinks > 0 && plural(skipped.symlinks, "symbolic link"),
@@ -175,7 +170,7 @@ function Footnotes({
     skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
   ].filter(Boolean);
   const counts = partial_files + index_excluded + bucket_bytes + uncounted.length + (archives?.files ?? 0);
-  if (counts === 0 && !formats_rescan) return null;
+  if (counts + hunt.reused_files === 0 && !formats_rescan) return null;
   return (
     <p className="hunts-footnotes muted small">
       {partial_files > 0 && (
@@ -187,6 +182,7 @@ function Footnotes({
       {index_excluded > 0 && (
         <span>The content index excluded {plural(index_excluded, "clean file")} without reading</span>
       )}
+      {hunt.reused_files > 0 && <span>{plural(hunt.reused_files, "file")} got the result of an identical file</span>}
       {archives && archives.files > 0 && (
         <span>
           Includes {plural(archives.files, "archive")} with {plural(archives.members, "scanned member")}

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     AccessCommand, AlertCommand, ApprovalCommand, AttemptResult, Author, BudgetChange, BudgetCommand, CapWindow,
-    CellCommand, Command, Cursor, FeedCommand, Lane, ListingResult, Pin, PinFindings, Progress, RuleKey, SetTriage,
-    State, Tallies, TriageState,
+    CellCommand, Command, Cursor, FeedCommand, Lane, ListingResult, Pin, PinFindings, Progress, RuleKey, ScanDone,
+    SetTriage, State, Tallies, TriageState,
     tests::{
         harness::{
             Scenario, create_token, destination_key, disable_only, found, partly_scanned, put_destination, ruleset_key,
@@ -64,6 +64,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             repaired_cell(),
             partly_scanned_cell(),
             cell_with_unchanged_findings(),
+            cell_with_reused_files(),
             restricted_cell(),
             cell_with_live_alerts(),
             cell_with_late_corpus(),
@@ -166,6 +167,14 @@ fn cell_with_unchanged_findings() -> Scenario {
     scenario.scan_next(&found(1, 1, &[]));
     scenario.push("rules", &["a", "b"]);
     scenario.scan_next(&unchanged(1, 1, &[]));
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Returns a cell with files that got the results of identical ones.
+fn cell_with_reused_files() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.scan_next(&AttemptResult::Done(ScanDone { reused_files: 3, ..ScanDone::default() }));
     scenario.accept(join("source"));
     scenario
 }

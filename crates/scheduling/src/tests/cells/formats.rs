@@ -68,6 +68,25 @@ fn pending_alerts_move_once_every_member_reads_them() {
 }
 
 #[test]
+fn reused_files_move_once_every_member_reads_them() {
+    let ((mut source, corpus, rules), mut target) = (Scenario::with_segments(2), Scenario::cell("west"));
+    let tenant = Tenant::default();
+    source.accept(join("east"));
+    for _ in 0..2 {
+        source.scan_next(&AttemptResult::Done(ScanDone { reused_files: 3, ..ScanDone::default() }));
+    }
+    assert_eq!((source.hunt(corpus, rules, 1).reused_files, source.state.format()), (6, 14));
+    source.freeze_for(&mut target, &tenant, 2);
+
+    let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
+    target.accept(stage(&tenant, 2, manifest, chunks));
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableFormat14));
+
+    source.hand_over(&mut target, &tenant, 2);
+    assert_eq!(target.hunt(corpus, rules, 1).reused_files, 6);
+}
+
+#[test]
 fn bucket_reads_move_once_every_member_reads_them() {
     let ((mut source, corpus, rules), mut target) = (Scenario::with_segments(2), Scenario::cell("west"));
     let (tenant, bucket_reads) = (Tenant::default(), BucketReads { requests: 10, bytes: 1_000 });

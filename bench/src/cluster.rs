@@ -29,7 +29,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shutdown timeout. Longer than the orchestrator and the worker take to drain.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for one sweep, far above what the largest one takes.
-const SWEEP_TIMEOUT: &str = "30m";
+pub(crate) const SWEEP_TIMEOUT: &str = "30m";
 
 pub(crate) struct Cluster {
     programs: PathBuf,
@@ -67,6 +67,28 @@ pub(crate) struct Receipt {
 }
 
 impl Receipt {
+    /// Combines the output of `dragnet receipt` for all `corpora` and the ruleset's newest version.
+    pub(crate) fn combine(objects: Vec<Value>, ruleset: &str, corpora: &Corpora) -> Result<Self> {
+        let receipts: Vec<Self> = objects
+            .into_iter()
+            .map(|object| serde_json::from_value(object).context("failed to read a receipt"))
+            .collect::<Result<_>>()?;
+        let newest = receipts.iter().map(|receipt| receipt.version).max();
+        let matching: Vec<_> = receipts
+            .into_iter()
+            .filter(|receipt| Some(receipt.version) == newest && corpora.0.contains(&receipt.corpus))
+            .collect();
+        ensure!(matching.len() == corpora.0.len(), "unexpected number of receipts for {ruleset}: {}", matching.len());
+        let sum = matching.into_iter().reduce(Self::merge);
+        sum.with_context(|| format!("no receipt for {ruleset}"))
+    }
+
+    /// Returns the time from `started_ms` to the hunt's last commit.
+    pub(crate) fn time_since(&self, started_ms: u64) -> Result<Duration> {
+        let caught_up = self.caught_up_at_ms.context("the hunt has not caught up")?;
+        Ok(Duration::from_millis(caught_up.saturating_sub(started_ms)))
+    }
+
     fn merge(self, other: Self) -> Self {
         Self {
             corpus: self.corpus,
@@ -137,22 +159,7 @@ impl Cluster {
         environments: Environments<'_>,
         prepare: impl FnOnce(&str) -> Result<()>,
     ) -> Result<Self> {
-        Self::launch(binary_dir()?, scanners, options, storage, environments, prepare)
-    }
-
-    /// Like [`Self::start`], with the programs in another directory.
-    pub(crate) fn start_programs(programs: PathBuf, scanners: NonZeroUsize) -> Result<Self> {
-        Self::launch(programs, scanners, &[], None, Environments::same(&[]), |_| Ok(()))
-    }
-
-    fn launch(
-        programs: PathBuf,
-        scanners: NonZeroUsize,
-        options: &[&str],
-        storage: Option<&str>,
-        environments: Environments<'_>,
-        prepare: impl FnOnce(&str) -> Result<()>,
-    ) -> Result<Self> {
+        let programs = binary_dir()?;
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
         let (address, metrics_address) = (free_address(), free_address());
         let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);
@@ -214,15 +221,13 @@ impl Cluster {
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         let cpu = self.cpu()?.since(before);
         let receipt = self.receipt(ruleset, corpora)?;
-        let caught_up =
-            receipt.caught_up_at_ms.context("the hunt has caught up, but its receipt has no completion time")?;
         let Receipt { stored_files, matched, clean, .. } = receipt;
         ensure!(stored_files > 0, "the corpus has no files");
         let unscanned = stored_files.saturating_sub(matched + clean);
         if unscanned > 0 {
             println!("  {ruleset}: {unscanned} of {stored_files} files were not scanned");
         }
-        let time = Duration::from_millis(caught_up.saturating_sub(started));
+        let time = receipt.time_since(started)?;
         Ok(Sweep { time, receipt, cpu })
     }
 
@@ -240,8 +245,8 @@ impl Cluster {
     pub(crate) fn catch_up(&self, ruleset: &str, corpora: &Corpora, started_ms: u64) -> Result<(Receipt, Duration)> {
         self.dragnet(&["hunt", "watch", ruleset, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         let receipt = self.receipt(ruleset, corpora)?;
-        let caught_up = receipt.caught_up_at_ms.context("the hunt has not caught up")?;
-        Ok((receipt, Duration::from_millis(caught_up.saturating_sub(started_ms))))
+        let time = receipt.time_since(started_ms)?;
+        Ok((receipt, time))
     }
 
     /// Scans one file on demand.
@@ -298,21 +303,8 @@ impl Cluster {
         version_of(self.programs.join("dragnet"))
     }
 
-    /// Returns the combined receipt of all `corpora` for the ruleset's newest version.
     fn receipt(&self, ruleset: &str, corpora: &Corpora) -> Result<Receipt> {
-        let objects = self.dragnet(&["receipt", ruleset])?;
-        let receipts: Vec<Receipt> = objects
-            .into_iter()
-            .map(|object| serde_json::from_value(object).context("failed to read a receipt"))
-            .collect::<Result<_>>()?;
-        let newest = receipts.iter().map(|receipt| receipt.version).max();
-        let matching: Vec<_> = receipts
-            .into_iter()
-            .filter(|receipt| Some(receipt.version) == newest && corpora.0.contains(&receipt.corpus))
-            .collect();
-        ensure!(matching.len() == corpora.0.len(), "unexpected number of receipts for {ruleset}: {}", matching.len());
-        let sum = matching.into_iter().reduce(Receipt::merge);
-        sum.with_context(|| format!("no receipt for {ruleset}"))
+        Receipt::combine(self.dragnet(&["receipt", ruleset])?, ruleset, corpora)
     }
 
     pub(crate) fn cpu(&self) -> Result<CpuByRole> {
@@ -344,9 +336,7 @@ impl Cluster {
 
     /// Returns whether the leader responds and the worker has a session.
     fn is_ready(&self) -> bool {
-        let Ok(objects) = self.dragnet(&["status"]) else { return false };
-        let sessions = objects.iter().filter_map(|object| object["cluster"]["sessions"].as_array());
-        sessions.map(Vec::len).sum::<usize>() > 0
+        self.dragnet(&["status"]).is_ok_and(|status| has_worker(&status))
     }
 
     fn logs(&self) -> String {
@@ -359,9 +349,18 @@ impl Cluster {
     }
 }
 
+/// Returns whether the output of `dragnet status` lists a worker's session.
+pub(crate) fn has_worker(status: &[Value]) -> bool {
+    status.iter().filter_map(|object| object["cluster"]["sessions"].as_array()).any(|sessions| !sessions.is_empty())
+}
+
 /// Runs `dragnet` and returns the JSON objects that it prints.
 pub(crate) fn dragnet(programs: &Path, cluster: &str, arguments: &[&str]) -> Result<Vec<Value>> {
-    let mut command = Command::new(programs.join("dragnet"));
+    run_client(Command::new(programs.join("dragnet")), cluster, arguments)
+}
+
+/// Like [`dragnet`], for a `command` that has its program and environment.
+pub(crate) fn run_client(mut command: Command, cluster: &str, arguments: &[&str]) -> Result<Vec<Value>> {
     command.args(["--json", "--cluster", cluster]).args(arguments);
     let display = arguments.join(" ");
     let output = command.output().with_context(|| format!("failed to start `dragnet {display}`"))?;

@@ -65,8 +65,8 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// Compare the scan worker with the yara command: large files, small files, changed rules, overhead
-    Scan(scan::Args),
+    /// Compare hunts, the scan worker and the scan commands with yara, YARA-X and boreal
+    Scan(Box<scan::Args>),
     /// Compare kv-server with Redis and Valkey, and measure partitioned builds and dark reads
     Kv(kv::Args),
     /// Compare on-demand scan latency during a sweep with the yara command

@@ -4,12 +4,12 @@
 mod events;
 mod hunts;
 mod memory;
-mod peer;
+pub(crate) mod peer;
 mod queries;
 mod results;
 mod setup;
 mod tags;
-mod workloads;
+pub(crate) mod workloads;
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ use crate::measure::timed;
 use crate::report::Row;
 
 /// The median time to first byte of a typical cloud bucket.
-const CLOUD_MS: u64 = 30;
+pub(crate) const CLOUD_MS: u64 = 30;
 /// The median times to first byte that are measured. 0 also lifts the rate limit, and comes first as the baseline.
 const DELAYS_MS: [u64; 3] = [0, CLOUD_MS, 100];
 

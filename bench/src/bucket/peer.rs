@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use testcluster::S3Proxy;
 use testcluster::fixtures::{S3_ACCESS_KEY, S3_SECRET_KEY};
 
 use super::DELAYS_MS;
@@ -24,7 +25,8 @@ pub(super) fn measure(setup: &Setup, tmpfs: &Path, results: &mut Results) -> Res
         for delay_ms in DELAYS_MS.into_iter().filter(|delay_ms| *delay_ms > 0) {
             let dir = tempfile::tempdir_in(tmpfs).with_context(|| format!("failed to write to {}", tmpfs.display()))?;
             setup.set_delay(delay_ms);
-            let ((files, time), _) = setup.observe(|| timed(|| download(setup, workload, dir.path())))?;
+            let ((files, time), _) =
+                setup.observe(|| timed(|| download(&setup.proxy, workload.name, workload.keys.len(), dir.path())))?;
             results.add_time(&format!("{} files, peer's download", workload.name), delay_ms, time);
             // The delays do not affect the scan.
             let scan_time = match scan_time {
@@ -37,11 +39,11 @@ pub(super) fn measure(setup: &Setup, tmpfs: &Path, results: &mut Results) -> Res
     Ok(())
 }
 
-/// Downloads a workload into `dir`, and returns the paths of the copies.
-fn download(setup: &Setup, workload: &Workload, dir: &Path) -> Result<Vec<String>> {
-    let bucket = format!("http://{}/{BUCKET}", setup.proxy.address());
-    let keys = list(&bucket, workload.name)?;
-    ensure!(keys.len() == workload.keys.len(), "curl listed {} of {} objects", keys.len(), workload.keys.len());
+/// Downloads the `count` objects under `prefix` into `dir`, and returns the paths of the copies.
+pub(crate) fn download(proxy: &S3Proxy, prefix: &str, count: usize, dir: &Path) -> Result<Vec<String>> {
+    let bucket = format!("http://{}/{BUCKET}", proxy.address());
+    let keys = list(&bucket, prefix)?;
+    ensure!(keys.len() == count, "curl listed {} of {count} objects", keys.len());
     let files: Vec<_> = (0..keys.len()).map(|number| format!("{}/{number}", dir.display())).collect();
     let transfers: Vec<_> =
         keys.iter().zip(&files).map(|(key, file)| format!("url = \"{bucket}/{key}\"\noutput = \"{file}\"\n")).collect();

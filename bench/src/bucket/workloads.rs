@@ -10,11 +10,11 @@ use testcluster::S3Server;
 use crate::scan::{DEMO_DIRS, samples::shuffled};
 
 /// Name of the bucket.
-pub(super) const BUCKET: &str = "bench";
+pub(crate) const BUCKET: &str = "bench";
 /// The planted text. Each of the following rules matches a part of it.
-pub(super) const MARKER: &str = " quartz-heron-7f3a lantern-moth-91c4 ";
-pub(super) const FIRST_RULE: &str = r#"rule planted { strings: $a = "quartz-heron-7f3a" condition: $a }"#;
-pub(super) const NEW_RULE: &str = r#"rule fresh { strings: $a = "lantern-moth-91c4" condition: $a }"#;
+pub(crate) const MARKER: &str = " quartz-heron-7f3a lantern-moth-91c4 ";
+pub(crate) const FIRST_RULE: &str = r#"rule planted { strings: $a = "quartz-heron-7f3a" condition: $a }"#;
+pub(crate) const NEW_RULE: &str = r#"rule fresh { strings: $a = "lantern-moth-91c4" condition: $a }"#;
 
 /// One in this many small files has the marker.
 const MARKER_INTERVAL: usize = 100;

@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::Result;
 
 use super::command_inputs::InputKind;
-use super::whole_command::{Cache, Rounds, Side};
+use super::whole_command::{Cache, Findings, Rounds, Side};
 use crate::report::{Better, Row, median};
 
 /// Maximum factor by which `dragnet scan` may be slower than `dragnet yara`.
@@ -99,17 +99,26 @@ fn target(kind: InputKind, cache: Cache) -> Option<f64> {
 
 /// Checks that Dragnet reported the same (rule, file) pairs as `peer` in every round. Prints the first differences.
 pub(super) fn compare_findings(label: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
-    let expected = &peer.findings[0];
-    let mut all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
+    let all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
+    compare_pairs(label, all, peer.side, &peer.findings[0])
+}
+
+/// Like [`compare_findings`], for findings that are paired with the names of their programs.
+pub(super) fn compare_pairs<'f, N: fmt::Display + Copy>(
+    label: &str,
+    mut all: impl Iterator<Item = (N, &'f Findings)>,
+    peer: N,
+    expected: &'f Findings,
+) -> Row {
     let different = all.find(|(_, found)| *found != expected);
     if let Some((side, found)) = different {
         for pair @ (rule, file) in found.symmetric_difference(expected).take(MAX_DIFFERENCES_SHOWN) {
-            let (with, without) = if found.contains(pair) { (side, peer.side) } else { (peer.side, side) };
+            let (with, without) = if found.contains(pair) { (side, peer) } else { (peer, side) };
             println!("  {rule} matches {file} with {with}, but not with {without}");
         }
     }
     let found = different.map_or(expected, |(_, found)| found);
-    let label = format!("{label}: findings against {}", peer.side);
+    let label = format!("{label}: findings against {peer}");
     let row = Row::expect_equal(&label, "pairs", found.len() as u64, expected.len() as u64);
     Row { met: Some(different.is_none()), ..row }
 }
@@ -119,7 +128,6 @@ mod tests {
     use anyhow::anyhow;
 
     use super::*;
-    use crate::scan::whole_command::Findings;
 
     /// Returns the rows for Linux files. Each peer has a time and a matching rule. The sides in `failed` have an error.
     fn report(peers: &[(Side, f64, &str)], failed: &[Side]) -> Result<Vec<Row>> {

@@ -43,7 +43,7 @@ pub(super) struct Args {
     /// Broad rules that match ordinary programs, for the `capability` input of `whole-command`
     #[arg(long, value_name = "FOLDER|FILE")]
     capability_rules: Option<PathBuf>,
-    /// An earlier build of `dragnet` to compare with, in `whole-command` and `first-hunt`
+    /// An earlier build of `dragnet` to compare with, in `whole-command` and `hunts`
     #[arg(long, value_name = "PROGRAM")]
     pub(super) earlier: Option<PathBuf>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use yara::Compiler;
@@ -21,13 +21,18 @@ pub(super) fn rules(source: &Path, dir: &Path, peers: &[Peer], output: &Path) ->
     ensure!(kept > 0, "no rule file in {} compiles without includes or external variables", source.display());
     println!("{}: {kept} of {all} files can be concatenated", source.display());
     let ruleset = Ruleset::prepare(&selected, dir.join("compiled"), peers)?;
+    join(&rule_files(&ruleset.rules)?, output)?;
+    Ok(ruleset.count)
+}
+
+/// Concatenates `files` into `output`.
+pub(super) fn join(files: &[PathBuf], output: &Path) -> Result<()> {
     let mut text = Vec::new();
-    for file in rule_files(&ruleset.rules)? {
-        text.extend(fs::read(&file).with_context(|| format!("failed to read {}", file.display()))?);
+    for file in files {
+        text.extend(fs::read(file).with_context(|| format!("failed to read {}", file.display()))?);
         text.push(b'\n');
     }
-    fs::write(output, text).with_context(|| format!("failed to write {}", output.display()))?;
-    Ok(ruleset.count)
+    fs::write(output, text).with_context(|| format!("failed to write {}", output.display()))
 }
 
 /// Selects rule files that can share a namespace, and copies them to the directory `to`. Returns the number of files

@@ -65,11 +65,10 @@ impl Options<'_> {
 
 pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     use Benchmark::{
-        Archives, Clamd, Examples, FewRules, FirstAnswer, FirstHunt, Growth, Memory, Ordinary, Pe, Small, Sources,
+        Archives, Clamd, Examples, FewRules, FirstAnswer, Growth, Hunts, Memory, Ordinary, Pe, Small, Sources,
         WholeCommand,
     };
-    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | FirstHunt | WholeCommand | Archives | Clamd))
-    {
+    if options.only.iter().all(|benchmark| matches!(benchmark, FewRules | Hunts | WholeCommand | Archives | Clamd)) {
         return Ok(Vec::new());
     }
     let dir = tempfile::tempdir().context("failed to create a directory for files and rules")?;

@@ -10,7 +10,7 @@ mod command_inputs;
 mod command_report;
 mod command_workloads;
 mod concatenate;
-mod first_hunt;
+mod hunts;
 mod libyara;
 mod many;
 mod mixture;
@@ -23,7 +23,6 @@ mod whole_command;
 
 pub(crate) use libyara::{Args as LibyaraArgs, run as run_libyara};
 
-use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
@@ -39,8 +38,6 @@ const SMALL_FILES: usize = 20_000;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const EXAMPLES: &str = "examples/rules";
 const SEED: u64 = 20_240_229;
-const RULES: u32 = 1_000;
-const CHANGED_RULE: u32 = 500;
 const DEFAULT_SAMPLE_MB: u64 = 256;
 
 /// Directories in which Debian's `libwine` installs PE files.
@@ -54,8 +51,8 @@ pub(crate) struct Args {
     /// Directories for the large sweeps; missing ones are skipped
     #[arg(long, value_name = "FOLDER", num_args = 1.., default_values = DEMO_DIRS)]
     files: Vec<PathBuf>,
-    /// Benchmark these rules, such as a public collection, against yara, yr and libyara [default: the example rules,
-    /// changed rules and 10,000 generated rules]
+    /// Benchmark these rules, such as a public collection, against yara, yr and libyara [default: the example rules
+    /// and 10,000 generated rules]
     #[arg(long, value_name = "FOLDER|FILE")]
     rules: Option<PathBuf>,
     /// Directory of PE files for the many-rule benchmarks [default: those of Debian's libwine]
@@ -65,8 +62,10 @@ pub(crate) struct Args {
     whole_command: command_workloads::Args,
     #[command(flatten)]
     archives: archives::Args,
-    /// Sample size per file type for the many-rule benchmarks, in MB. Also scales the `whole-command` inputs. 10% of
-    /// the default is enough for a trial run
+    #[command(flatten)]
+    hunts: hunts::Args,
+    /// Sample size per file type for the many-rule benchmarks, in MB. Also scales the inputs of `whole-command` and
+    /// `hunts`. 10% of the default is enough for a trial run
     #[arg(long, value_name = "MB", default_value_t = DEFAULT_SAMPLE_MB, value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
     /// Compare only the engine with libyara, in one thread with many rules; takes under 3 minutes
@@ -76,7 +75,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "BENCHMARK", value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Measurements per program; the median is reported
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Number of Dragnet scanners and of peer threads [default: all cores]
     #[arg(long)]
@@ -86,7 +85,7 @@ pub(crate) struct Args {
 /// A benchmark that `--only` can select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Benchmark {
-    /// The example rules against `yara`, a first scan with and without all hashes, and a rescan after changing one rule
+    /// The example rules against `yara`, and a first scan with and without all hashes
     FewRules,
     /// Many rules on this machine's programs and libraries
     Ordinary,
@@ -102,8 +101,8 @@ enum Benchmark {
     Examples,
     /// Time from pushing many rules to the first result
     FirstAnswer,
-    /// The first hunt of a new cluster, with the example rules
-    FirstHunt,
+    /// A first hunt and a rule update on `dragnet up`, against `yr` and `boreal`
+    Hunts,
     /// Scanner memory with many rules
     Memory,
     /// `dragnet yara` and `dragnet scan` against `yara`, `yr` and `boreal`, from process start to exit
@@ -134,7 +133,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         println!("\n{report}\nwritten to {}", report.save("scan-quick")?.display());
         return Ok(());
     }
-    println!("{cores} cores for each side; yara {}", machine::version_of("yara")?);
+    println!("{cores} cores for each side");
+    if args.only != [Benchmark::Hunts] {
+        println!("yara {}", machine::version_of("yara")?);
+    }
     let only = match &args.only[..] {
         [] if args.rules.is_some() => &Benchmark::value_variants()[1..],
         [] => Benchmark::value_variants(),
@@ -155,8 +157,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if only.contains(&Benchmark::Clamd) {
         rows.extend(clamd::run(&options)?);
     }
-    if only.contains(&Benchmark::FirstHunt) {
-        rows.push(first_hunt::run(&options, args.whole_command.earlier.as_deref())?);
+    if only.contains(&Benchmark::Hunts) {
+        rows.extend(hunts::run(&args.hunts, &options, args.whole_command.earlier.as_deref(), &args.archives.tmpfs)?);
     }
     if only.contains(&Benchmark::WholeCommand) {
         rows.extend(command_workloads::run(&args.whole_command, &options)?);
@@ -171,7 +173,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Measures the example rules on all files, and rescans after changing one rule of many.
+/// Measures the example rules on all files.
 fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<Row>> {
     let cluster = Cluster::start(cores, &[])?;
     println!("{}", cluster.version()?);
@@ -182,9 +184,6 @@ fn few_rules(files: &[PathBuf], rounds: u32, cores: NonZeroUsize) -> Result<Vec<
     let mut rows = bench.large_files(files, examples)?;
     rows.extend(bench.small_files(examples)?);
     rows.push(bench.all_hashes(&files[0], examples)?);
-    rows.push(bench.changed_rule("rescan after changing 1 of 1,000 rules", files, None)?);
-    let with_examples = "rescan after changing 1 of 1,000 rules (example and generated)";
-    rows.push(bench.changed_rule(with_examples, files, Some(examples))?);
     Ok(rows)
 }
 
@@ -271,39 +270,6 @@ impl Bench {
         Ok(Row::against_peer(label, "s/GiB", median(&with), median(&without), Better::Lower))
     }
 
-    /// Compares the incremental rescan after a one-rule change with the first full scan. A non-incremental tool would
-    /// have to repeat the full scan.
-    ///
-    /// The ruleset consists of the rules in `examples`, if given, padded to 1,000 with generated rules. One generated
-    /// rule changes.
-    fn changed_rule(&self, label: &str, files: &[PathBuf], examples: Option<&Path>) -> Result<Row> {
-        let kind = if examples.is_some() { "mixed" } else { "generated" };
-        let rules = self.dir.path().join(kind);
-        fs::create_dir(&rules).with_context(|| format!("failed to create {}", rules.display()))?;
-        let others = match examples {
-            Some(examples) => {
-                let name = examples.file_name().context("the rules path has no file name")?;
-                generate::copy_rules(examples, &rules.join(name))?
-            }
-            None => 0,
-        };
-        let generated = RULES.checked_sub(others).context("there are too many example rules")?;
-        ensure!(generated > CHANGED_RULE, "too many example rules: only {generated} rules would be generated");
-        let file = rules.join("generated.yar");
-        let (mut first, mut rescans) = (Vec::new(), Vec::new());
-        let corpora = self.cluster.add_corpora("large", files)?; // a no-op if the corpora already exist
-        for round in 1..=self.rounds {
-            let ruleset = format!("{kind}-{round}");
-            write(&file, &generate::rules(0..generated, None))?;
-            first.push(self.cluster.sweep(&ruleset, &rules, &corpora)?.time.as_secs_f64());
-            write(&file, &generate::rules(0..generated, Some(CHANGED_RULE)))?;
-            rescans.push(self.cluster.sweep(&ruleset, &rules, &corpora)?.time.as_secs_f64());
-            self.cluster.retire(&ruleset)?;
-        }
-        let row = Row::against_peer(label, "s", median(&rescans), median(&first), Better::Lower);
-        Ok(row.with_ratio_at_least(10.0))
-    }
-
     fn against_yara(&self, name: &str, files: &[PathBuf], rules: &Path) -> Result<Rounds> {
         let display: Vec<_> = files.iter().map(|dir| dir.display().to_string()).collect();
         println!("\n{name}: {} with the rules in {}", display.join(", "), rules.display());
@@ -336,10 +302,6 @@ impl Bench {
 
 fn median_of(measurements: &[Measurement], value: &dyn Fn(&Measurement) -> f64) -> f64 {
     median(&measurements.iter().map(value).collect::<Vec<_>>())
-}
-
-fn write(file: &Path, text: &str) -> Result<()> {
-    fs::write(file, text).with_context(|| format!("failed to write {}", file.display()))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]

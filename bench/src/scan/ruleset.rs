@@ -25,6 +25,11 @@ pub(crate) struct Ruleset {
 impl Ruleset {
     /// Copies the rules at `source`, omitting files that any program fails to compile.
     pub(super) fn prepare(source: &Path, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
+        Self::prepare_for(&cluster::binary_dir()?.join("dragnet"), source, dir, peers)
+    }
+
+    /// Like [`Self::prepare`], with the given `dragnet` executable.
+    pub(super) fn prepare_for(dragnet: &Path, source: &Path, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
         let rules = dir.join("rules");
         let root = if source.is_dir() { source } else { source.parent().unwrap_or(source) };
         for file in rule_files(source)? {
@@ -37,7 +42,7 @@ impl Ruleset {
         let mut files = rule_files(&rules)?;
         ensure!(!files.is_empty(), "there are no rules in {}", source.display());
         let (all, ruleset) = (files.len(), Self { rules, count: 0, dir });
-        let count = until_all_compile(&mut files, || ruleset.check())?;
+        let count = until_all_compile(&mut files, || ruleset.check(dragnet))?;
         // All programs must use the same rule files. If one peer rejects a file, the file is removed and the other
         // peers recompile.
         let mut compiled = vec![0; peers.len()];
@@ -51,7 +56,7 @@ impl Ruleset {
         }
         let skipped = all - files.len();
         // The first count still includes the rules in files that the peers rejected.
-        let count = if skipped == 0 { count } else { ruleset.check()?.1 };
+        let count = if skipped == 0 { count } else { ruleset.check(dragnet)?.1 };
         println!(
             "{}: {count} rules; skipped {skipped} of {all} files that at least one program fails to compile",
             source.display()
@@ -90,8 +95,8 @@ impl Ruleset {
 
     /// Runs `dragnet rules check`. Returns the rejected rule files and the number of rules. The number is valid only if
     /// no file was rejected.
-    fn check(&self) -> Result<(Vec<PathBuf>, u64)> {
-        let mut command = Command::new(cluster::binary_dir()?.join("dragnet"));
+    fn check(&self, dragnet: &Path) -> Result<(Vec<PathBuf>, u64)> {
+        let mut command = Command::new(dragnet);
         let output =
             command.args(["--json", "rules", "check"]).arg(&self.rules).output().context("failed to run dragnet")?;
         // Errors go to standard error, one JSON object per line.

@@ -92,17 +92,21 @@ impl Side {
 impl WholeCommand {
     /// Creates commands that use the source file `rules` and no control rules. Their caches are under `dir`.
     pub(super) fn new(options: &Options, dir: &Path, rules: PathBuf) -> Result<Self> {
-        let (dragnet, caches) = (cluster::binary_dir()?.join("dragnet"), dir.join("caches"));
-        Ok(Self {
+        Ok(Self::with_program(cluster::binary_dir()?.join("dragnet"), options, dir, rules))
+    }
+
+    /// Like [`Self::new`], with the given `dragnet` executable.
+    pub(super) fn with_program(dragnet: PathBuf, options: &Options, dir: &Path, rules: PathBuf) -> Self {
+        Self {
             dragnet,
             earlier: None,
             uses_yara_x: false,
             rules,
             control_rules: None,
-            caches,
+            caches: dir.join("caches"),
             rounds: options.rounds,
             cores: options.cores,
-        })
+        }
     }
 
     /// Writes one rule file under `dir` that Dragnet and all `peers` can compile.
@@ -280,7 +284,7 @@ pub(super) fn run_timed(command: &mut Command) -> Result<(f64, String)> {
 }
 
 /// Like [`run_timed`], but also fails if the peer could not scan a file. The error is a single line.
-fn run_peer(command: &mut Command) -> Result<(f64, String)> {
+pub(super) fn run_peer(command: &mut Command) -> Result<(f64, String)> {
     let (output, time) = timed(|| command.output().with_context(|| format!("failed to run {command:?}")))?;
     if let Some(line) = first_error(output.status, &String::from_utf8_lossy(&output.stderr)) {
         bail!("{line}");

@@ -34,9 +34,9 @@ pub(super) struct Args {
     /// Measure only these rows of `archives` [default: all]
     #[arg(long, value_name = "ROWS", value_delimiter = ',')]
     archive_rows: Vec<RowGroup>,
-    /// Directory on a tmpfs into which the peers extract archives
+    /// Directory on a tmpfs into which the peers extract archives and download objects
     #[arg(long, value_name = "FOLDER", default_value = "/dev/shm")]
-    tmpfs: PathBuf,
+    pub(super) tmpfs: PathBuf,
 }
 
 /// The rows that one value of `--archive-rows` selects.

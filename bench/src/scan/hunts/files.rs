@@ -1,0 +1,219 @@
+//! Creates the corpora of the hunts, in a directory and in a bucket.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use tempfile::TempDir;
+use testcluster::{Delays, S3Proxy, S3Server};
+
+use crate::bucket::CLOUD_MS;
+use crate::bucket::workloads::{BUCKET, MARKER};
+use crate::scan::DEFAULT_SAMPLE_MB;
+use crate::scan::command_inputs::{flush, scaled};
+use crate::scan::many::Options;
+use crate::scan::samples::{is_pe, shuffled};
+
+/// The name of the corpus's directory, and its prefix in the bucket.
+pub(super) const PREFIX: &str = "files";
+
+// The sizes of one host at the default `--sample`.
+const PE_BYTES: u64 = 155_000_000;
+const PROGRAM_BYTES: u64 = 1_500_000_000;
+const LINUX_FILES: u64 = 10_000;
+const MAX_LINUX_BYTES: u64 = 1_000_000_000;
+
+/// A file is skipped if it is larger than a host's size divided by this number, because only one core can scan it.
+const MAX_FILE_DIVISOR: u64 = 8;
+/// One in this many files has the marker.
+const MARKER_INTERVAL: usize = 50;
+
+/// A corpus that `--corpora` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum CorpusKind {
+    /// 155 MB of PE files
+    Pe,
+    /// 10,000 of the files in `--files`
+    Linux,
+    /// 10 hosts with those PE files
+    PeHosts,
+    /// 5 hosts with those Linux files
+    LinuxHosts,
+    /// 1.5 GB of distinct ELF and PE files from `--programs`
+    Programs,
+}
+
+impl CorpusKind {
+    /// Returns the files that each host gets a copy of.
+    pub(super) fn select(self, options: &Options, programs: &[PathBuf]) -> Result<Vec<PathBuf>> {
+        match self {
+            Self::Pe | Self::PeHosts => {
+                sample(options.pe, scaled(PE_BYTES, options), usize::MAX, |path, _| is_pe(path))
+            }
+            Self::Linux | Self::LinuxHosts => {
+                let count = usize::try_from(LINUX_FILES * (options.sample_bytes / 1_000_000) / DEFAULT_SAMPLE_MB)?;
+                sample(options.files, scaled(MAX_LINUX_BYTES, options), count, |path, _| File::open(path).is_ok())
+            }
+            Self::Programs => distinct_programs(programs, scaled(PROGRAM_BYTES, options)),
+        }
+    }
+
+    fn hosts(self) -> usize {
+        match self {
+            Self::Pe | Self::Linux | Self::Programs => 1,
+            Self::PeHosts => 10,
+            Self::LinuxHosts => 5,
+        }
+    }
+}
+
+/// Selects programs that differ in size, and therefore in content.
+fn distinct_programs(dirs: &[PathBuf], bytes: u64) -> Result<Vec<PathBuf>> {
+    let mut sizes = BTreeSet::new();
+    sample(dirs, bytes, usize::MAX, |path, size| is_program(path) && sizes.insert(size))
+}
+
+fn is_program(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let is_read = File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+    is_read && (&start == b"\x7fELF" || start.starts_with(b"MZ"))
+}
+
+/// Selects wanted files in a seeded order, until they reach `bytes` or `count`. Skips missing directories.
+fn sample(
+    dirs: &[PathBuf],
+    bytes: u64,
+    count: usize,
+    mut is_wanted: impl FnMut(&Path, u64) -> bool,
+) -> Result<Vec<PathBuf>> {
+    let dirs: Vec<_> = dirs.iter().filter(|dir| dir.is_dir()).cloned().collect();
+    let (mut selected, mut total) = (Vec::new(), 0);
+    for (path, size) in shuffled(&dirs)? {
+        if total >= bytes || selected.len() >= count {
+            break;
+        }
+        if size <= bytes / MAX_FILE_DIVISOR && is_wanted(&path, size) {
+            selected.push(path);
+            total += size;
+        }
+    }
+    Ok(selected)
+}
+
+/// An S3 server behind a proxy with the delays of a cloud bucket.
+pub(super) struct Bucket {
+    pub(super) proxy: S3Proxy,
+    server: S3Server,
+}
+
+impl Bucket {
+    fn start() -> Result<Self> {
+        let server = S3Server::start_with_keep_alive_or_skip(BUCKET).context("failed to start the S3 server")?;
+        let proxy = S3Proxy::start(server.address())?;
+        proxy.set_delays(Delays::cloud(Duration::from_millis(CLOUD_MS)));
+        Ok(Self { proxy, server })
+    }
+}
+
+/// The files of all hosts. They are removed on drop.
+pub(super) struct Corpus {
+    pub(super) label: String,
+    pub(super) path: PathBuf,
+    /// A bucket with the same files, if one was requested.
+    pub(super) bucket: Option<Bucket>,
+    pub(super) files: usize,
+    /// Number of files that have the marker.
+    pub(super) marked: usize,
+    _dir: TempDir,
+}
+
+impl Corpus {
+    /// Copies `originals` to each host, and appends the marker to some of them.
+    pub(super) fn create(kind: CorpusKind, originals: &[PathBuf], has_bucket: bool) -> Result<Self> {
+        let dir = tempfile::tempdir().context("failed to create a directory for files")?;
+        // Some programs resolve links in their arguments before they print paths.
+        let root = dir.path().canonicalize().context("failed to resolve the temporary directory")?;
+        let bucket = has_bucket.then(Bucket::start).transpose()?;
+        let hosts: Vec<_> = (0..kind.hosts()).map(|host| format!("{PREFIX}/host-{host}")).collect();
+        for host in &hosts {
+            fs::create_dir_all(root.join(host)).with_context(|| format!("failed to create {host}"))?;
+        }
+        let (mut bytes, mut marked) = (0_usize, 0);
+        for (number, original) in originals.iter().enumerate() {
+            let mut content = fs::read(original).with_context(|| format!("failed to read {}", original.display()))?;
+            if number.is_multiple_of(MARKER_INTERVAL) {
+                content.extend_from_slice(MARKER.as_bytes());
+                marked += hosts.len();
+            }
+            // curl downloads the keys without escaping them.
+            let name = original.file_name().unwrap_or_default().to_string_lossy();
+            let name = name.replace(|character: char| !character.is_ascii_alphanumeric() && character != '.', "_");
+            for host in &hosts {
+                let key = format!("{host}/{number:05}-{name}");
+                fs::write(root.join(&key), &content).with_context(|| format!("failed to write {key}"))?;
+                if let Some(bucket) = &bucket {
+                    bucket.server.put(&key, &content)?;
+                }
+                bytes += content.len();
+            }
+        }
+        flush(&root)?;
+        let label = format!("{kind} ({} MB)", bytes.div_ceil(1_000_000));
+        Ok(Self { label, path: root.join(PREFIX), bucket, files: originals.len() * hosts.len(), marked, _dir: dir })
+    }
+}
+
+/// Returns the host and name of a file, which are the same in the directory and in the bucket.
+pub(super) fn relative(path: &str) -> &str {
+    path.rmatch_indices('/').nth(1).map_or(path, |(position, _)| &path[position + 1..])
+}
+
+impl fmt::Display for CorpusKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pe => f.write_str("PE files"),
+            Self::Linux => f.write_str("Linux files"),
+            Self::PeHosts => write!(f, "{} hosts with PE files", self.hosts()),
+            Self::LinuxHosts => write!(f, "{} hosts with Linux files", self.hosts()),
+            Self::Programs => f.write_str("distinct programs"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_get_equal_copies_with_markers() {
+        let dir = tempfile::tempdir().unwrap();
+        let originals = ["a b.dll", "c"].map(|name| dir.path().join(name));
+        for original in &originals {
+            fs::write(original, "text").unwrap();
+        }
+        let corpus = Corpus::create(CorpusKind::LinuxHosts, &originals, false).unwrap();
+        assert_eq!((corpus.files, corpus.marked), (10, 5));
+        for host in ["host-0", "host-4"] {
+            let read = |name: &str| fs::read_to_string(corpus.path.join(host).join(name)).unwrap();
+            assert_eq!(read("00000-a_b.dll"), format!("text{MARKER}"));
+            assert_eq!(read("00001-c"), "text");
+        }
+    }
+
+    #[test]
+    fn distinct_programs_exclude_copies_and_data() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, content) in [("a", "\x7fELF1"), ("b", "\x7fELF1"), ("c", "MZ1234"), ("d", "plain text")] {
+            fs::write(dir.path().join(name), content).unwrap();
+        }
+        let programs = distinct_programs(&[dir.path().to_owned()], 1_000).unwrap();
+        let mut contents: Vec<_> = programs.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+        contents.sort();
+        assert_eq!(contents, ["MZ1234", "\x7fELF1"]);
+    }
+}

@@ -1,0 +1,204 @@
+//! Compares the times and findings of hunts with those of the peers, and holds the targets.
+
+use std::fmt;
+
+use super::files::CorpusKind;
+use super::{Phase, Variant};
+use crate::report::{Better, Row, median};
+use crate::scan::command_report::compare_pairs;
+use crate::scan::whole_command::{Findings, Side};
+
+/// A program under test. The runs of a peer serve all variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Program {
+    Dragnet(Variant),
+    Earlier(Variant),
+    Peer(Side),
+}
+
+/// Elapsed time, and the CPU time of all processes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cost {
+    pub(super) seconds: f64,
+    pub(super) cpu_seconds: f64,
+}
+
+/// One hunt, or one scan by a peer.
+pub(super) struct Run {
+    pub(super) program: Program,
+    pub(super) phase: Phase,
+    pub(super) cost: Cost,
+    pub(super) findings: Findings,
+}
+
+/// The measurements of one corpus.
+#[derive(Default)]
+pub(super) struct Results {
+    pub(super) runs: Vec<Run>,
+    /// The downloads that a peer needs before it can scan a bucket.
+    pub(super) downloads: Vec<Cost>,
+    /// The peers that have not failed.
+    pub(super) peers: Vec<Side>,
+    /// The errors of the other peers.
+    pub(super) failures: Vec<String>,
+}
+
+/// Returns the report rows for one corpus.
+pub(super) fn rows(label: &str, kind: CorpusKind, variants: &[Variant], results: &Results) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for &variant in variants {
+        for phase in Phase::ALL {
+            let label = format!("{label}, {variant}, {phase}");
+            rows.extend(results.compare_costs(&label, kind, variant, phase));
+            rows.extend(results.compare_findings(&label, variant, phase));
+        }
+    }
+    rows.extend(results.failures.iter().map(|failure| Row::skipped(&format!("{label}: skipped {failure}"))));
+    rows
+}
+
+/// Returns the target speedup over `baseline`. Those over an earlier build refer to release 0.5.
+fn target(kind: CorpusKind, phase: Phase, baseline: Program) -> Option<f64> {
+    let (first, update, update_over_earlier) = match kind {
+        CorpusKind::Pe => (1.0, None, Some(3.0)),
+        CorpusKind::Linux => (2.0, None, Some(2.0)),
+        CorpusKind::PeHosts => (2.0, Some(2.0), None),
+        CorpusKind::LinuxHosts => (3.0, Some(1.5), None),
+        CorpusKind::Programs => (1.25, Some(1.0), None),
+    };
+    match (baseline, phase) {
+        (Program::Peer(_), Phase::First) => Some(first),
+        (Program::Peer(_), Phase::Update) => update,
+        (Program::Earlier(_), Phase::Update) => update_over_earlier,
+        (Program::Earlier(_), Phase::First) | (Program::Dragnet(_), _) => None,
+    }
+}
+
+impl Results {
+    pub(super) fn costs(&self, program: Program, phase: Phase) -> Vec<Cost> {
+        self.runs_of(program, phase).map(|run| run.cost).collect()
+    }
+
+    fn runs_of(&self, program: Program, phase: Phase) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| run.program == program && run.phase == phase)
+    }
+
+    /// Compares Dragnet with the fastest peer and with the earlier build.
+    fn compare_costs(&self, label: &str, kind: CorpusKind, variant: Variant, phase: Phase) -> Vec<Row> {
+        let Some(ours) = Cost::median(&self.costs(Program::Dragnet(variant), phase)) else { return Vec::new() };
+        let earlier = Program::Earlier(variant);
+        let earlier = Cost::median(&self.costs(earlier, phase)).map(|cost| (earlier, cost));
+        let mut rows = Vec::new();
+        for (baseline, theirs) in self.fastest_peer(variant, phase).into_iter().chain(earlier) {
+            let label = format!("{label}: against {baseline}");
+            let time = Row::against_peer(&label, "s", ours.seconds, theirs.seconds, Better::Lower);
+            let target = target(kind, phase, baseline).filter(|_| variant == Variant::Plain);
+            rows.push(target.into_iter().fold(time, Row::with_ratio_at_least));
+            rows.push(Row::against_peer(&label, "CPU s", ours.cpu_seconds, theirs.cpu_seconds, Better::Lower));
+        }
+        if rows.is_empty() {
+            rows.extend([Row::standalone(label, "s", ours.seconds), Row::standalone(label, "CPU s", ours.cpu_seconds)]);
+        }
+        rows
+    }
+
+    /// Returns the fastest peer and its cost, including the download of a bucket.
+    fn fastest_peer(&self, variant: Variant, phase: Phase) -> Option<(Program, Cost)> {
+        let peers = self.peers.iter().copied().map(Program::Peer);
+        let costs = peers.filter_map(|peer| Cost::median(&self.costs(peer, phase)).map(|cost| (peer, cost)));
+        let (peer, mut cost) = costs.min_by(|(_, a), (_, b)| a.seconds.total_cmp(&b.seconds))?;
+        if variant == Variant::Bucket {
+            let download = Cost::median(&self.downloads)?;
+            cost.seconds += download.seconds;
+            cost.cpu_seconds += download.cpu_seconds;
+        }
+        Some((peer, cost))
+    }
+
+    /// Compares the findings of every round with those of each peer and of the earlier build.
+    fn compare_findings(&self, label: &str, variant: Variant, phase: Phase) -> Vec<Row> {
+        let mut rows = Vec::new();
+        for baseline in self.peers.iter().copied().map(Program::Peer).chain([Program::Earlier(variant)]) {
+            let Some(first) = self.runs_of(baseline, Phase::First).next() else { continue };
+            let Some(latest) = self.runs_of(baseline, phase).next() else { continue };
+            // A peer runs only the added rules, but a hunt also keeps the findings of the others.
+            let expected: Findings = &first.findings | &latest.findings;
+            let ours = self.runs_of(Program::Dragnet(variant), phase).map(|run| (run.program, &run.findings));
+            rows.push(compare_pairs(label, ours, baseline, &expected));
+        }
+        rows
+    }
+}
+
+impl Cost {
+    fn median(costs: &[Self]) -> Option<Self> {
+        let (seconds, cpu): (Vec<f64>, Vec<f64>) = costs.iter().map(|cost| (cost.seconds, cost.cpu_seconds)).unzip();
+        (!costs.is_empty()).then(|| Self { seconds: median(&seconds), cpu_seconds: median(&cpu) })
+    }
+}
+
+impl fmt::Display for Cost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.3} s, with {:.2} s of CPU time", self.seconds, self.cpu_seconds)
+    }
+}
+
+impl fmt::Display for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Dragnet(variant) => write!(f, "dragnet ({variant})"),
+            Self::Earlier(_) => f.write_str("the earlier build"),
+            Self::Peer(peer) => write!(f, "{peer}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(program: Program, phase: Phase, seconds: f64, rules: &[&str]) -> Run {
+        let findings = rules.iter().map(|rule| ((*rule).to_owned(), "file".to_owned())).collect();
+        Run { program, phase, cost: Cost { seconds, cpu_seconds: 1.0 }, findings }
+    }
+
+    fn results(variant: Variant) -> Results {
+        let runs = vec![
+            run(Program::Dragnet(variant), Phase::First, 2.0, &["old"]),
+            run(Program::Dragnet(variant), Phase::Update, 1.0, &["old", "new"]),
+            run(Program::Peer(Side::Yr), Phase::First, 8.0, &["old"]),
+            run(Program::Peer(Side::Yr), Phase::Update, 1.5, &["new"]),
+            run(Program::Peer(Side::Boreal), Phase::First, 4.0, &["old"]),
+            run(Program::Peer(Side::Boreal), Phase::Update, 3.0, &["new"]),
+        ];
+        let downloads = vec![Cost { seconds: 10.0, cpu_seconds: 2.0 }];
+        Results { runs, downloads, peers: vec![Side::Yr, Side::Boreal], failures: Vec::new() }
+    }
+
+    fn verdicts(rows: &[Row], unit: &str) -> Vec<(Option<f64>, Option<bool>)> {
+        rows.iter().filter(|row| row.unit == unit).map(|row| (row.ratio, row.met)).collect()
+    }
+
+    #[test]
+    fn each_phase_is_compared_with_its_fastest_peer() {
+        let rows = rows("hosts", CorpusKind::PeHosts, &[Variant::Plain], &results(Variant::Plain));
+        assert_eq!(rows[0].what, "hosts, plain, first hunt: against boreal");
+        assert_eq!(verdicts(&rows, "s"), [(Some(2.0), Some(true)), (Some(1.5), Some(false))]);
+        assert_eq!(verdicts(&rows, "pairs"), [(None, Some(true)); 4]);
+    }
+
+    #[test]
+    fn peer_on_a_bucket_includes_the_download() {
+        let rows = rows("hosts", CorpusKind::PeHosts, &[Variant::Bucket], &results(Variant::Bucket));
+        assert_eq!(verdicts(&rows, "s"), [(Some(7.0), None), (Some(11.5), None)]);
+        assert_eq!(verdicts(&rows, "CPU s"), [(Some(3.0), None); 2]);
+    }
+
+    #[test]
+    fn update_that_loses_a_finding_in_one_round_differs() {
+        let mut results = results(Variant::Plain);
+        results.runs.push(run(Program::Dragnet(Variant::Plain), Phase::Update, 1.0, &["new"]));
+        let rows = results.compare_findings("hosts", Variant::Plain, Phase::Update);
+        assert_eq!(verdicts(&rows, "pairs"), [(None, Some(false)); 2]);
+    }
+}

@@ -32,7 +32,9 @@ pub(super) struct Term<'a> {
 
 pub(super) fn extract(query: &str) -> Option<Terms<'_>> {
     let tokens = tokens(query);
-    if tokens.iter().any(|token| token.names(LOAD_DEPENDENT)) {
+    // After a dot, SQLite reads a string as a name.
+    let has_string_name = tokens.windows(2).any(|pair| pair[0].is(&["."]) && pair[1].text.starts_with('\''));
+    if has_string_name || tokens.iter().any(|token| token.names(LOAD_DEPENDENT)) {
         return None;
     }
     let rest = after_only_reference(&tokens)?;

@@ -82,6 +82,7 @@ async fn doubtful_queries_want_all_findings() {
         "select n from (select 1 as n) left join findings on n = file where rule is null",
         "select file from (select * from findings limit 1) where file = 1",
         "select count(*) from findings group by rule having count(*) filter (where file = 1)",
+        "select f.'rowid' from findings f where file = 3",
         "select rowid from findings where file = 3",
         "select 'x' as other from findings where rule = \"other\"",
         "select file from findings where file = 0 or matches != ''",

@@ -262,12 +262,8 @@ impl Inputs {
         let Some((version, lease)) = target.prior else { return Ok((Prior::default(), true)) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
         let failures_key = keys::rule_failures(&target.key, version, &job.corpus.key, job.ordinal, lease);
-        // The leader does not know of the failures of release 0.1 or of an abandoned segment. A job that kept the
-        // findings has reported all of them.
-        let was_kept = target.from.is_some_and(|from| from.number > version) && target.excepted.is_empty();
-        let has_none = was_kept && !target.prior_has_rule_failures;
-        let failures = async { if has_none { Ok(None) } else { self.store.get_optional(&failures_key).await } };
-        let (rows, stored) = tokio::join!(self.findings(&key), failures);
+        // The leader does not know of the failures of release 0.1 or of an abandoned segment, so always look.
+        let (rows, stored) = tokio::join!(self.findings(&key), self.store.get_optional(&failures_key));
         let Some(rows) = rows? else {
             warn!(key, "previous findings are missing or corrupt; running a full scan");
             let rows = Box::pin(self.salvage(job, target, version)).await?;

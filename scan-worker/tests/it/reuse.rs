@@ -160,7 +160,7 @@ async fn concurrent_updates_scan_each_content_once_and_notice_a_rewritten_copy()
     let fixture = Fixture::new(&[]).await;
     write_hosts(&fixture);
     let mut hunts = join_all(HOSTS.map(|host| Hunt::of_host(&fixture, "red", host, 1))).await;
-    scan_all(&fixture, &mut hunts, &fixture.rules(1, "rule none { condition: filesize == 1 }").await).await;
+    scan_all(&fixture, &mut hunts, &fixture.rules(1, "rule absent { condition: filesize == 1 }").await).await;
     assert_eq!(scan_all(&fixture, &mut hunts, &fixture.rules(2, OTHER_RULE).await).await, (3, 6));
 
     rewrite(&fixture, "h1/marked");

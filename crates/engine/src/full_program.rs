@@ -3,11 +3,15 @@
 //! Compilation is deferred because 10,000 rules take about 1 s, which is longer than many scans. With the prefilter, the
 //! full program is used only for self-checks.
 
-use std::{cell::OnceCell, rc::Rc, time::Duration};
+use std::{
+    cell::{OnceCell, RefCell},
+    rc::Rc,
+    time::Duration,
+};
 
 use types::Engine;
 
-use crate::{Compiled, yara_x};
+use crate::{CompileFailure, Compiled, yara_x};
 
 /// Typical time for libyara to compile 1 KiB of rule text.
 const COMPILE_TIME_PER_KIB: Duration = Duration::from_micros(150);
@@ -45,13 +49,15 @@ pub(crate) struct FullProgram {
     /// The compiled program. The cell is empty until compilation is attempted, and contains `None` if compilation
     /// failed.
     compiled: OnceCell<Option<AllUnits>>,
+    /// The reason for a failed compilation, until it is reported.
+    pub(crate) failure: RefCell<Option<CompileFailure>>,
     estimated_compile_time: Duration,
 }
 
 impl FullProgram {
     /// Creates an uncompiled program.
     pub(crate) fn new(estimated_compile_time: Duration) -> Self {
-        Self { compiled: OnceCell::new(), estimated_compile_time }
+        Self { compiled: OnceCell::new(), failure: RefCell::default(), estimated_compile_time }
     }
 
     pub(crate) fn get(&self) -> Option<&AllUnits> {
@@ -59,8 +65,8 @@ impl FullProgram {
     }
 
     /// Calls `compile` unless it has been tried before.
-    pub(crate) fn compile_once(&self, compile: impl FnOnce() -> Option<AllUnits>) {
-        self.compiled.get_or_init(compile);
+    pub(crate) fn compile_once(&self, compile: impl FnOnce() -> Result<AllUnits, CompileFailure>) {
+        self.compiled.get_or_init(|| compile().map_err(|failure| self.failure.replace(Some(failure))).ok());
     }
 
     /// Returns an estimate of how long [`Self::compile_once`] would take now.

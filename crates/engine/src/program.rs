@@ -118,7 +118,7 @@ impl Program {
         }
         let compiled = compile_all(&parts)?;
         let program = Self::uncompiled(parts, mode);
-        program.full.compile_once(|| Some(compiled));
+        program.full.compile_once(|| Ok(compiled));
         Ok(program)
     }
 
@@ -181,7 +181,12 @@ impl Program {
     /// Compiles the full program, unless that has been tried before.
     pub(crate) fn compile_full(&self) {
         // After a failure, small programs still give the results of the units that do compile.
-        self.full.compile_once(|| compile_all(&self.parts).ok());
+        self.full.compile_once(|| compile_all(&self.parts));
+    }
+
+    /// Returns, once, why the deferred compilation of all units failed. Self-checks cannot run without it.
+    pub fn take_deferred_failure(&self) -> Option<CompileFailure> {
+        self.full.failure.take()
     }
 
     /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see

@@ -22,7 +22,7 @@ const SCAN_TIME_PER_KIB: Duration = Duration::from_micros(30);
 #[derive(Debug)]
 pub(crate) struct SelfCheck {
     mode: PrefilterMode,
-    /// Whether regular checks start on time whatever their setup costs. Otherwise it comes out of their share.
+    /// Whether the setup is limited like a single check. Otherwise it comes out of the share of all checks.
     pub(crate) is_setup_required: bool,
     files: Cell<u32>,
     /// Time spent on files, excluding self-checks.
@@ -54,8 +54,10 @@ impl SelfCheck {
                 if scanning < INITIAL_DELAY {
                     return files == EARLY_CHECK_FILE && setup + scan_time() <= EARLY_CHECK_TIME;
                 }
-                let setup = if self.is_setup_required { Duration::ZERO } else { setup };
-                (self.checking.get() + setup) * TIME_RATIO <= scanning && scan_time() * SINGLE_CHECK_RATIO <= scanning
+                let charged = if self.is_setup_required { Duration::ZERO } else { setup };
+                (self.checking.get() + charged) * TIME_RATIO <= scanning
+                    && setup * SINGLE_CHECK_RATIO <= scanning
+                    && scan_time() * SINGLE_CHECK_RATIO <= scanning
             }
             PrefilterMode::On { check_every } => files.checked_rem(check_every) == Some(check_every / 2),
             PrefilterMode::Off | PrefilterMode::Strict => false,
@@ -98,12 +100,13 @@ mod tests {
     }
 
     #[test]
-    fn required_setup_delays_no_regular_check() {
+    fn required_setup_waits_like_a_single_check_and_delays_no_later_one() {
         for is_setup_required in [true, false] {
             let schedule = SelfCheck { is_setup_required, ..SelfCheck::new(PrefilterMode::Paced) };
             let setup = 700 * MILLISECOND;
+            schedule.record_scan(19 * setup);
             assert!(!schedule.is_due(setup, || 4096));
-            schedule.record_scan(INITIAL_DELAY);
+            schedule.record_scan(setup);
             assert_eq!(schedule.is_due(setup, || 4096), is_setup_required);
             schedule.record_setup(setup);
             assert_eq!(schedule.is_due(Duration::ZERO, || 4096), is_setup_required);

@@ -106,7 +106,10 @@ fn compiling_is_deferred_only_if_all_parts_are_checked() {
         ProgramPart { name: "rules".to_owned(), units: Arc::new(units) }
     };
     let mode = PrefilterMode::On { check_every: 1 };
-    assert!(Program::new(vec![part("undeclared", true)], mode).is_ok());
+    let deferred = Program::new(vec![part("undeclared", true)], mode).unwrap();
+    assert!(deferred.take_deferred_failure().is_none());
+    deferred.prepare_for(std::time::Duration::ZERO);
+    assert!(deferred.take_deferred_failure().unwrap().to_string().contains("undeclared"));
     assert!(Program::new(vec![part("undeclared", true)], PrefilterMode::Off).is_err());
     assert!(Program::new(vec![part("undeclared", true), part("true", false)], mode).is_err());
     let program = Program::new(vec![part("true", true), part("true", true)], mode).unwrap();

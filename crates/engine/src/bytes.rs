@@ -45,10 +45,15 @@ pub(crate) fn size_of(file: &File) -> Result<u64, ScanError> {
     Ok(rustix::fs::fstat(file).map_err(|_| ScanError::Unreadable)?.st_size.cast_unsigned())
 }
 
+/// Returns whether [`with_contents`] maps a file of this size, so that writes to the file change its bytes.
+pub fn is_mapped(size: u64) -> bool {
+    size > MAX_READ_BYTES
+}
+
 /// Calls `consume` with the file's whole content. `buffer` is reusable scratch space.
 pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(&[u8]) -> T) -> Result<T, ScanError> {
     let size = size_of(file)?;
-    if size > MAX_READ_BYTES {
+    if is_mapped(size) {
         let mapped = mmap::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;
         return Ok(consume(mapped.bytes()));
     }

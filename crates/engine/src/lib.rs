@@ -44,7 +44,7 @@ mod time_limit;
 mod trace;
 mod yara_x;
 
-pub use bytes::with_contents;
+pub use bytes::{is_mapped, with_contents};
 pub use check::{check, check_each, describe_warnings, summarize};
 pub use check_units::{MAX_DEFERRED_BYTES, check_units};
 pub use compile::{CompileFailure, Compiled, Part, PartFailure, compile};

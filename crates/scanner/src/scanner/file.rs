@@ -10,6 +10,7 @@ use types::{ContentHashes, FileHash};
 
 use super::{
     hashes::{Hasher, sha256, sha256_of_file},
+    mapped_writes::Baseline,
     members::{Container, Results},
     signature::Indexer,
 };
@@ -115,15 +116,17 @@ impl FileScan<'_> {
                 return Ok(ScanOutcome::Skipped { sha256: known.sha256 });
             }
         }
+        let baseline = Baseline::new(bytes, self.request.known_contents.is_some());
         let container = self.container(hasher);
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
         let (mut results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
-        known.extend(early_hash.map(FileHash::Sha256));
+        known.extend(early_hash.filter(|_| baseline.is_private_copy()).map(FileHash::Sha256));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));
         let hashes = self.hashes(hasher, bytes, &known, !results.hits.is_empty());
+        results.candidates.take_if(|_| baseline.has_changed(bytes));
         Ok(scanned(size, hashes, results, unpacked, signature))
     }
 
@@ -164,7 +167,7 @@ fn scanned(
     signature: Option<Vec<u8>>,
 ) -> ScanOutcome {
     let Results { hits, rule_failures, candidates } = results;
-    let (signature, candidates) = (signature.unwrap_or_default(), candidates.unwrap_or_default());
+    let signature = signature.unwrap_or_default();
     ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature, candidates }
 }
 

@@ -9,6 +9,7 @@
 
 mod file;
 mod hashes;
+mod mapped_writes;
 mod members;
 mod signature;
 mod tracer;
@@ -246,6 +247,9 @@ impl ScanContext {
                     (batch_start, reply_bytes) = (Instant::now(), 0);
                 }
             }
+            if let Some(failure) = loaded.program.take_deferred_failure() {
+                eprintln!("prefilter self-checks are disabled for these rules: {failure}");
+            }
             if !results.is_empty() {
                 self.send_results(results, batch_start, false_negatives, &mut scanner)?;
             }
@@ -298,7 +302,8 @@ fn estimated_size(outcome: &ScanOutcome) -> usize {
     };
     let members = unpacked.as_deref().map_or(0, estimated_members_size);
     let hits: usize = hits.iter().map(estimated_hit_size).sum();
-    output.len() + signature.len() + members + hits + candidates.len() * size_of::<usize>()
+    let candidates = candidates.as_ref().map_or(0, |units| units.len() * size_of::<usize>());
+    output.len() + signature.len() + members + hits + candidates
 }
 
 fn estimated_members_size(unpacked: &wire::Unpacked) -> usize {

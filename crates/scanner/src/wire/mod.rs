@@ -275,9 +275,9 @@ pub enum ScanOutcome {
         /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested, failed or timed out.
         #[serde(with = "rules::as_bytes")]
         signature: Vec<u8>,
-        /// The numbers of the units that passed the prefilter for the file or a member. Empty unless
-        /// [`FileToScan::known_contents`] is set.
-        candidates: BTreeSet<usize>,
+        /// The numbers of the units that passed the prefilter for the file or a member. `None` if the result must not
+        /// be cached, because [`FileToScan::known_contents`] is not set or the content changed during the scan.
+        candidates: Option<BTreeSet<usize>>,
     },
     /// The result of the first of the [`FileToScan::known_contents`] with this hash holds for the file.
     Skipped {

@@ -148,7 +148,7 @@ impl Reuse {
             rule_failures,
             unpacked,
             signature,
-            candidates,
+            candidates: Some(candidates),
             output: _,
         } = outcome
         else {

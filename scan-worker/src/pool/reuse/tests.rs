@@ -41,7 +41,7 @@ struct Scan {
 
 fn record(reuse: &Reuse, path: &str, scan: Scan) -> Vec<Mismatch> {
     let Scan { is_hashed, has_run, hits, rule_failures, unpacked } = scan;
-    let (hashes, candidates) = (Some(ContentHashes::new(SHA256)), has_run.then_some(0).into_iter().collect());
+    let (hashes, candidates) = (Some(ContentHashes::new(SHA256)), Some(has_run.then_some(0).into_iter().collect()));
     let (output, signature) = Default::default();
     let outcome =
         ScanOutcome::Scanned { size: 1, hashes, hits, rule_failures, unpacked, output, signature, candidates };

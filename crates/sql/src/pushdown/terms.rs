@@ -15,6 +15,10 @@ const JOIN_STARTS: &[&str] = &[",", "join", "inner", "left", "cross", "natural"]
 const LOAD_DEPENDENT: &[&str] = &["rowid", "oid", "_rowid_", "changes", "total_changes", "last_insert_rowid"];
 /// Names that can have another value in a probe than in the query. An alias can redefine `true` and `false`.
 const UNSTABLE: &[&str] = &["matches", "select", "random", "randomblob", "true", "false"];
+/// SQLite's functions whose first argument is a time.
+const TIME_FIRST: &[&str] = &["date", "time", "datetime", "julianday", "unixepoch"];
+/// Its other functions that can read the clock.
+const OTHER_CLOCKS: &[&str] = &["strftime", "timediff", "current_date", "current_time", "current_timestamp"];
 
 /// The terms of a query.
 pub(super) struct Terms<'a> {
@@ -110,12 +114,37 @@ fn column(token: &Token<'_>) -> Option<&'static str> {
     COLUMNS.iter().map(|column| column.name).find(|name| token.names(&[*name]))
 }
 
+/// Returns whether a term may depend on the current time.
 fn reads_clock(tokens: &[Token<'_>]) -> bool {
-    const NOW: &[&str] = &["'now'", "'subsec'", "'subsecond'", "current_date", "current_time", "current_timestamp"];
-    // The time of the date functions defaults to now.
-    tokens.iter().any(|token| token.is(NOW))
-        || tokens.windows(2).any(|call| call[0].is(&["("]) && call[1].is(&[")"]))
-        || tokens.windows(4).any(|call| call[0].names(&["strftime"]) && call[3].is(&[")"]))
+    (0..tokens.len()).any(|at| match &tokens[at..] {
+        [function, _, _, comma, time @ ..] if function.names(&["strftime"]) && comma.is(&[","]) => !is_fixed_time(time),
+        [function, _, time @ ..] if function.names(TIME_FIRST) => !is_fixed_time(time),
+        [name, ..] => name.names(OTHER_CLOCKS),
+        [] => false,
+    })
+}
+
+/// Returns whether the first of `arguments` is a literal date, or arithmetic on numbers and integer columns. Any other
+/// expression could evaluate to `'now'`, which is also the default.
+fn is_fixed_time(arguments: &[Token<'_>]) -> bool {
+    let length = arguments.iter().position(|token| token.is(&[",", ")"])).unwrap_or(0);
+    let is_fixed = |pair: &[Token<'_>]| {
+        let token = &pair[0];
+        let is_qualifier = pair[1].is(&["."]) && token.text.contains(char::is_alphabetic);
+        is_qualifier
+            || token.is(&[".", "+", "-", "*", "/"])
+            || token.text.trim_start_matches('\'').starts_with(|c: char| c.is_ascii_digit())
+            || COLUMNS.iter().any(|column| column.is_integer() && token.names(&[column.name]))
+    };
+    length > 0 && arguments[..=length].windows(2).all(is_fixed)
+}
+
+/// Returns whether a token is `'now'` or a modifier that preserves the order of times. Months, years and time zones do
+/// not: for SQLite, a month before March 31 is later than a month before April 1.
+fn is_monotonic(token: &Token<'_>) -> bool {
+    let Some(text) = token.text.strip_suffix('\'') else { return false };
+    token.is(&["'now'", "'subsec'", "'subsecond'", "'start of month'", "'start of year'"])
+        || [" second", " minute", " hour", " day"].into_iter().any(|unit| text.trim_end_matches('s').ends_with(unit))
 }
 
 /// Returns whether a term is a lower limit for `first_found_ms` that rises with the Unix time. Later, it selects no
@@ -133,7 +162,7 @@ fn is_maximum_age(tokens: &[Token<'_>]) -> bool {
         _ => return false,
     };
     let is_constant =
-        |token: &Token<'_>| is_number(token) || token.text.starts_with('\'') || token.is(&[",", ")", "*", "+", "-"]);
+        |token: &Token<'_>| is_number(token) || is_monotonic(token) || token.is(&[",", ")", "*", "+", "-"]);
     name.names(&["first_found_ms"])
         && operator.is(&[">"])
         && rest.iter().all(is_constant)

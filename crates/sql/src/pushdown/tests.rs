@@ -67,6 +67,8 @@ async fn conditions_narrow_the_findings_without_changing_the_result() {
         ("with f as (select * from findings where rule = 'x') select file from f where corpus = 'a'", "02"),
         ("select file from findings where first_found_ms >= 1000 * unixepoch('now', '-1 day')", ""),
         ("select file from findings where first_found_ms > (strftime('%s', 'now') - 24 * 3600) * 1000", ""),
+        ("select file from findings where first_found_ms < unixepoch('1970-01-01 00:00:02')", "01"),
+        ("select file from findings f where strftime('%S', f.first_found_ms * 2, 'unixepoch') = '04'", "2"),
         (r#"select file from findings as "f" where "f"."rule" = 'y'"#, "13"),
     ] {
         check(query, files).await;
@@ -91,6 +93,14 @@ async fn doubtful_queries_want_all_findings() {
         "select file from findings where first_found_ms > 9000000000 - unixepoch()",
         "select file from findings where first_found_ms > unixepoch() * -1 + 9000000000",
         "select file from findings where first_found_ms > strftime('%S', 'now') + 9",
+        "select file from findings where file = unixepoch('n' || 'ow')",
+        "select file from findings where file = [julianday](lower('NOW'))",
+        "select file from findings where file = unixepoch(x'6e6f77')",
+        "select file from findings where file = strftime('%' || 's')",
+        "select file from findings where date(rule) > '2000'",
+        "select file from findings where rule = timediff('2000-01-01', rule)",
+        "select file from findings where first_found_ms > unixepoch('now', '-1 month')",
+        "select file from findings where first_found_ms > unixepoch('now', 'localtime')",
         r#"select 'x' as "[rule]" from findings where rule = "[rule]""#,
     ] {
         check(query, "0123").await;

@@ -168,6 +168,8 @@ impl Drop for Suspended {
 pub(crate) fn dragnet(args: &[&str]) -> Command {
     let mut command = Command::new(PROGRAM);
     command.args(args).env_remove("DRAGNET_TENANT").env("DRAGNET_CLUSTER", "127.0.0.1:1");
+    // Keeps the CLI's caches in the build directory, and out of the developer's own.
+    command.env("XDG_CACHE_HOME", env!("CARGO_TARGET_TMPDIR"));
     command
 }
 

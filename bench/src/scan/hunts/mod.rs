@@ -97,6 +97,7 @@ pub(super) fn run(args: &Args, options: &Options, earlier: Option<&Path>, tmpfs:
         let results = machine::pinned_to(&cores, || bench.measure(&corpus))??;
         let table = Report(report::rows(&corpus.label, kind, variants, &results));
         print!("{table}");
+        results.check_earlier_findings()?;
         rows.extend(table.0);
     }
     Ok(rows)

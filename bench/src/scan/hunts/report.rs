@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use anyhow::{Result, ensure};
+
 use super::files::CorpusKind;
 use super::{Phase, Variant};
 use crate::report::{Better, Row, median};
@@ -77,6 +79,18 @@ fn target(kind: CorpusKind, phase: Phase, baseline: Program) -> Option<f64> {
 impl Results {
     pub(super) fn costs(&self, program: Program, phase: Phase) -> Vec<Cost> {
         self.runs_of(program, phase).map(|run| run.cost).collect()
+    }
+
+    /// Fails unless all rounds of Dragnet and of the earlier build have the same findings.
+    pub(super) fn check_earlier_findings(&self) -> Result<()> {
+        for Run { program, phase, findings, .. } in &self.runs {
+            let Program::Earlier(variant) = *program else { continue };
+            for ours in self.runs_of(Program::Dragnet(variant), *phase) {
+                let differing: Vec<_> = ours.findings.symmetric_difference(findings).take(10).collect();
+                ensure!(differing.is_empty(), "{} and {program} differ in the {phase}: {differing:?}", ours.program);
+            }
+        }
+        Ok(())
     }
 
     fn runs_of(&self, program: Program, phase: Phase) -> impl Iterator<Item = &Run> {
@@ -192,6 +206,18 @@ mod tests {
         let rows = rows("hosts", CorpusKind::PeHosts, &[Variant::Bucket], &results(Variant::Bucket));
         assert_eq!(verdicts(&rows, "s"), [(Some(7.0), None), (Some(11.5), None)]);
         assert_eq!(verdicts(&rows, "CPU s"), [(Some(3.0), None); 2]);
+    }
+
+    #[test]
+    fn difference_from_the_earlier_build_in_any_round_fails() {
+        let (mut results, earlier) = (results(Variant::Plain), Program::Earlier(Variant::Plain));
+        results.runs.push(run(earlier, Phase::Update, 1.0, &["old", "new"]));
+        results.check_earlier_findings().unwrap();
+        results.runs.push(run(earlier, Phase::Update, 1.0, &["new"]));
+        assert_eq!(
+            results.check_earlier_findings().unwrap_err().to_string(),
+            r#"dragnet (plain) and the earlier build differ in the update: [("old", "file")]"#
+        );
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl Bench<'_> {
     ) -> Result<()> {
         let up = Up::start(build, self.options.cores, corpus, variant)?;
         for phase in Phase::ALL {
-            let (cost, receipt) = up.hunt(self.sources.stage(phase)?)?;
+            let (cost, committed, receipt) = up.hunt(self.sources.stage(phase)?)?;
             let unscanned = receipt.stored_files.saturating_sub(receipt.matched + receipt.clean);
             if unscanned > 0 {
                 // A machine's files can include archives that cannot be unpacked.
@@ -70,6 +70,10 @@ impl Bench<'_> {
                 println!("  {program} did not scan {unscanned} files");
             }
             record(Run { program, phase, cost, findings: up.findings()? }, corpus, results)?;
+            if self.earlier.is_some() {
+                // Up to release 0.5, `hunt watch` polls, which adds to the time.
+                println!("    last commit after {:.3} s", committed.as_secs_f64());
+            }
         }
         Ok(())
     }

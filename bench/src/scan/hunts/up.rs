@@ -3,6 +3,7 @@
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use super::files::{Corpus, PREFIX, relative};
 use super::report::Cost;
 use crate::bucket::workloads::BUCKET;
 use crate::cluster::{ChildProcess, Corpora, Receipt, SWEEP_TIMEOUT, has_worker, run_client};
-use crate::measure::{Cpu, exited_children, process_tree};
+use crate::measure::{Cpu, exited_children, process_tree, timed};
 use crate::scan::whole_command::Findings;
 
 /// The default number of orchestrators, which listen on consecutive ports.
@@ -69,18 +70,20 @@ impl Up {
         Ok(up)
     }
 
-    /// Pushes `rules`, and waits until the hunt has caught up.
-    pub(super) fn hunt(&self, rules: &Path) -> Result<(Cost, Receipt)> {
+    /// Pushes `rules`, and measures until `hunt watch` exits. Also returns the time until the hunt's last commit.
+    pub(super) fn hunt(&self, rules: &Path) -> Result<(Cost, Duration, Receipt)> {
         let rules = rules.to_str().context("the rules path is not UTF-8")?;
         let before = self.cpu()?;
         let started = unix_millis();
-        self.dragnet(&["rules", "push", rules, "--name", RULESET])?;
-        self.dragnet(&["hunt", "watch", RULESET, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
+        let (_, time) = timed(|| {
+            self.dragnet(&["rules", "push", rules, "--name", RULESET])?;
+            self.dragnet(&["hunt", "watch", RULESET, "--until-caught-up", "--timeout", SWEEP_TIMEOUT])
+        })?;
         let cpu_seconds = (self.cpu()? - before).seconds();
         let receipt = Receipt::combine(self.dragnet(&["receipt", RULESET])?, RULESET, &Corpora::named(CORPUS))?;
-        let time = receipt.time_since(started)?;
-        ensure!(!time.is_zero(), "the receipt is older than the push: {receipt:?}");
-        Ok((Cost { seconds: time.as_secs_f64(), cpu_seconds }, receipt))
+        let committed = receipt.time_since(started)?;
+        ensure!(!committed.is_zero(), "the receipt is older than the push: {receipt:?}");
+        Ok((Cost { seconds: time.as_secs_f64(), cpu_seconds }, committed, receipt))
     }
 
     /// Returns the current findings, without those in archive members.

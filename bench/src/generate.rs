@@ -1,10 +1,28 @@
-//! Generates files deterministically from a seed.
+//! Generates files deterministically from a seed, and makes copies distinct.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use testkit::Rng;
+use types::Digest;
+
+/// Makes repeated contents distinct, so that workers cannot reuse their results.
+#[derive(Default)]
+pub(crate) struct Distinct {
+    copies: BTreeMap<Digest, usize>,
+}
+
+impl Distinct {
+    /// Appends 4 zero bytes for each earlier call with this content. Other bytes would add a member to an archive.
+    pub(crate) fn pad(&mut self, mut content: Vec<u8>) -> Vec<u8> {
+        let copies = self.copies.entry(Digest::of(&content)).or_default();
+        content.resize(content.len() + 4 * *copies, 0);
+        *copies += 1;
+        content
+    }
+}
 
 /// Writes `count` distinct files of `size` bytes under `dir`, at most 1,000 per directory. Each is half text and
 /// half random bytes, to resemble real files.
@@ -37,6 +55,12 @@ pub(crate) fn contents(size: usize, random: &mut Rng) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_repeated_contents_are_padded() {
+        let mut distinct = Distinct::default();
+        assert_eq!([1, 2, 1, 1].map(|byte| distinct.pad(vec![byte]).len()), [1, 1, 5, 9]);
+    }
 
     #[test]
     fn the_same_seed_gives_the_same_files() {

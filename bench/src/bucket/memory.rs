@@ -22,21 +22,21 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) fn measure(setup: &Setup, results: &mut Results) -> Result<()> {
     let files = setup.small().keys.len();
     let few = hunt(setup, &setup.small().url(), files, results)?;
-    let many = hunt(setup, &link_copies(setup)?, files * COPIES, results)?;
+    let many = hunt(setup, &store_copies(setup)?, files * COPIES, results)?;
     let label = format!("worker memory, {} files (peer: {files} files)", files * COPIES);
     results.add(Row::against_peer(&label, "MiB", many, few, Better::Lower).with_ratio_at_least(1.0 / TARGET_GROWTH));
     Ok(())
 }
 
-/// Stores [`COPIES`] hard links to each small file, and returns their URL.
-fn link_copies(setup: &Setup) -> Result<String> {
+/// Stores [`COPIES`] distinct variants of each small file, and returns their URL.
+fn store_copies(setup: &Setup) -> Result<String> {
     let (bucket, small) = (setup.server.bucket(), setup.small());
     for copy in 0..COPIES {
         for key in &small.keys {
-            let link = bucket.join(format!("copies/{copy}/{key}"));
-            fs::create_dir_all(link.parent().unwrap_or(bucket))?;
-            fs::hard_link(bucket.join(small.name).join(key), &link)
-                .with_context(|| format!("failed to create {}", link.display()))?;
+            let path = bucket.join(small.name).join(key);
+            let mut content = fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
+            content.extend(copy.to_le_bytes());
+            setup.server.put(&format!("copies/{copy}/{key}"), &content)?;
         }
     }
     Ok(format!("s3://{BUCKET}/copies"))

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use download::RANGE_BYTES;
 use testcluster::S3Server;
 
+use crate::generate::Distinct;
 use crate::scan::{DEMO_DIRS, samples::shuffled};
 
 /// Name of the bucket.
@@ -31,11 +32,12 @@ pub(super) struct Workload {
     pub(super) reads: u64,
     /// Number of objects that have the marker.
     pub(super) marked: usize,
+    distinct: Distinct,
 }
 
 impl Workload {
     fn new(name: &'static str) -> Self {
-        Self { name, keys: Vec::new(), reads: 0, marked: 0 }
+        Self { name, keys: Vec::new(), reads: 0, marked: 0, distinct: Distinct::default() }
     }
 
     pub(super) fn url(&self) -> String {
@@ -50,6 +52,7 @@ impl Workload {
             content[start..start + MARKER.len()].copy_from_slice(MARKER.as_bytes());
             self.marked += 1;
         }
+        let content = self.distinct.pad(content);
         let key = format!("{:04}/{:07}", self.keys.len() / FILES_PER_DIR, self.keys.len());
         server.put(&format!("{}/{key}", self.name), &content)?;
         self.keys.push(key);

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use rules::Units;
-use rustix::fs::{XattrFlags, setxattr};
 use testcluster::{Checkout, S3Server};
 use testkit::Rng;
 
 use super::Sample;
 use crate::cluster::Cluster;
+use crate::generate::Distinct;
 use crate::machine;
 use crate::report::{Better, Row, median};
 
@@ -31,7 +31,7 @@ struct Hunts {
 pub(super) fn measure(files: &[Sample], units: &Units, hunts: usize) -> Result<Vec<Row>> {
     Checkout::find()?.s3_server()?;
     let s3 = S3Server::start_or_skip("bench").context("failed to start the S3 server")?;
-    upload(files, &s3.bucket().join("files"))?;
+    upload(files, &s3)?;
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
     let rules = write_rules(units, hunts, dir.path())?;
     let without = hunt(&s3, "s3://bench/without", &[], &rules)?;
@@ -47,13 +47,11 @@ pub(super) fn measure(files: &[Sample], units: &Units, hunts: usize) -> Result<V
     ])
 }
 
-fn upload(files: &[Sample], dir: &Path) -> Result<()> {
-    fs::create_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+fn upload(files: &[Sample], s3: &S3Server) -> Result<()> {
+    let mut distinct = Distinct::default();
     for (number, file) in files.iter().enumerate() {
-        let object = dir.join(format!("{number:08}"));
-        fs::copy(&file.path, &object).with_context(|| format!("failed to copy {}", file.path.display()))?;
-        // versitygw keeps an object's ETag in this attribute.
-        setxattr(&object, "user.etag", b"\"1\"", XattrFlags::empty()).context("failed to set an ETag")?;
+        let content = fs::read(&file.path).with_context(|| format!("failed to read {}", file.path.display()))?;
+        s3.put(&format!("files/{number:08}"), &distinct.pad(content))?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use testcluster::S3Server;
 
+use crate::generate::Distinct;
 use crate::index::{Sample, sample_files};
 
 /// Sizes of the sampled files. Small files are more common, so the mean is near 1 MB.
@@ -18,18 +19,18 @@ const ARCHIVE_PERCENT: u64 = 10;
 const ARCHIVE_MAGIC: [&[u8]; 7] =
     [b"PK\x03\x04", b"\x1f\x8b", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"BZh", b"!<arch>", b"%PDF"];
 
-/// Stores about `bytes` bytes of the files below `dirs` under `prefix`, and repeats files if there are too few. Returns
-/// the size of each object by its name.
+/// Stores about `bytes` bytes of the files below `dirs` under `prefix`, with padded copies if there are too few.
+/// Returns the size of each object by its name.
 pub(super) fn upload(server: &S3Server, prefix: &str, dirs: &[PathBuf], bytes: u64) -> Result<BTreeMap<String, u64>> {
     let candidates = sample_files(dirs, u64::MAX)?.into_iter().filter(|file| FILE_BYTES.contains(&file.size));
     let (archives, plain): (Vec<_>, Vec<_>) = candidates.partition(|file| is_archive(&file.path));
     ensure!(!archives.is_empty() && !plain.is_empty(), "--files needs archives and other files of about 1 MB");
-    let mut objects = BTreeMap::new();
+    let (mut objects, mut distinct) = (BTreeMap::new(), Distinct::default());
     for (number, file) in mix(&plain, &archives, bytes).into_iter().enumerate() {
         let content = fs::read(&file.path).with_context(|| format!("failed to read {}", file.path.display()))?;
-        let name = format!("{number:08}");
+        let (name, content) = (format!("{number:08}"), distinct.pad(content));
         server.put(&format!("{prefix}/{name}"), &content)?;
-        objects.insert(name, file.size);
+        objects.insert(name, content.len() as u64);
     }
     println!("{} objects, from {} archives and {} other files", objects.len(), archives.len(), plain.len());
     Ok(objects)

@@ -3453,6 +3453,11 @@ export interface components {
              * @description The number of files in `outcomes.matched` that were not fully scanned. They are also counted in `partial_files`.
              */
             partly_scanned: number;
+            /**
+             * Format: int64
+             * @description The number of files that got the result of an identical file instead of a scan.
+             */
+            reused_files: number;
             ruleset: string;
             /**
              * Format: int64
@@ -4115,6 +4120,11 @@ export interface components {
                  * @description The number of files in `outcomes.matched` that were not fully scanned. They are also counted in `partial_files`.
                  */
                 partly_scanned: number;
+                /**
+                 * Format: int64
+                 * @description The number of files that got the result of an identical file instead of a scan.
+                 */
+                reused_files: number;
                 ruleset: string;
                 /**
                  * Format: int64

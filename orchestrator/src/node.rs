@@ -104,14 +104,14 @@ impl Node {
         let archived_through = Arc::<AtomicU64>::default();
         let tasks = TaskTracker::new();
 
-        let (advance_look_ups, advances) = AddedHashes::queue();
+        let (look_ups, advances) = leader::LookUps::new();
         let driver_config = leader::Config {
             ruleset_wait: config.ruleset_wait,
             session_ttl: config.session_ttl,
             heartbeat: config.session_ttl / 3,
             storage_url: config.storage_url.clone(),
             storage_marker: store::keys::marker(&replica.identity.cluster_id),
-            advance_look_ups: Some(advance_look_ups),
+            advance_look_ups: Some(look_ups.clone()),
         };
         let (raft, view) = (replica.raft.clone(), replica.view.clone());
         let (driver, handle) =
@@ -131,8 +131,13 @@ impl Node {
         let replacements = handle.replacements.clone();
         let alerts = Alerts::new(replica.clone(), proposer.clone(), replacements, &storage, keyring.clone(), config);
         let on_demand = Arc::new(Dispatcher::new(config.external_autoscaler, config.worker_start_timeout));
-        let artifacts =
-            Arc::new(Artifacts::new(replica.clone(), storage.clone(), rescans.clone(), log_versions.clone()));
+        let artifacts = Arc::new(Artifacts::new(
+            replica.clone(),
+            storage.clone(),
+            rescans.clone(),
+            log_versions.clone(),
+            look_ups.clone(),
+        ));
         let feeds = Feeds::new(
             replica.clone(),
             proposer.clone(),
@@ -149,6 +154,7 @@ impl Node {
         let node = Self {
             added_hashes: AddedHashes::new(
                 advances,
+                look_ups,
                 handle.clone(),
                 storage.clone(),
                 proposer.clone(),

@@ -21,7 +21,8 @@ use types::{
 
 use crate::{
     cluster::{LogVersions, Replica},
-    low_priority::blocking,
+    leader::LookUps,
+    low_priority::{blocking, run_blocking},
     maintenance::Rescans,
     storage::Storage,
 };
@@ -37,6 +38,7 @@ pub(crate) struct Artifacts {
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
     log_versions: Arc<LogVersions>,
+    look_ups: Arc<LookUps>,
     splitter: Splitter,
     /// Striped locks that serialize pushes of identical rule sources, so that a later push reuses the units stored by
     /// the first. Indexed by the digest of the sources.
@@ -52,12 +54,14 @@ impl Artifacts {
         storage: Arc<Storage>,
         rescans: Arc<Rescans>,
         log_versions: Arc<LogVersions>,
+        look_ups: Arc<LookUps>,
     ) -> Self {
         Self {
             replica,
             storage,
             rescans,
             log_versions,
+            look_ups,
             splitter: Splitter::default(),
             locks: Default::default(),
             ruleset_saves: RwLock::default(),
@@ -74,7 +78,16 @@ impl Artifacts {
         self.splitter.split(&key.tenant, Some(&key.name), json).await
     }
 
-    /// Stores a pushed ruleset and returns it.
+    /// Stores the next version of a ruleset, records the hashes that it adds, and returns it as it is stored.
+    pub(crate) async fn store(&self, key: &RulesetKey, sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+        let digest = sent.digest();
+        let stored = Box::pin(self.write(&key.tenant, digest, sent)).await?;
+        let (_, state) = self.replica.view.clone_state();
+        run_blocking(|| self.look_ups.record(&state, key, digest, &stored));
+        Ok(stored)
+    }
+
+    /// Writes a pushed ruleset, whose sources have this `digest`, and returns it.
     ///
     /// If the same sources are already stored, returns the stored copy. Two pushes can select different rules from the
     /// same sources, for example by omitting duplicates. Scans are recorded per version, so a rule added to an existing
@@ -82,12 +95,16 @@ impl Artifacts {
     ///
     /// The stored copy is replaced only if its units do not match its sources. The affected hunts are then rescanned.
     /// Its file extensions are always those of the latest push.
-    pub(crate) async fn store(&self, tenant: &Tenant, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
+    async fn write(
+        &self,
+        tenant: &Tenant,
+        digest: Digest,
+        mut sent: RulesetArtifact,
+    ) -> Result<RulesetArtifact, Status> {
         self.log_versions.require_engine(sent.engine).await?;
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;
         }
-        let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
         let object = keys::ruleset(&digest);
         let failed = |error: store::Error| {

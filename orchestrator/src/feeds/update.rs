@@ -221,7 +221,7 @@ impl<'a> Poll<'a> {
     async fn hold(&self, revision: String, hold: Hold, artifact: RulesetArtifact) -> Result<PollOutcome, Status> {
         let review = if self.feeds.proposer.can_propose(HELD_REVIEW_FORMAT).await {
             // Store the sources before the log references them.
-            let digest = self.feeds.artifacts.store(&self.key.tenant, artifact).await?.digest();
+            let digest = self.feeds.artifacts.store(self.key, artifact).await?.digest();
             Some(Box::new(HeldReview::new(digest, hold.rules)))
         } else {
             None
@@ -264,7 +264,7 @@ impl<'a> Poll<'a> {
     ) -> Result<PollOutcome, Status> {
         let can_report = report.is_some() && self.feeds.proposer.can_propose(FEED_DETAILS_FORMAT).await;
         // Store the sources before the log references them.
-        let artifact = self.feeds.artifacts.store(&self.key.tenant, artifact).await?;
+        let artifact = self.feeds.artifacts.store(self.key, artifact).await?;
         let update = FeedUpdate {
             key: self.key.clone(),
             generation: self.feed.generation,

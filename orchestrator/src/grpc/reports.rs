@@ -33,7 +33,7 @@ impl reports_server::Reports for Service {
         let (caller, v1::PutReportRequest { key, title, indicators, corpora, artifact, needs_scan }) = admit(request)?;
         let (key, corpora): (RulesetKey, _) = (parse_key(key)?, scan::selection(corpora)?);
         writable_state(&self.0, &key.tenant).await?;
-        let rules = self.store(&caller, &key.tenant, artifact).await?;
+        let rules = self.store(&caller, &key, artifact).await?;
         let change = ReportChange::Put { title, indicators, needs_scan, corpora, rules };
         let report = self.commit(&caller, "Reports/PutReport", key.clone(), change).await?;
         report.map(Response::new).ok_or_else(|| no_such_report(&key))
@@ -86,7 +86,7 @@ impl reports_server::Reports for Service {
         }
         let change = match action {
             ReportAction::Activate => {
-                ReportChange::Activate { rules: self.store(&caller, &key.tenant, request.artifact).await? }
+                ReportChange::Activate { rules: self.store(&caller, &key, request.artifact).await? }
             }
             ReportAction::Deactivate => ReportChange::Deactivate,
             ReportAction::Refresh => ReportChange::Refresh,
@@ -102,13 +102,13 @@ impl reports_server::Reports for Service {
 
 impl Service {
     /// Validates an artifact and stores it, before the log references it.
-    async fn store(&self, caller: &Caller, tenant: &Tenant, artifact: Vec<u8>) -> Result<ReportRules, Status> {
+    async fn store(&self, caller: &Caller, key: &RulesetKey, artifact: Vec<u8>) -> Result<ReportRules, Status> {
         self.0.log_versions.require_format(REPORTS_FORMAT).await?;
-        let sent = self.0.artifacts.parse_and_recompute(tenant, Bytes::from(artifact)).await?;
+        let sent = self.0.artifacts.parse_and_recompute(&key.tenant, Bytes::from(artifact)).await?;
         if !sent.engine.is_default() {
             return Err(Status::invalid_argument("the rules of a report must be for libyara"));
         }
-        let stored = self.0.artifacts.store(tenant, sent).await?;
+        let stored = self.0.artifacts.store(key, sent).await?;
         let (digest, units, source_bytes) = (stored.digest(), stored.unit_digests(), stored.source_bytes() as u64);
         Ok(ReportRules { digest, units, source_bytes, by: caller.user_name() })
     }

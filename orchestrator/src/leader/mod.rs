@@ -22,6 +22,7 @@ mod identities;
 pub(crate) mod job;
 mod lane;
 mod listing;
+mod look_ups;
 pub(crate) mod moves;
 pub(crate) mod on_demand;
 pub(crate) mod orders;
@@ -60,6 +61,7 @@ use crate::{
 use events::HintReply;
 pub(crate) use events::Notice;
 use hints::HintError;
+pub use look_ups::LookUps;
 use proposal::{Completed, Origin, Proposal};
 use state::LeaderState;
 
@@ -85,7 +87,7 @@ pub struct Config {
     /// marker exists.
     pub storage_marker: String,
     /// The queue for the advances that add units, and so need a look-up. Without it, their segments get jobs.
-    pub advance_look_ups: Option<mpsc::Sender<Advance>>,
+    pub advance_look_ups: Option<Arc<LookUps>>,
 }
 
 #[derive(Debug, thiserror::Error)]

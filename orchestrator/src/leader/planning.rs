@@ -9,10 +9,9 @@ use scheduling::{
     FORMATS_RESCAN_FORMAT, Grant, IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations,
     SCALE_FORMAT, State, Work, WorkerDatasets,
 };
-use tokio::sync::mpsc;
 use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, RulesetId, SessionId, Tenant, Timestamp, Unpacker};
 
-use super::{archives, identities::IdentityWriters, job, listing, sessions::Sessions};
+use super::{LookUps, archives, identities::IdentityWriters, job, listing, sessions::Sessions};
 use crate::cluster::log_version::NegotiatedVersion;
 
 /// First log format with the compact encoding of grants and results.
@@ -34,7 +33,7 @@ pub(super) struct Planning {
     /// The rulesets whose scans have started since the last check for disabled rules.
     scanned: BTreeSet<RulesetId>,
     /// See [`Config::advance_look_ups`](super::Config::advance_look_ups).
-    pub(super) advance_look_ups: Option<mpsc::Sender<Advance>>,
+    pub(super) advance_look_ups: Option<Arc<LookUps>>,
 }
 
 impl Planning {
@@ -188,16 +187,14 @@ impl Planning {
     }
 
     /// Returns the commands that advance segments without jobs, and requests a look-up for each advance that adds
-    /// units. Call this before [`Self::plan`].
+    /// only listed hashes. Call this before [`Self::plan`].
     pub(super) fn start_advances(&mut self, state: &State, at: Timestamp) -> Vec<Command> {
         self.planner.set_format(self.format.newest(state));
         let mut commands = Vec::new();
         for advance in self.planner.take_advances(state, at) {
             if state.unit_delta(&advance).is_some_and(|delta| delta.added == 0) {
                 commands.push(Command::AdvanceSegments(advance));
-            } else if let Some(slot) = self.advance_look_ups.as_ref().and_then(|queue| queue.try_reserve().ok()) {
-                slot.send(advance);
-            } else {
+            } else if !self.advance_look_ups.as_ref().is_some_and(|it| it.request(state, &advance)) {
                 self.planner.cancel_advance(&advance);
             }
         }
@@ -393,6 +390,7 @@ mod tests {
 
     use openraft::Instant as _;
     use scheduling::{FreeSlots, Stamp};
+    use tokio::sync::mpsc;
 
     use super::*;
     use crate::{

@@ -146,7 +146,7 @@ impl List<'_> {
         self.add(Spec { stuck_after: HOUR, ..leader("hash_index", SECOND) }, |node, corpora, pass| {
             Box::pin(hash_index::step(&node.storage, &node.proposer, &node.on_demand, corpora, pass))
         });
-        self.add(leader("added_hashes", SECOND / 4), |node, last, pass| Box::pin(node.added_hashes.step(last, pass)));
+        self.add(leader("added_hashes", SECOND / 4), |node, (), pass| Box::pin(node.added_hashes.step(pass)));
         if let Some(delay) = config.retry_failed_after {
             // A failure's timer starts at the next step, so a short delay needs several.
             let spec = leader("file_retries", (delay / 4).clamp(SECOND / 10, MINUTE));

@@ -13,9 +13,6 @@ use crate::{ADVANCE_FORMAT, Advance, Event, State, UnitDelta};
 
 /// Maximum time for which segments wait for an advance. Further versions do not extend it.
 pub const ADVANCE_TIMEOUT_MS: u64 = 30_000;
-/// Maximum average size of units that may be listed hashes, whose rules take under 300 bytes each. Most
-/// other rules are longer, so their jobs start without waiting for the sources to be compared.
-const MAX_LISTED_HASH_BYTES: u64 = 512;
 /// Minimum number of segments for an advance that changes units. The jobs of fewer cost too little to wait for one.
 const MIN_SEGMENTS: u64 = 8;
 
@@ -122,23 +119,12 @@ fn possible(state: &State) -> Vec<Advance> {
     advances
 }
 
-/// Returns whether the `done` segments should wait for `advance`. Added units must resemble listed hashes, and need an
-/// index and a worker for their look-up.
+/// Returns whether the `done` segments should wait for `advance`. Added units need an index and a worker for their
+/// look-up.
 fn is_worth_trying(state: &State, advance: &Advance, delta: UnitDelta, done: &RoaringBitmap) -> bool {
     if delta.added == 0 {
         return !delta.has_removals || done.len() >= MIN_SEGMENTS;
     }
-    let Some((corpus, ruleset)) = state.corpus(advance.corpus).zip(state.ruleset(advance.ruleset)) else {
-        return false;
-    };
-    let [before, after] = [advance.from, advance.to].map(|it| ruleset.version(it).map_or(0, |it| it.source_bytes));
-    // Removals hide the size of the added units, so the whole ruleset must resemble a list.
-    let (bytes, units) = if delta.has_removals {
-        (after, ruleset.units().len() as u64)
-    } else {
-        (after.saturating_sub(before), u64::from(delta.added))
-    };
-    bytes <= units * MAX_LISTED_HASH_BYTES
-        && state.sessions().next().is_some()
-        && corpus.hash_index.covered().intersection_len(done) >= MIN_SEGMENTS
+    let Some(corpus) = state.corpus(advance.corpus) else { return false };
+    state.sessions().next().is_some() && corpus.hash_index.covered().intersection_len(done) >= MIN_SEGMENTS
 }

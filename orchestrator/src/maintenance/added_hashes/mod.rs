@@ -3,7 +3,6 @@
 //! The leader's event loop requests each look-up and proposes its result. After any failure, all segments get jobs.
 
 mod exclusion;
-mod versions;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,20 +14,17 @@ use tokio::{
     time::timeout,
 };
 use tonic::Status;
-use types::CorpusId;
+use types::{CorpusId, FileHash};
 
-use self::versions::LastComparison;
 use super::hash_index;
 use crate::{
     jobs::{Failure, Pass},
-    leader::{Handle, job, on_demand::Dispatcher, orders},
+    leader::{Handle, LookUps, job, on_demand::Dispatcher, orders},
     low_priority::run_blocking,
     proposer::Proposer,
     storage::Storage,
 };
 
-/// Maximum number of waiting look-ups. One for a billion files takes about 32 KB.
-const MAX_QUEUED: usize = 1_024;
 /// Time for which one step waits for a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_millis(ADVANCE_TIMEOUT_MS);
@@ -37,6 +33,7 @@ const KEYS_PER_ORDER: usize = 10_000;
 
 pub(crate) struct AddedHashes {
     requests: Mutex<mpsc::Receiver<Advance>>,
+    pub(crate) look_ups: Arc<LookUps>,
     driver: Handle,
     storage: Arc<Storage>,
     proposer: Arc<Proposer>,
@@ -44,33 +41,26 @@ pub(crate) struct AddedHashes {
 }
 
 impl AddedHashes {
-    /// Creates the queue of the event loop's requests.
-    pub(crate) fn queue() -> (mpsc::Sender<Advance>, mpsc::Receiver<Advance>) {
-        mpsc::channel(MAX_QUEUED)
-    }
-
     pub(crate) fn new(
         requests: mpsc::Receiver<Advance>,
+        look_ups: Arc<LookUps>,
         driver: Handle,
         storage: Arc<Storage>,
         proposer: Arc<Proposer>,
         dispatcher: Arc<Dispatcher>,
     ) -> Self {
-        Self { requests: Mutex::new(requests), driver, storage, proposer, dispatcher }
+        Self { requests: Mutex::new(requests), look_ups, driver, storage, proposer, dispatcher }
     }
 
     /// Waits briefly for a request, and answers it. Leader only.
-    pub(crate) async fn step(&self, last: &mut LastComparison, pass: &mut Pass) -> Result<(), Failure> {
+    pub(crate) async fn step(&self, pass: &mut Pass) -> Result<(), Failure> {
         let request = timeout(IDLE_TIMEOUT, self.requests.lock().await.recv()).await;
         // The queue closes when the event loop has stopped.
         if !matches!(request, Ok(None)) {
             pass.next_in(Duration::ZERO);
         }
-        let Ok(Some(mut advance)) = request else {
-            *last = LastComparison::default();
-            return Ok(());
-        };
-        let result = timeout(TIMEOUT, Box::pin(self.look_up(&advance, last))).await;
+        let Ok(Some(mut advance)) = request else { return Ok(()) };
+        let result = timeout(TIMEOUT, Box::pin(self.look_up(&advance))).await;
         advance.segments.clear();
         match result.unwrap_or_else(|_| Err(Status::deadline_exceeded("the look-up timed out"))) {
             Ok(Some(excluded)) => advance = excluded,
@@ -85,18 +75,19 @@ impl AddedHashes {
     }
 
     /// Returns `advance` with only the segments in which no added unit matches. Returns `None` if the advance is stale,
-    /// or adds something other than listed hashes.
+    /// or its hashes are no longer recorded.
     ///
     /// The answer stays true while the state changes. An entry of a manifest stands for one content, and a segment that
     /// has no job now gets no other result of the earlier version.
-    async fn look_up(&self, advance: &Advance, last: &mut LastComparison) -> Result<Option<Advance>, Status> {
+    async fn look_up(&self, advance: &Advance) -> Result<Option<Advance>, Status> {
         let (_, state) = self.storage.replica.view.clone_state();
-        let Some(hashes) = last.added_hashes(&self.storage.store, &state, advance).await? else { return Ok(None) };
+        let Some(added) = self.look_ups.added_hashes(&state, advance) else { return Ok(None) };
+        let hashes: Vec<FileHash> = added.concat();
         let Some((corpus, reference)) = state.corpus(advance.corpus).zip(job::corpus_ref(&state, advance.corpus))
         else {
             return Ok(None);
         };
-        let mut excluded = run_blocking(|| exclusion::with_known_hashes(&state, advance, hashes));
+        let mut excluded = run_blocking(|| exclusion::with_known_hashes(&state, advance, &hashes));
         let keys: BTreeSet<_> = hashes.iter().map(key_of).collect();
         let (keys, mut done) = (Vec::from_iter(keys), 0);
         while done < keys.len() && !excluded.segments.is_empty() {

@@ -179,19 +179,3 @@ fn removed_unit_gives_jobs_only_to_segments_with_findings() {
     assert_eq!(scenario.advance_from(2), [0]);
     assert_eq!(granted(&mut scenario), [0]);
 }
-
-#[test]
-fn long_rules_wait_for_no_look_up() {
-    let (replaced, added): (&[&str], &[&str]) = (&["b"], &["a", "b"]);
-    // Version 1 has 100 bytes.
-    for (units, bytes, look_ups) in [(replaced, 200, 1), (replaced, 600, 0), (added, 600, 1), (added, 700, 0)] {
-        let mut scenario = scanned(&vec![clean(); 8]);
-        build(&mut scenario, CORPUS, 1, &Vec::from_iter(0..8), 1, Lacking::Nothing);
-        let mut command = push("rules", units, CorpusSelection::All);
-        if let Command::PutRuleset { source_bytes, .. } = &mut command {
-            *source_bytes = bytes;
-        }
-        scenario.accept(command);
-        assert_eq!(take_advances(&mut scenario).len(), look_ups, "{units:?} in {bytes} bytes");
-    }
-}

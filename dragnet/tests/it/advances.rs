@@ -6,8 +6,8 @@ use types::Digest;
 
 use crate::{cluster::eventually, corpus_fixture::CorpusFixture};
 
-/// Number of hosts, each of which fills a segment. A corpus gets a hash index at 32 segments.
-const HOSTS: u64 = 34;
+/// Number of hosts, each of which fills a segment. So few get a hash index only for a hash list.
+const HOSTS: u64 = 24;
 
 #[test]
 fn changed_comment_catches_up_without_a_worker() {
@@ -69,11 +69,11 @@ fn added_hash_gives_only_its_segment_a_job_unless_the_look_up_fails() {
     assert!((1..=2).contains(&read), "{read} files were read");
 
     // A removed hash also gives jobs to the segments with findings.
-    let read = hunt(&[20, 30]);
+    let read = hunt(&[20, 15]);
     assert!((2..=6).contains(&read), "{read} files were read");
 
     await_index();
     fs::remove_dir_all(fixture.path("objects/hash-index")).unwrap();
-    let read = hunt(&[20, 30, 10]);
+    let read = hunt(&[20, 15, 10]);
     assert!(read >= HOSTS - 6, "{read} files were read");
 }

@@ -4,7 +4,7 @@
 //! once.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Arc, Mutex},
 };
 
@@ -75,6 +75,11 @@ impl LookUps {
             }
         }
         Some(added)
+    }
+
+    /// Returns the rulesets with a recorded push.
+    pub(crate) fn lists(&self) -> BTreeSet<RulesetKey> {
+        self.pushes.locked().iter().map(|push| push.ruleset.clone()).collect()
     }
 
     /// Queues a look-up if `advance` adds only listed hashes, and returns whether it did.

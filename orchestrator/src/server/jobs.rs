@@ -144,7 +144,8 @@ impl List<'_> {
             Box::pin(repair.step(&node.replica, &node.storage.store, &node.proposer, &node.metrics))
         });
         self.add(Spec { stuck_after: HOUR, ..leader("hash_index", SECOND) }, |node, corpora, pass| {
-            Box::pin(hash_index::step(&node.storage, &node.proposer, &node.on_demand, corpora, pass))
+            let look_ups = &node.added_hashes.look_ups;
+            Box::pin(hash_index::step(&node.storage, &node.proposer, &node.on_demand, look_ups, corpora, pass))
         });
         self.add(leader("added_hashes", SECOND / 4), |node, (), pass| Box::pin(node.added_hashes.step(pass)));
         if let Some(delay) = config.retry_failed_after {

@@ -7,6 +7,8 @@ use crate::Corpus;
 
 /// Number of segments from which a corpus gets a hash index. Searching fewer directly takes about as many requests.
 const MIN_SEGMENTS: u32 = 32;
+/// The same for a corpus that a hash list scans. Without an index, each update takes about 3 requests per segment.
+const MIN_SEGMENTS_FOR_LISTS: u32 = 10;
 /// A run is merged with all smaller ones once it has at most this many times their rows. A billion files then have
 /// about 6 runs.
 const TIER_RATIO: u64 = 8;
@@ -20,6 +22,11 @@ impl Corpus {
     /// Returns whether the corpus has a hash index, or is large enough for one.
     pub fn wants_hash_index(&self) -> bool {
         self.segment_count() >= MIN_SEGMENTS || !self.hash_index.runs.is_empty()
+    }
+
+    /// Returns whether the corpus is large enough for a hash index if a hash list scans it.
+    pub fn wants_hash_index_for_lists(&self) -> bool {
+        self.segment_count() >= MIN_SEGMENTS_FOR_LISTS
     }
 
     /// Returns the live segments that the hash index does not cover.

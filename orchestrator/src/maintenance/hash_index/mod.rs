@@ -21,7 +21,7 @@ use types::{CorpusId, CorpusKey, FileOrdinal, SegmentOrdinal, Tenant};
 
 use crate::{
     jobs::{Failure, Pass},
-    leader::{job, on_demand::Dispatcher, orders},
+    leader::{LookUps, job, on_demand::Dispatcher, orders},
     proposer::Proposer,
     storage::Storage,
 };
@@ -45,11 +45,12 @@ pub(crate) async fn step(
     storage: &Storage,
     proposer: &Proposer,
     dispatcher: &Dispatcher,
+    look_ups: &LookUps,
     corpora: &mut BTreeMap<CorpusId, Progress>,
     pass: &mut Pass,
 ) -> Result<(), Failure> {
     let indexer = Indexer { storage, proposer, dispatcher };
-    let wanted = indexer.indexable_corpora();
+    let wanted = indexer.indexable_corpora(look_ups);
     corpora.retain(|id, _| wanted.contains_key(id));
     if wanted.is_empty() {
         return Ok(());
@@ -173,10 +174,13 @@ struct Indexer<'n> {
 
 impl Indexer<'_> {
     /// Returns the corpora that need an index and have a worker.
-    fn indexable_corpora(&self) -> BTreeMap<CorpusId, CorpusKey> {
+    fn indexable_corpora(&self, look_ups: &LookUps) -> BTreeMap<CorpusId, CorpusKey> {
+        let lists = look_ups.lists();
         self.storage.replica.view.read(|state| {
+            let lists: Vec<_> = lists.iter().filter_map(|key| state.ruleset(state.ruleset_id(key)?)).collect();
+            let has_list = |corpus: &Corpus| lists.iter().any(|it| it.report.is_none() && state.hunts_in(it, corpus));
             let wanted = state.corpora().filter(|(id, corpus)| {
-                corpus.wants_hash_index()
+                (corpus.wants_hash_index() || (corpus.wants_hash_index_for_lists() && has_list(corpus)))
                     && state.is_corpus_active(*id)
                     && job::corpus_ref(state, *id).is_some()
                     && self.dispatcher.supports(&corpus.key.tenant, OrderKind::HashIndex)

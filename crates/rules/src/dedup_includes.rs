@@ -105,6 +105,28 @@ pub fn recompute_units_with(analyzer: &Analyzer<'_>, artifact: RulesetArtifact) 
     artifact
 }
 
+/// Maps each of `units` to a unit among `others` that is the same rule in another source, if there is one. Uses only
+/// the lexer.
+pub fn duplicates_among(
+    artifact: &RulesetArtifact,
+    units: &BTreeSet<Digest>,
+    others: &[Digest],
+) -> BTreeMap<Digest, Digest> {
+    if units.is_empty() {
+        return BTreeMap::new();
+    }
+    let find = |digest: &Digest| artifact.units.get(artifact.units.binary_search_by_key(digest, |it| it.digest).ok()?);
+    let identity =
+        |unit: &UnitSource| (unit.rules.clone(), content_digest(&artifact.sources[unit.source as usize].text, unit));
+    let names: BTreeSet<&Vec<String>> = units.iter().filter_map(find).map(|unit| &unit.rules).collect();
+    let others = others.iter().filter_map(find).filter(|unit| names.contains(&unit.rules));
+    let others: BTreeMap<_, _> = others.map(|unit| (identity(unit), unit.digest)).collect();
+    if others.is_empty() {
+        return BTreeMap::new();
+    }
+    units.iter().filter_map(find).filter_map(|unit| Some((unit.digest, *others.get(&identity(unit))?))).collect()
+}
+
 /// Returns the original location of each rule that `source` got from one of the `shared` files, keyed by namespace and
 /// rule name.
 fn rule_origins<'a>(

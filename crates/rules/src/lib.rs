@@ -70,7 +70,7 @@ mod yara_x;
 
 pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
-pub use dedup_includes::{recompute_units, recompute_units_with, split_loaded};
+pub use dedup_includes::{duplicates_among, recompute_units, recompute_units_with, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Disabled, Owners, Program, all_owners, has_enabled_rules, program, program_using, program_without};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};

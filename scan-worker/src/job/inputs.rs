@@ -1,6 +1,9 @@
 //! Loads a scan's inputs from object storage and caches those that jobs share.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, RuleFailureRecord};
@@ -310,14 +313,17 @@ impl Inputs {
     /// Results from an older release can name unknown units, because that release may have split the rules differently
     /// or accepted units that did not match the rule sources. Partial results, files without a result and disabled
     /// rules are not checked, because their findings can come from any earlier version.
-    pub async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
+    ///
+    /// Also returns `false` if they show that one of the sorted `reused` units did not run.
+    pub async fn has_all_units(&self, target: &Target, prior: &Prior, reused: &[Digest]) -> Result<bool, Error> {
         let Some(from) = target.from.filter(|_| target.prior.is_some() && !target.was_partial) else { return Ok(true) };
         let lacks_result = |file| target.excepted.contains(&file) || target.kept.contains_key(&file);
         let artifact = self.artifact(target, from.digest).await?;
         let has_unit = |unit: Digest| artifact.units.binary_search_by_key(&unit, |unit| unit.digest).is_ok();
         let mut rows = prior.rows.iter().filter(|row| !target.disabled.from.contains(&row.namespace, &row.rule));
         Ok(rows.all(|row| has_unit(row.unit) || lacks_result(FileOrdinal(row.file)))
-            && prior.rule_failures.iter().all(|failure| has_unit(failure.unit)))
+            && prior.rule_failures.iter().all(|failure| has_unit(failure.unit))
+            && !lacks_duplicate(&artifact, prior, reused))
     }
 
     /// Returns all enabled rules of the target's new version if `is_full` is set, and otherwise only the new ones.
@@ -378,6 +384,21 @@ impl Inputs {
         let artifact = spawn_blocking(read).await??;
         Ok(self.cache.artifacts.insert(key, user(target), weight, artifact))
     }
+}
+
+/// Returns whether a file matches a removed rule, but has no finding of a `reused` duplicate of that rule.
+///
+/// A tenant that moves to a cell uses the copy of its sources that is already stored there. That copy may list
+/// duplicates that the tenant's scans omitted.
+fn lacks_duplicate(from: &RulesetArtifact, prior: &Prior, reused: &[Digest]) -> bool {
+    let removed = prior.rows.iter().map(|row| row.unit).filter(|unit| reused.binary_search(unit).is_err());
+    let duplicates = rules::duplicates_among(from, &removed.collect(), reused);
+    let mut missing: BTreeSet<_> =
+        prior.rows.iter().filter_map(|row| Some((row.file, *duplicates.get(&row.unit)?))).collect();
+    for row in prior.rows.iter() {
+        missing.remove(&(row.file, row.unit));
+    }
+    !missing.is_empty()
 }
 
 fn user(target: &Target) -> User {

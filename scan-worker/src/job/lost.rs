@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::v1::{self, ruleset_result::Verdict, storage_client::StorageClient};
 use tracing::{debug, warn};
-use types::{Exception, FileOrdinal};
+use types::{Digest, Exception, FileOrdinal};
 
 use super::{
     InputError, Runner, ScanJob, Target,
@@ -100,7 +100,8 @@ impl Runner {
         if !is_intact || (segment.files.hashes.is_none() && has_marker) {
             scan_in_full(target);
         }
-        let adjusted = self.adjust_to_prior(target, &prior).await;
+        let reused = parts.as_ref().map(|parts| parts.delta.reused_units.as_slice()).unwrap_or_default();
+        let adjusted = self.adjust_to_prior(target, &prior, reused).await;
         if !target.repeat_hindered_files(&prior, segment) {
             scan_in_full(target);
         }
@@ -120,8 +121,8 @@ impl Runner {
     }
 
     /// Widens the scan if the earlier results, `prior`, do not cover what the leader assumes.
-    async fn adjust_to_prior(&self, target: &mut Target, prior: &Prior) -> Result<(), InputError> {
-        if !self.inputs.has_all_units(target, prior).await? {
+    async fn adjust_to_prior(&self, target: &mut Target, prior: &Prior, reused: &[Digest]) -> Result<(), InputError> {
+        if !self.inputs.has_all_units(target, prior, reused).await? {
             warn!(ruleset = %target.key, "previous findings refer to unknown units; running a full scan");
             scan_in_full(target);
         } else if target.from == Some(target.to) {

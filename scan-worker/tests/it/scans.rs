@@ -122,6 +122,25 @@ async fn delta_reuses_rows_and_drops_those_of_removed_rules() {
     assert!(rows.iter().all(|row| row.version == 2));
 }
 
+/// After a move, the stored copy of a version may list a duplicate that the tenant's own copy omitted.
+#[tokio::test]
+async fn removing_a_rule_runs_its_duplicate_only_if_that_never_ran() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("a", "one");
+    let segment = fixture.segment(0).await;
+    let text = r#"rule one { strings: $a = "one" condition: $a }"#;
+    let source = |namespace: &str| RulesetSource { namespace: namespace.to_owned(), text: text.to_owned() };
+    let own = fixture.ruleset(1, vec![source("x")]).await;
+    let stored = fixture.ruleset(1, vec![source("x"), source("y")]).await;
+    let next = fixture.ruleset(2, vec![source("y")]).await;
+    for (scanned, bytes) in [(&own, 3), (&stored, 0)] {
+        let (old, _) = fixture.scan(&segment, vec![target(1, scanned)]).await;
+        let (new, results) = fixture.scan(&segment, vec![delta(1, &stored, &next, Some(old))]).await;
+        assert_eq!(fixture.found(1, 2, new).await, [pair("a", "one")]);
+        assert_eq!(results.done(1).scanned_bytes, bytes);
+    }
+}
+
 #[tokio::test]
 async fn a_version_without_new_rules_reads_nothing() {
     let fixture = Fixture::new(&[]).await;

@@ -55,10 +55,7 @@ impl AddedHashes {
     /// Waits briefly for a request, and answers it. Leader only.
     pub(crate) async fn step(&self, pass: &mut Pass) -> Result<(), Failure> {
         let request = timeout(IDLE_TIMEOUT, self.requests.lock().await.recv()).await;
-        // The queue closes when the event loop has stopped.
-        if !matches!(request, Ok(None)) {
-            pass.next_in(Duration::ZERO);
-        }
+        pass.next_in(Duration::ZERO);
         let Ok(Some(mut advance)) = request else { return Ok(()) };
         let result = timeout(TIMEOUT, Box::pin(self.look_up(&advance))).await;
         advance.segments.clear();

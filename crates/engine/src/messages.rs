@@ -75,7 +75,7 @@ pub fn messages(text: &str, variables: &[(String, Variable)], strict_escape: boo
     if !rejected.is_empty() {
         return Ok(rejected);
     }
-    let (compiler, messages) = new_compiler(variables, strict_escape)?.add("default", text)?;
+    let (compiler, messages) = new_compiler(text.len(), variables, strict_escape)?.add("default", text)?;
     if compiler.is_none() && !messages.iter().any(|message| message.is_error) {
         return Err("libyara rejected the rules without a message".to_owned());
     }
@@ -84,7 +84,7 @@ pub fn messages(text: &str, variables: &[(String, Variable)], strict_escape: boo
 
 /// Compiles texts, each in its own namespace, and returns the report of `yara --print-stats`.
 pub fn statistics(texts: &[String], variables: &[(String, Variable)]) -> Result<String, String> {
-    let mut compiler = new_compiler(variables, false)?;
+    let mut compiler = new_compiler(texts.iter().map(String::len).sum(), variables, false)?;
     for (namespace, text) in texts.iter().enumerate() {
         compiler = compiler.add(&namespace.to_string(), text)?.0.ok_or("the rules do not compile")?;
     }
@@ -106,8 +106,12 @@ pub fn statistics(texts: &[String], variables: &[(String, Variable)]) -> Result<
     Ok(lines.concat())
 }
 
-fn new_compiler(variables: &[(String, Variable)], strict_escape: bool) -> Result<RawCompiler, String> {
-    let mut compiler = RawCompiler::new(strict_escape)?;
+pub(crate) fn new_compiler(
+    text_bytes: usize,
+    variables: &[(String, Variable)],
+    strict_escape: bool,
+) -> Result<RawCompiler, String> {
+    let mut compiler = RawCompiler::new(text_bytes, strict_escape)?;
     for (name, value) in variables {
         compiler.define(name, value)?;
     }
@@ -126,6 +130,17 @@ mod tests {
             matches!(&found[..], [warning] if !warning.is_error && warning.text.contains("slow down")),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn short_text_may_outgrow_its_buffers() {
+        let (patterns, expression) =
+            ("$ = \"needle\" xor wide ascii ".repeat(20), "$ = /abcd(e\\w[f-k]){3,9}/ ".repeat(200));
+        let text = format!(
+            "rule a {{ strings: {patterns}{expression} condition: any of them }}\nrule b {{ condition: a and c }}"
+        );
+        let errors: Vec<_> = messages(&text, &[], false).unwrap().into_iter().filter(|it| it.is_error).collect();
+        assert!(matches!(&errors[..], [error] if error.line == 2 && error.text.ends_with("\"c\"")), "{errors:?}");
     }
 
     #[test]

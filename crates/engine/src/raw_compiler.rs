@@ -23,6 +23,10 @@ pub(crate) struct RawCompiler {
 /// Size of the table of a rule's pattern names. libyara has 10,000 buckets, and spends a tenth of its time on clearing
 /// them after each rule.
 const PATTERN_NAME_BUCKETS: c_int = 509;
+/// Initial size of each of a compiler's buffers, per byte of rule text and at least. libyara starts with 1 MiB each, and
+/// zeroing those takes as long as compiling 7 KB of rules. A full buffer is doubled.
+const BUFFER_BYTES_PER_TEXT_BYTE: usize = 8;
+const MIN_BUFFER_BYTES: usize = 32 << 10;
 
 unsafe extern "C" {
     fn yr_hash_table_create(buckets: c_int, table: *mut *mut yara_sys::YR_HASH_TABLE) -> c_int;
@@ -30,16 +34,19 @@ unsafe extern "C" {
 }
 
 impl RawCompiler {
-    /// Creates a compiler that reads no include files.
-    pub(crate) fn new(strict_escape: bool) -> Result<Self, String> {
+    /// Creates a compiler for about `text_bytes` bytes of rules. It reads no include files.
+    pub(crate) fn new(text_bytes: usize, strict_escape: bool) -> Result<Self, String> {
         let library = Yara::new().map_err(|error| format!("failed to initialize libyara: {}", error.kind))?;
         let mut compiler = ptr::null_mut();
+        let buffer_bytes = text_bytes.saturating_mul(BUFFER_BYTES_PER_TEXT_BYTE).max(MIN_BUFFER_BYTES);
         // SAFETY: libyara is initialised, and the pointers are used only after a successful call. The replaced table is
-        // empty.
+        // empty, and no buffer has been allocated.
         unsafe {
             succeeded(yara_sys::yr_compiler_create(&raw mut compiler), "create a compiler")?;
             yara_sys::yr_compiler_set_include_callback(compiler, None, None, ptr::null_mut());
             (*compiler).strict_escape = strict_escape;
+            let arena = &mut *(*compiler).arena;
+            arena.initial_buffer_size = arena.initial_buffer_size.min(buffer_bytes as yara_sys::size_t);
             let mut table = ptr::null_mut();
             if yr_hash_table_create(PATTERN_NAME_BUCKETS, &raw mut table) == 0 {
                 yr_hash_table_destroy(std::mem::replace(&mut (*compiler).strings_table, table), ptr::null());

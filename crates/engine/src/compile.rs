@@ -10,7 +10,9 @@ use crate::{
     Scanner,
     externals::{EXTERNALS, ExternalKind, alias, with_aliases},
     lazy_externals::LazyExternals,
+    messages,
     module_fields::UsedFields,
+    raw_compiler::RawCompiler,
     scan::{self, XorPatterns},
 };
 
@@ -183,18 +185,20 @@ fn compile_new<'p>(
     compile_parts(parts)
 }
 
-fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, LazyExternals), String> {
-    let (compiler, lazy_externals) = add_parts(parts)?;
-    Ok((finish(compiler)?, lazy_externals))
-}
-
 /// Returns whether libyara accepts `sources`. Does not build the automaton that a scan would need.
 pub(crate) fn accepts(sources: &[RulesetSource]) -> bool {
-    let part = Part { name: "", sources };
-    sources.iter().try_for_each(reject_unsafe).is_ok() && add_parts([(0, &part)].into_iter()).is_ok()
+    let variables: Vec<_> =
+        messages::variables(&[]).into_iter().map(|(name, value)| (alias(&name).to_owned(), value)).collect();
+    let add = |compiler: RawCompiler, source: &RulesetSource| {
+        reject_unsafe(source).ok()?;
+        let aliased = with_aliases(&source.text);
+        compiler.add(&namespace(0, source), aliased.as_ref().map_or(&source.text, |it| &it.text).as_str()).ok()?.0
+    };
+    let bytes: usize = sources.iter().map(|source| source.text.len()).sum();
+    messages::new_compiler(bytes, &variables, false).is_ok_and(|new| sources.iter().try_fold(new, add).is_some())
 }
 
-fn add_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Compiler, LazyExternals), String> {
+fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, LazyExternals), String> {
     let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
     let mut lazy_externals = LazyExternals::default();
     for (index, part) in parts {
@@ -212,7 +216,7 @@ fn add_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(
                 .map_err(|error| format!("{}: {}", source.namespace, first_error(&error)))?;
         }
     }
-    Ok((compiler, lazy_externals))
+    Ok((finish(compiler)?, lazy_externals))
 }
 
 /// Rejects rule text that would make the `yara` crate abort the process.

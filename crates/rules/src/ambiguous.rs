@@ -59,7 +59,9 @@ pub(crate) fn ambiguous_patterns(text: &str) -> Vec<SyntaxProblem> {
         let message = format!("`{}` {meanings}", &text[span.clone()]);
         Some(SyntaxProblem { message, span, hint: Some(hint.to_owned()) })
     };
-    Lexer::new(text).filter_map(problem).collect()
+    let mut lexer = Lexer::new(text);
+    let slashes = memchr::memchr_iter(b'/', text.as_bytes());
+    slashes.filter_map(|at| lexer.advance_to(at).then(|| lexer.next())?).filter_map(problem).collect()
 }
 
 /// Returns the offset, length and kind of the first difference in `expression`.
@@ -164,6 +166,7 @@ mod tests {
             ("/abcd[a[bc]]x/", "["),
             ("/[a-z&&b]/", "&&"),
             ("/[+--]/", "--"),
+            ("\"a/b\" $b = /c/ $c = /* d */ /[e~~f]/", "~~"),
             (r"/\Aabc\z/", r"\A"),
             (r"/abc\z/i", r"\z"),
             (r"/a[\v]/", r"\v"),

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::{
     SyntaxProblem,
-    lexer::{Kind, Lexeme, Lexer},
+    lexer::{Kind, Lexeme, Lexer, occurrences},
 };
 
 /// Maximum number of lexemes in the arguments of a call. The limit keeps the search linear.
@@ -41,7 +41,8 @@ fn form_of_function(module: &str, function: &str) -> Option<Form> {
 
 /// Returns a problem for each text in `text` that is compared with a hash and cannot be one. Runs in linear time.
 pub(crate) fn impossible_hash_comparisons(text: &str) -> Vec<SyntaxProblem> {
-    let (mut problems, mut lexer) = (Vec::new(), Lexer::new(text));
+    let Some((_, mut lexer)) = occurrences(text, "condition").next() else { return Vec::new() };
+    let mut problems = Vec::new();
     // The literal and the operator that precede the next operand, if any, with the offset at which that starts.
     let mut reversed: Option<(Range<usize>, Operator, usize)> = None;
     let mut follows_dot = false;

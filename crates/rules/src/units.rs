@@ -12,7 +12,7 @@ use types::{Digest, DisabledRules, Engine, HashKind, MAX_RULESET_BYTES, RulesetA
 
 use crate::{
     Analyzer,
-    analyzer::Text,
+    analyzer::{Memo, Text},
     index::SourceIndex,
     lexer,
     match_lengths::SearchMethod,
@@ -102,7 +102,7 @@ impl Units {
         let memo = analyzer.memo.for_engine(engine);
         let (units, literals) = memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {
             let budget = StepBudget::new();
-            let analyzed = Self::analyze(analyzer, engine, &texts, &by_source, &budget);
+            let analyzed = Self::analyze(analyzer, memo, &texts, &by_source, &budget);
             if !budget.has_run_short() {
                 memo.insert(ALL_PRECONDITIONS, &key, &analyzed);
             }
@@ -114,21 +114,21 @@ impl Units {
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
     fn analyze(
         analyzer: &Analyzer<'_>,
-        engine: Engine,
+        memo: Memo<'_>,
         texts: &[Text<'_>],
         by_source: &BTreeMap<u32, Vec<&UnitSource>>,
         budget: &StepBudget,
     ) -> (Vec<Unit>, Vec<Literal>) {
         // A source that cannot be analysed gets an empty index. Its units then have no preconditions and run on every
         // file.
-        let indexes: Vec<_> = analyzer.index(engine, texts).into_iter().map(Option::unwrap_or_default).collect();
+        let indexes: Vec<_> = analyzer.index(memo.engine, texts).into_iter().map(Option::unwrap_or_default).collect();
         let requests: Vec<_> = (texts.iter().zip(&indexes).zip(by_source.values()))
             .map(|((text, index), units)| {
                 let rules = units.iter().flat_map(|unit| &unit.rules);
                 Request::new(text.text, index, rules.filter_map(|rule| index.position(rule)))
             })
             .collect();
-        let derived = preconditions::derive_all(&requests, budget, analyzer.memo.for_engine(engine));
+        let derived = preconditions::derive_all(&requests, budget, memo);
 
         let mut literals = LiteralTable::default();
         literals.reserve(derived.iter().flatten().map(|rule| rule.literals.len()).sum());

@@ -54,7 +54,7 @@ impl EncodedUnits {
         let mut by_source = by_source(wanted.iter());
         // Sources without units keep their numbers too.
         (0..).take(texts.len()).for_each(|source| _ = by_source.entry(source).or_default());
-        let analysis = Units::analyze(analyzer, rest.engine, texts, &by_source, &budget);
+        let analysis = Units::analyze(analyzer, memo, texts, &by_source, &budget);
         let analysis = rmp_serde::to_vec(&analysis).expect(INFALLIBLE);
         let encoded = Self::new(rest, &analysis);
         if !budget.has_run_short() {

@@ -5,7 +5,12 @@ use std::collections::BTreeSet;
 use types::{RulesetArtifact, UnitSource};
 
 use super::{Unit, Units, by_source};
-use crate::{Analyzer, Literal, analyzer::Text, lexer, preconditions::StepBudget};
+use crate::{
+    Analyzer, Literal,
+    analyzer::{Memo, Text},
+    lexer,
+    preconditions::StepBudget,
+};
 
 impl Analyzer<'_> {
     /// Returns the rules of the units that pass `test`, in source order. Analyses only units without a cached answer.
@@ -27,7 +32,9 @@ impl Analyzer<'_> {
         }
         let (unknown, budget) = (by_source(unknown.into_iter()), StepBudget::new());
         let texts = Text::all(unknown.keys().map(|source| artifact.sources[*source as usize].text.as_str()));
-        let (units, literals) = Units::analyze(self, artifact.engine, &texts, &unknown, &budget);
+        // Only the answers are needed again, and the preconditions are larger than all other entries together.
+        let uncached = Memo::default().for_engine(artifact.engine);
+        let (units, literals) = Units::analyze(self, uncached, &texts, &unknown, &budget);
         for unit in &units {
             let passes = test(unit, &literals);
             selected.extend(passes.then_some(unit.digest));

@@ -8,7 +8,7 @@
 //! untrusted repository could expose any local file.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{HashSet, VecDeque},
     ffi::OsStr,
     fs,
     io::Read as _,
@@ -73,7 +73,7 @@ impl SkippedFile {
 pub(crate) fn walk(dir: &Path, root: PathBuf, links: SymlinkPolicy) -> Result<Listing, LoadError> {
     let found = Listing { roots: vec![root.clone()], ..Listing::default() };
     let mut walk =
-        Walk { policy: links, found, other_files: Vec::new(), links: VecDeque::new(), visited: BTreeSet::new() };
+        Walk { policy: links, found, other_files: Vec::new(), links: VecDeque::new(), visited: HashSet::new() };
     walk.visit_dir(dir, &root)?;
     // Follow links last, so that a file is listed under its real name.
     while let Some(link) = walk.links.pop_front() {
@@ -102,7 +102,7 @@ struct Walk {
     /// Links that have not been followed yet.
     links: VecDeque<PathBuf>,
     /// Canonical paths of visited files and directories.
-    visited: BTreeSet<PathBuf>,
+    visited: HashSet<PathBuf>,
 }
 
 impl Walk {
@@ -114,7 +114,7 @@ impl Walk {
         }
         let failed = |source| LoadError::Read { path: display_path(dir), source };
         let mut entries = fs::read_dir(dir).map_err(failed)?.collect::<Result<Vec<_>, _>>().map_err(failed)?;
-        entries.sort_by_key(fs::DirEntry::file_name);
+        entries.sort_by_cached_key(fs::DirEntry::file_name);
         for entry in entries {
             let name = entry.file_name();
             if name.as_encoded_bytes().starts_with(b".") {

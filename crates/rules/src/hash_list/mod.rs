@@ -75,7 +75,9 @@ impl HashList {
     ///
     /// Returns `None` for YARA rules, even invalid ones, and for other files that have nothing like a hash.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, HashListError> {
-        let text = types::text::from_utf16(bytes).map_or_else(|| String::from_utf8_lossy(bytes), Cow::Owned);
+        // Strict validation is several times as fast as a lossy conversion.
+        let as_utf8 = || str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
+        let text = types::text::from_utf16(bytes).map_or_else(as_utf8, Cow::Owned);
         // This test only saves time, because most files are rules.
         if starts_like_rules(&text) {
             return Ok(None);

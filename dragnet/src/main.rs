@@ -66,9 +66,18 @@ fn main() -> ExitCode {
 /// Returns whether `args` run a command that may spend much of its time on starting scanners or compilers.
 fn needs_fork_server(args: &[&OsStr]) -> bool {
     let [program, rest @ ..] = args else { return false };
-    let mut words = rest.iter().map(|arg| arg.to_str().unwrap_or_default()).filter(|arg| *arg != "--json");
+    let mut words = rest.iter().map(|arg| arg.to_str().unwrap_or_default()).peekable();
+    // Skips global options. clap would copy their environment variables to the heap.
+    let mut next = || {
+        while let Some(option) = words.next_if(|word| word.starts_with("--")) {
+            if !option.contains('=') && !matches!(option, "--json" | "--read-bucket") {
+                words.next();
+            }
+        }
+        words.next()
+    };
     Path::new(program).ends_with("yara")
-        || matches!((words.next(), words.next()), (Some("scan" | "yara"), _) | (Some("rules"), Some("push" | "check")))
+        || matches!((next(), next()), (Some("scan" | "yara"), _) | (Some("rules"), Some("push" | "check")))
 }
 
 /// Returns the program that `args` selects, and the arguments to pass to it. The first argument is the program's name.
@@ -150,6 +159,14 @@ mod tests {
         for line in ["dragnet help", "dragnet help scan", "yara help kv-server"] {
             assert_eq!(args_of(line), None, "{line}");
         }
+    }
+
+    #[test]
+    fn fork_server_starts_after_global_options() {
+        let is_needed = |line: &str| needs_fork_server(&line.split(' ').map(OsStr::new).collect::<Vec<_>>());
+        assert!(is_needed("dragnet --json --cluster a:1 rules --tenant=red push dir"));
+        assert!(!is_needed("dragnet --tenant scan up"));
+        assert!(!is_needed("/usr/bin/orchestrator --dir scan"));
     }
 
     #[test]

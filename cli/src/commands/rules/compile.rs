@@ -1,9 +1,14 @@
 //! Compiles a rule file or directory with the command-line options, and prints its problems.
 
-use std::path::Path;
+use std::{
+    path::Path,
+    sync::Arc,
+    thread::{self, JoinHandle},
+};
 
 use anyhow::{Context as _, Result};
 use authoring::{CompileErrors, Compiled, Error, Mode};
+use local_scan::RuleCache;
 use rules::{Analyzer, Definition, Problem, RuleLoader, SymlinkPolicy};
 use types::{Engine, RulesetArtifact};
 
@@ -11,7 +16,11 @@ use crate::{
     dirs::rule_cache,
     render::{eprint_colored, eprint_json, plural, shell_quote, stderr_is_terminal},
     report::{AlreadyReported, UsageError, notify},
+    signals,
 };
+
+/// Stack size for analyzing rules, equal to that of a main thread.
+const STACK_BYTES: usize = 8 << 20;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Options {
@@ -58,18 +67,56 @@ pub(super) fn compile_with<P>(
     json: bool,
     prepare: impl FnOnce(&Analyzer<'_>, &RulesetArtifact) -> P,
 ) -> Result<Compiled<P>> {
-    let Options { engine, definitions, skip_invalid, follow_links, no_cache } = options;
+    let cache = rule_cache(options.no_cache);
+    let analyzer = Analyzer::with_cache(&cache).with_engine(options.engine.unwrap_or_default());
+    let compiled = compile_and_report(&analyzer, path, options, json, |artifact| prepare(&analyzer, artifact));
+    cache.save();
+    compiled
+}
+
+/// Like [`compile`], but defers the work that the cluster need not wait for.
+pub(super) fn compile_for_push(path: &Path, options: &Options, json: bool) -> Result<(Compiled<()>, Deferred)> {
+    // A scoped thread cannot borrow the cache across an `await`. The process exits after one push.
+    let cache: &'static RuleCache = Box::leak(Box::new(rule_cache(options.no_cache)));
+    let analyzer = Analyzer::with_cache(cache).with_engine(options.engine.unwrap_or_default());
+    let compiled = compile_and_report(&analyzer, path, options, json, |_| ()).inspect_err(|_| cache.save())?;
+    Ok((compiled, Deferred { cache, analyzer }))
+}
+
+/// The work that remains after [`compile_for_push`].
+pub(super) struct Deferred {
+    cache: &'static RuleCache,
+    analyzer: Analyzer<'static>,
+}
+
+impl Deferred {
+    /// Starts a thread that saves the cache and returns the names of the weak rules.
+    pub(super) fn start(self, artifact: Arc<RulesetArtifact>) -> Result<JoinHandle<Vec<String>>> {
+        let work = move || {
+            signals::block_in_current_thread();
+            let names = authoring::weak::names(&self.analyzer, &artifact);
+            self.cache.save();
+            names
+        };
+        thread::Builder::new().stack_size(STACK_BYTES).spawn(work).context("failed to start a thread")
+    }
+}
+
+fn compile_and_report<P>(
+    analyzer: &Analyzer<'_>,
+    path: &Path,
+    options: &Options,
+    json: bool,
+    prepare: impl FnOnce(&RulesetArtifact) -> P,
+) -> Result<Compiled<P>> {
+    let Options { engine, definitions, skip_invalid, follow_links, no_cache: _ } = options;
     let engine = engine.unwrap_or_default();
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
     engine::reserve_heap();
     let mut loader = RuleLoader::open(path, links)?.with_opener(scanner::document::open_list);
-    let cache = rule_cache(*no_cache);
     let mode = if *skip_invalid { Mode::SkipInvalid } else { Mode::Strict };
-    let analyzer = Analyzer::with_cache(&cache).with_engine(engine);
-    let compiled =
-        authoring::compile_with(&analyzer, &mut loader, definitions, mode, engine, |it| prepare(&analyzer, it));
-    cache.save();
+    let compiled = authoring::compile_with(analyzer, &mut loader, definitions, mode, engine, prepare);
     print_problems(&loader.skipped_files().collect::<Vec<_>>(), json)?;
     match compiled {
         Ok(compiled) => print_problems(&compiled.warnings, json).map(|()| compiled),

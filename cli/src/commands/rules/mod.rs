@@ -14,7 +14,9 @@ mod weak;
 use std::{
     fs,
     io::ErrorKind,
+    panic::resume_unwind,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -359,8 +361,8 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         None => current_engine(&ctx.cluster, &name).await,
     };
     options.engine = lookup.as_ref().ok().copied().flatten();
-    let compiled = compile::compile_with(&path, &options, ctx.out.is_json(), authoring::weak::names);
-    let Compiled { artifact, program: weak_rules, skipped, unused, .. } = compiled.inspect_err(|error| {
+    let compiled = compile::compile_for_push(&path, &options, ctx.out.is_json());
+    let (Compiled { artifact, skipped, unused, .. }, deferred) = compiled.inspect_err(|error| {
         if lookup.is_err() && error.is::<AlreadyReported>() && !ctx.out.is_json() {
             notify("note: failed to get the ruleset's engine from the cluster, so libyara checked the rules");
         }
@@ -372,6 +374,8 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
     let stopped = stopped::find(&ctx.cluster, &name, before, &artifact, &skipped).await;
+    let artifact = Arc::new(artifact);
+    let analysis = deferred.start(Arc::clone(&artifact))?;
     let pushed = if selective_first {
         let push = selective::TwoStepPush {
             cluster: &ctx.cluster,
@@ -381,10 +385,12 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
             priority,
             allow_engine_change,
         };
-        Box::pin(push.run(before.is_some(), selective_timeout)).await?
+        Box::pin(push.run(before.is_some(), selective_timeout)).await
     } else {
-        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_engine_change).await?
+        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_engine_change).await
     };
+    let weak_rules = analysis.join().unwrap_or_else(|panic| resume_unwind(panic));
+    let pushed = pushed?;
     stopped::warn(&stopped);
     weak::warn(&weak_rules, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;

@@ -47,10 +47,8 @@ fn is_common(precondition: &Precondition, literals: &[Literal]) -> bool {
 }
 
 fn is_ubiquitous(literal: &Literal) -> bool {
-    match window::max_frequency(literal) {
-        Some(frequency) => frequency >= COMMON_FREQUENCY,
-        None => literal.mask.iter().map(|mask| mask.count_ones()).sum::<u32>() <= FEW_BITS,
-    }
+    window::may_reach_frequency(literal, COMMON_FREQUENCY)
+        .unwrap_or_else(|| literal.mask.iter().map(|mask| mask.count_ones()).sum::<u32>() <= FEW_BITS)
 }
 
 fn holds_for_most_sizes(test: &Test) -> bool {

@@ -80,11 +80,14 @@ pub(crate) fn cheapest(literal: &Literal) -> Option<Anchor> {
     long.into_iter().chain(short).min_by(|one, other| one.cost.total_cmp(&other.cost))
 }
 
-/// Returns an upper bound on a literal's occurrences per file position: the frequency of its rarest substring.
+/// Returns whether a literal may occur `threshold` times per file position. Stops at the first substring that is rarer.
 ///
 /// Considers 4-byte substrings without wildcards or, failing that, 3-byte ones with at most `MAX_UNKNOWN_BITS` wildcard
 /// bits. Returns `None` if there are neither.
-pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
+pub(crate) fn may_reach_frequency(literal: &Literal, threshold: f64) -> Option<bool> {
+    fn all_reach(mut frequencies: impl Iterator<Item = f64>, threshold: f64) -> Option<bool> {
+        Some(frequencies.next()? >= threshold && frequencies.all(|it| it >= threshold))
+    }
     let unknown = |at: usize| unknown_bits(literal.bytes[at], literal.mask[at]);
     let starts = |length: usize| 0..(literal.len() + 1).saturating_sub(length);
     let fours = starts(4).filter(|start| (*start..start + 4).all(|at| unknown(at) == 0));
@@ -93,7 +96,7 @@ pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     let threes = threes.map(|start| {
         windows_at(literal, SHORT, start).map(|window| frequency(&window.to_le_bytes()[..3])).sum::<f64>()
     });
-    fours.min_by(f64::total_cmp).or_else(|| threes.min_by(f64::total_cmp))
+    all_reach(fours, threshold).or_else(|| all_reach(threes, threshold))
 }
 
 /// Returns the part of `literal` that is cheapest to search for with 8-byte windows. Stops early at the first part that

@@ -23,9 +23,9 @@ pub(crate) struct RawCompiler {
 /// Size of the table of a rule's pattern names. libyara has 10,000 buckets, and spends a tenth of its time on clearing
 /// them after each rule.
 const PATTERN_NAME_BUCKETS: c_int = 509;
-/// Initial size of each of a compiler's buffers, per byte of rule text and at least. libyara starts with 1 MiB each, and
-/// zeroing those takes as long as compiling 7 KB of rules. A full buffer is doubled.
-const BUFFER_BYTES_PER_TEXT_BYTE: usize = 8;
+/// Initial size of each of a compiler's buffers, relative to the rule text. libyara starts with 1 MiB each, and zeroing
+/// those takes longer than compiling a small file. A full buffer is doubled.
+const BUFFER_BYTES_PER_TEXT_BYTE: usize = 2;
 const MIN_BUFFER_BYTES: usize = 32 << 10;
 
 unsafe extern "C" {

@@ -7,11 +7,14 @@ use types::{Name, RulesetArtifact, UnitSource};
 
 /// Encodes an artifact for a request.
 pub fn encode(artifact: &RulesetArtifact) -> Vec<u8> {
-    to_json(artifact).into_bytes()
+    // Growing the buffer would copy megabytes. This leaves room for escapes and units.
+    let mut json = Vec::with_capacity(artifact.source_bytes() / 4 * 5 + 256 * artifact.units.len());
+    serde_json::to_writer(&mut json, artifact).expect("strings and numbers always serialize to JSON");
+    json
 }
 
 pub(crate) fn to_json(artifact: &RulesetArtifact) -> String {
-    serde_json::to_string(artifact).expect("strings and numbers always serialize to JSON")
+    String::from_utf8(encode(artifact)).expect("JSON is UTF-8")
 }
 
 /// Returns the names in `corpora` for which no corpus exists yet.

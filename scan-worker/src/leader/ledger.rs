@@ -8,6 +8,8 @@ use std::{
 use protocol::v1::{self, worker_message::Message};
 use types::{LeaseId, SessionId, Unpacker};
 
+use super::light_jobs;
+
 /// Number of live slots: one for a look-up, and two for the scans of new files.
 const LIVE_SLOTS: u32 = 3;
 
@@ -16,12 +18,14 @@ const LIVE_SLOTS: u32 = 3;
 pub(super) struct Ledger {
     worker: String,
     piece_format: String,
-    /// Maximum number of jobs in flight.
+    /// Number of slots. A job takes one, unless it is live or light.
     capacity: u32,
     session: Option<SessionId>,
     holding: BTreeSet<LeaseId>,
     /// The part of `holding` that does not count against `capacity`.
     in_live_slots: BTreeSet<LeaseId>,
+    /// The [light jobs](light_jobs) in `holding` that have not reported a result.
+    light: BTreeSet<LeaseId>,
     /// Number of jobs for live slots that this stream has requested but not received.
     live_credits: u32,
     outstanding: BTreeMap<u64, Message>,
@@ -48,6 +52,7 @@ impl Ledger {
             session: None,
             holding: BTreeSet::new(),
             in_live_slots: BTreeSet::new(),
+            light: BTreeSet::new(),
             live_credits: 0,
             outstanding: BTreeMap::new(),
             last_request: 0,
@@ -99,12 +104,41 @@ impl Ledger {
         }
         let mut messages: Vec<_> = self.outstanding.values().cloned().collect();
         self.live_credits = 0;
-        let held = u32::try_from(self.holding.len() - self.in_live_slots.len()).unwrap_or(u32::MAX);
+        let held = u32::try_from(self.used_slots()).unwrap_or(u32::MAX);
         let jobs = self.capacity.saturating_sub(held);
         if !self.draining && jobs > 0 {
             messages.push(Message::Ask(v1::Ask { jobs }));
         }
         (is_new, messages)
+    }
+
+    /// Returns the number of slots that running jobs take, or that a resent result requests a job for.
+    fn used_slots(&self) -> usize {
+        let mut whole = &(&self.holding - &self.in_live_slots) - &self.light;
+        for message in self.outstanding.values() {
+            if let Message::Settle(v1::Settle { lease: Some(lease), ask: 0, .. }) = message {
+                whole.remove(&LeaseId::from(*lease));
+            }
+        }
+        whole.len() + self.light_slots()
+    }
+
+    fn light_slots(&self) -> usize {
+        self.light.len().div_ceil(light_jobs::PER_SLOT)
+    }
+
+    /// Records that a newly granted scan is light. Returns a request for another job if it fits into the slots of other
+    /// light jobs.
+    pub(super) fn share_slot(&mut self, lease: LeaseId) -> Option<Message> {
+        let before = self.light_slots();
+        (self.light.insert(lease) && self.light_slots() == before).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+    }
+
+    /// Records that a job has stopped running. Returns whether to request another in its place.
+    fn vacate_slot(&mut self, lease: LeaseId) -> bool {
+        let before = self.light_slots();
+        let is_free = !self.light.remove(&lease) || self.light_slots() < before;
+        is_free && !self.draining && !self.in_live_slots.contains(&lease)
     }
 
     /// Records a newly granted lease. Returns `false` if the worker already holds the lease or is draining.
@@ -133,17 +167,18 @@ impl Ledger {
     }
 
     /// Forgets a lease whose job ended without a result. Returns a message that requests another job, unless the worker
-    /// is draining or the job had a live slot.
+    /// is draining or the job had a live or shared slot.
     pub(super) fn release(&mut self, lease: LeaseId) -> Option<Message> {
-        let was_live = self.in_live_slots.remove(&lease);
-        (self.holding.remove(&lease) && !was_live && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+        let asks = self.vacate_slot(lease);
+        self.in_live_slots.remove(&lease);
+        (self.holding.remove(&lease) && asks).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
 
     /// Assigns a number to a request. The request is kept until its response arrives.
     pub(super) fn request(&mut self, request: Request) -> (u64, Message) {
         self.last_request += 1;
         let number = self.last_request;
-        let ask = |lease: LeaseId| u32::from(!self.draining && !self.in_live_slots.contains(&lease));
+        let mut ask = |lease: LeaseId| u32::from(self.vacate_slot(lease));
         let message = match request {
             Request::Settle { lease, results, cost } => {
                 let cost_ms = Some(u64::try_from(cost.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX));
@@ -216,6 +251,7 @@ impl Ledger {
     fn clear_session(&mut self) {
         self.holding.clear();
         self.in_live_slots.clear();
+        self.light.clear();
         self.outstanding.clear();
     }
 }
@@ -289,6 +325,27 @@ mod tests {
         assert_eq!(ledger.release(lease(10)), Some(Message::Ask(v1::Ask { jobs: 1 })));
         assert_eq!(ledger.release(lease(10)), None);
         assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 2);
+    }
+
+    #[test]
+    fn light_jobs_share_slots_and_return_all_of_them() {
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 3);
+        let (mut credits, mut granted) = (jobs_requested(&ledger.welcome(FIRST).1), 0);
+        while credits > 0 {
+            granted += 1;
+            ledger.on_grant(lease(granted), false);
+            credits = credits - 1 + jobs_requested(ledger.share_slot(lease(granted)).as_slice());
+        }
+        assert_eq!(granted, 9, "each request needs a whole slot, because its job may be large");
+        let mut asks = Vec::new();
+        for index in 1..=7 {
+            let (_, Message::Settle(sent)) = settle(&mut ledger, index) else { panic!() };
+            asks.push(sent.ask);
+            assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 0, "the resent results request the jobs");
+        }
+        assert_eq!(asks, [1, 0, 0, 0, 1, 0, 0]);
+        assert_eq!([8, 9].map(|index| ledger.release(lease(index)).is_some()), [false, true]);
+        assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 1);
     }
 
     #[test]

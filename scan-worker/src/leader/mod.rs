@@ -12,6 +12,7 @@
 mod clock;
 mod connect;
 mod ledger;
+mod light_jobs;
 mod session;
 
 pub use clock::cluster_time;

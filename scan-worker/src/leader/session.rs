@@ -15,7 +15,7 @@ use protocol::{
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::{debug, info, warn};
 use types::{LeaseId, Unpacker};
@@ -29,6 +29,7 @@ use super::{
     clock,
     connect::{Stream, connect, wait_until_silent},
     ledger::{Ledger, Request},
+    light_jobs::LightJobs,
 };
 
 /// Delay between rounds of connection attempts. An election takes a few hundred milliseconds.
@@ -58,7 +59,7 @@ pub struct Config {
     pub worker: String,
     /// Version of the work-stealing format. Empty if work stealing is disabled.
     pub piece_format: String,
-    /// Maximum number of jobs in flight.
+    /// Number of slots for jobs.
     pub capacity: u32,
     pub metrics: Metrics,
     /// Dataset status to report to the leader.
@@ -244,6 +245,7 @@ pub struct Session {
     /// The addresses that could not be reached since the last handshake.
     unreachable: BTreeSet<String>,
     ledger: Ledger,
+    light_jobs: LightJobs,
     waiting: BTreeMap<u64, oneshot::Sender<RequestOutcome>>,
     commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<Event>,
@@ -265,7 +267,7 @@ enum Disconnect {
 }
 
 impl Session {
-    /// Creates a session. Its event queue has room for one event per running job, plus two events about the session
+    /// Creates a session. Its event queue has room for one event per slot, plus two events about the session
     /// itself.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
         let Config {
@@ -293,6 +295,7 @@ impl Session {
             members: Vec::new(),
             unreachable: BTreeSet::new(),
             ledger,
+            light_jobs: LightJobs::default(),
             waiting,
             commands,
             events,
@@ -433,6 +436,7 @@ impl Session {
         let (is_new, messages) = self.ledger.welcome(session);
         if is_new {
             self.fail_waiting();
+            self.light_jobs = LightJobs::new(&storage_url);
             info!(%session, storage_url, "session opened");
             let _ = self.events.send(Event::Opened { storage_url }).await;
         }
@@ -488,6 +492,9 @@ impl Session {
                 },
                 command = self.commands.recv() => match command {
                     Some(Command::Request(request, reply)) => {
+                        if let Request::Settle { cost, .. } = &request {
+                            self.light_jobs.record_scan(*cost, Instant::now());
+                        }
                         let (number, message) = self.ledger.request(request);
                         self.waiting.insert(number, reply);
                         heartbeat.reset(); // any message counts as a heartbeat
@@ -544,7 +551,11 @@ impl Session {
                 self.set_members(members).await;
                 send(outbox, Message::Clock(clock::reading())).await?;
             }
-            Some(leader_message::Message::Grant(grant)) => self.handle_grant(grant).await,
+            Some(leader_message::Message::Grant(grant)) => {
+                if let Some(ask) = self.handle_grant(grant).await {
+                    send(outbox, ask).await?;
+                }
+            }
             Some(leader_message::Message::Answer(v1::Answer { request, refusal: reason })) => {
                 if self.ledger.on_response(request)
                     && let Some(waiting) = self.waiting.remove(&request)
@@ -576,11 +587,18 @@ impl Session {
         let _ = self.events.send(Event::Steal(event)).await;
     }
 
-    async fn handle_grant(&mut self, grant: v1::Grant) {
-        let Some(lease) = grant.lease else { return warn!("ignoring grant without a lease") };
-        if self.ledger.on_grant(lease.into(), grant.in_live_slot) {
-            let _ = self.events.send(Event::Granted(Box::new(grant))).await;
+    /// Starts a granted job. Returns a request for another one if it leaves its slot free.
+    async fn handle_grant(&mut self, grant: v1::Grant) -> Option<Message> {
+        let Some(lease) = grant.lease else {
+            warn!("ignoring grant without a lease");
+            return None;
+        };
+        if !self.ledger.on_grant(lease.into(), grant.in_live_slot) {
+            return None;
         }
+        let is_light = self.light_jobs.is_light(&grant, Instant::now());
+        let _ = self.events.send(Event::Granted(Box::new(grant))).await;
+        if is_light { self.ledger.share_slot(lease.into()) } else { None }
     }
 
     /// Stops watching event sources after the stream to the leader has ended. The leader may now assign those sources

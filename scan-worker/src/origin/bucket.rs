@@ -61,7 +61,7 @@ pub struct Bucket {
 impl Bucket {
     /// Returns whether `url` refers to a bucket. A scheme that is not alphanumeric is rejected because it could be a
     /// disguised `file`: URL parsers strip whitespace and control characters.
-    pub(super) fn is_url(url: &str) -> bool {
+    pub(crate) fn is_url(url: &str) -> bool {
         let is_bucket = |scheme: &str| {
             scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) && !scheme.eq_ignore_ascii_case("file")
         };

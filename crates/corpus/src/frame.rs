@@ -37,7 +37,8 @@ impl Kind {
 
 pub(crate) fn pack(kind: Kind, payload: &[u8]) -> (Digest, Bytes) {
     let digest = kind.digest(payload);
-    let compressed = zstd::encode_all(payload, LEVEL).expect("in-memory compression cannot fail");
+    // A stream of unknown size would need megabytes of tables and buffers, here and in every reader.
+    let compressed = zstd::bulk::compress(payload, LEVEL).expect("in-memory compression cannot fail");
     let mut object = Vec::with_capacity(HEADER_BYTES + compressed.len());
     object.extend_from_slice(MAGIC);
     object.extend_from_slice(&[kind.tag, kind.format]);

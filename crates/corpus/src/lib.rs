@@ -52,5 +52,5 @@ pub use manifest::{Manifest, ManifestScope};
 pub use packer::Packer;
 pub use reconcile::{Differences, reconcile};
 pub use smallest::{Selection, Smallest};
-pub use source::{Listing, ListingSummary, OpenError, Opener, Source};
+pub use source::{FileStatus, Listing, ListingSummary, OpenError, Opener, Source};
 pub use span::{KeySpan, ListedFile, Presence, SpanListing, cuts};

@@ -20,6 +20,15 @@ pub enum OpenError {
     Transient(String),
 }
 
+/// The properties of a listed file that its etag does not cover.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FileStatus {
+    /// The change time, as in [`crate::Ctimes`].
+    pub ctime_ns: i64,
+    /// The owner's user ID, or `None` if the file has no links.
+    pub owner: Option<u32>,
+}
+
 /// The location of a corpus's files. It holds no open files, so it can be kept and cloned.
 #[derive(Clone, Debug)]
 pub struct Source {
@@ -159,7 +168,7 @@ impl Source {
 
     /// Opens a file of the corpus for reading; see [`Opener::open_file`].
     pub fn open_file(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
-        self.opener().open_file(entry, max_bytes)
+        self.opener().open_file(entry, max_bytes).map(|(file, _)| file)
     }
 
     /// Returns an opener for a batch of files. The opener opens the root directory only once, so it does not notice if
@@ -181,13 +190,6 @@ impl Source {
     pub fn is_unchanged(&self, entry: &FileEntry, file: &File) -> bool {
         match &self.kind {
             Kind::Local(_) => local::is_unchanged(entry, file),
-        }
-    }
-
-    /// Like [`Source::is_unchanged`], for a caller that has the file's metadata.
-    pub fn is_as_listed(&self, entry: &FileEntry, metadata: &Metadata) -> bool {
-        match &self.kind {
-            Kind::Local(_) => local::is_as_listed(entry, metadata),
         }
     }
 
@@ -215,7 +217,8 @@ pub struct Opener<'s> {
 }
 
 impl Opener<'_> {
-    /// Opens a listed file for reading. No key can make this method follow a symbolic link or leave the corpus.
+    /// Opens a listed file for reading, and returns it with its metadata. No key can make this method follow a symbolic
+    /// link or leave the corpus.
     ///
     /// Fails with `TooLarge` if the listed size exceeds `max_bytes`. The file is not accessed in that case. Fails with
     /// `Gone` if the file was deleted or replaced after the listing. Fails with `Unreadable` if the file cannot be read
@@ -223,15 +226,24 @@ impl Opener<'_> {
     ///
     /// If the corpus root is missing or file descriptors run out, the error is transient. It is not recorded as the
     /// file's outcome.
-    pub fn open_file(&mut self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
+    pub fn open_file(&mut self, entry: &FileEntry, max_bytes: u64) -> Result<(File, Metadata), OpenError> {
         if entry.size > max_bytes {
             return Err(OpenError::Outcome(Exception::TooLarge));
         }
+        self.root()?.open_file(entry)
+    }
+
+    /// Returns the status of a listed file without opening it, or `None` unless it still has its etag.
+    pub fn status(&mut self, entry: &FileEntry) -> Option<FileStatus> {
+        self.root().ok()?.status(entry)
+    }
+
+    fn root(&mut self) -> Result<&mut local::Root, OpenError> {
         let root = match (self.root.take(), &self.source.kind) {
             (Some(root), Kind::Local(_)) => root,
             (None, Kind::Local(dir)) => dir.root()?,
         };
-        self.root.insert(root).open_file(entry)
+        Ok(self.root.insert(root))
     }
 }
 

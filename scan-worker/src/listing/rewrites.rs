@@ -265,13 +265,13 @@ impl Check<'_> {
 fn compare_file(origin: &Origin, entry: &FileEntry, expected: Digest, max_bytes: u64) -> Result<Content, Error> {
     let opened = origin.opener(u64::MAX)(entry);
     let file = match opened {
-        Ok(file) => file,
+        Ok(open) => open.file,
         Err(OpenError::Outcome(Exception::Gone)) => return Ok(Content::Gone),
         Err(OpenError::Outcome(_)) => return Ok(Content::Unreadable),
         Err(OpenError::Transient(reason)) => return Err(Error::Compare(reason)),
     };
     // Allow reading past the listed size, because some file systems under-report file sizes.
-    let mut content = (&file).take(entry.size.max(max_bytes));
+    let mut content = (&*file).take(entry.size.max(max_bytes));
     Ok(match Digest::of_stream(|hasher| io::copy(&mut content, hasher).map(drop)) {
         _ if !origin.is_unchanged(entry, &file) => Content::Gone,
         Ok(found) if found == expected => Content::Same,

@@ -150,7 +150,7 @@ impl OpenFile {
         let (origin, listed, max_bytes) = (source.clone(), entry.clone(), corpus.max_file_bytes);
         let opened = spawn_blocking(move || origin.opener(max_bytes)(&listed)).await;
         match opened.map_err(|error| chain(&error))? {
-            Ok(file) => Ok(Self { corpus, source, entry, file: Arc::new(file), sha256 }),
+            Ok(open) => Ok(Self { corpus, source, entry, file: open.file, sha256 }),
             Err(OpenError::Outcome(Exception::Gone)) => Err(Failure::Missing("has changed or was deleted".to_owned())),
             Err(OpenError::Outcome(Exception::TooLarge)) => {
                 Err(Failure::Missing(format!("is larger than its corpus's limit of {max_bytes} bytes")))

@@ -18,12 +18,13 @@ mod copy;
 pub(crate) mod unmounted;
 mod upload;
 
-use std::{fs::File, path::PathBuf};
+use std::{fs::File, path::PathBuf, sync::Arc};
 
 use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
 use download::Usage;
+use scanner::driver::WatchedFile;
 use tokio::task::spawn_blocking;
-use types::{Mount, Timestamp};
+use types::{Exception, Mount, Timestamp};
 
 pub(crate) use bucket::CONCURRENT_HEADS;
 pub use bucket::{Bucket, ObjectReads};
@@ -63,7 +64,12 @@ pub enum Origin {
 }
 
 /// A function that opens files. See [`Origin::opener`].
-pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<File, OpenError> + 'o>;
+pub type Opener<'o> = Box<dyn FnMut(&FileEntry) -> Result<WatchedFile, OpenError> + 'o>;
+
+/// Adds the metadata to a downloaded or uploaded file.
+pub(crate) fn watch(file: File) -> Result<WatchedFile, OpenError> {
+    WatchedFile::new(file).map_err(|_| OpenError::Outcome(Exception::Unreadable))
+}
 
 /// A listing in progress. Iterating over it blocks.
 pub enum Listing {
@@ -130,10 +136,16 @@ impl Origin {
         match self {
             Self::Directory(source) => {
                 let mut opener = source.opener();
-                Box::new(move |entry| opener.open_file(entry, max_bytes))
+                Box::new(move |entry| {
+                    opener
+                        .open_file(entry, max_bytes)
+                        .map(|(file, opened)| WatchedFile { file: Arc::new(file), opened })
+                })
             }
-            Self::Bucket(bucket) => Box::new(move |entry| bucket.runtime.block_on(bucket.download(entry, max_bytes))),
-            Self::Uploaded(upload) => Box::new(|_| upload.open()),
+            Self::Bucket(bucket) => {
+                Box::new(move |entry| bucket.runtime.block_on(bucket.download(entry, max_bytes)).and_then(watch))
+            }
+            Self::Uploaded(upload) => Box::new(|_| upload.open().and_then(watch)),
         }
     }
 

@@ -9,7 +9,10 @@ use std::{
 
 use content_index::Unpacking;
 use corpus::{Ctimes, Hashes, Manifest};
-use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
+use scanner::{
+    driver::WatchedFile,
+    wire::{EnrichmentVars, HashPolicy, Unpack},
+};
 use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
 use super::Reuse;
@@ -159,7 +162,7 @@ impl SegmentFiles {
     }
 
     /// Returns a function that opens files. It blocks.
-    pub(super) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<File, OpenError> {
+    pub(super) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<WatchedFile, OpenError> {
         let mut open = self.source.opener(self.max_file_bytes);
         move |file| {
             // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
@@ -186,14 +189,6 @@ impl SegmentFiles {
     pub(super) fn is_touched(&self, file: FileOrdinal, metadata: &Metadata) -> bool {
         let ctime = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
         self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != verified)
-    }
-
-    /// Returns whether an open file with this metadata has the content that was listed.
-    pub(super) fn is_as_listed(&self, file: FileOrdinal, metadata: &Metadata) -> bool {
-        match &self.source {
-            Origin::Directory(source) => source.is_as_listed(&self.manifest.files[file.0 as usize], metadata),
-            Origin::Bucket(_) | Origin::Uploaded(_) => true,
-        }
     }
 
     pub(super) fn size(&self, file: FileOrdinal) -> u64 {

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     metrics::{Metrics, RestartReason},
-    origin::{Copied, OpenError},
+    origin::{Copied, OpenError, watch},
 };
 
 /// Maximum number of batches in flight. Pipelining keeps the scanner from waiting for its next batch.
@@ -214,8 +214,7 @@ impl ScannerThread {
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
-            let opened = downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file);
-            match opened.and_then(|it| WatchedFile::new(it).map_err(|_| OpenError::Outcome(Exception::Unreadable))) {
+            match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file.and_then(watch)) {
                 Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
@@ -517,9 +516,9 @@ fn log_send_error(result: Result<(), wire::Error>) {
     }
 }
 
-/// Returns whether a file that was scanned in place has changed since it was listed.
-fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
-    copied.is_none() && (!task.files.is_as_listed(*file, &open.opened) || open.has_changed())
+/// Returns whether a file that was scanned in place has changed since it was opened.
+fn has_changed(InFlight { open, copied, .. }: &InFlight) -> bool {
+    copied.is_none() && open.has_changed()
 }
 
 /// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner

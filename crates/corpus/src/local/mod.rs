@@ -22,14 +22,14 @@ use std::{
 };
 
 use rustix::{
-    fs::{FileType, Mode, OFlags, Stat, fstat, fstatfs, open},
+    fs::{AtFlags, FileType, Mode, OFlags, Stat, StatxFlags, fstat, fstatfs, open, statx},
     io::Errno,
 };
 use types::Exception;
 
 pub(crate) use walk::Walk;
 
-use crate::{Error, FileEntry, ListedFile, OpenError};
+use crate::{Error, FileEntry, FileStatus, ListedFile, OpenError};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
@@ -98,14 +98,16 @@ pub(crate) struct Root {
     /// Descriptor of the directory `last_parent`, cached once a second file in that directory is opened. The cache
     /// avoids path resolution, which is half the cost of opening a file.
     parent_fd: Option<OwnedFd>,
+    /// Whether `open` has rejected `O_NOATIME`. The flag is then set with a separate call, which may fail.
+    is_noatime_denied: bool,
 }
 
 impl Root {
     fn new(dir: OwnedFd) -> Self {
-        Self { dir, last_parent: Vec::new(), parent_fd: None }
+        Self { dir, last_parent: Vec::new(), parent_fd: None, is_noatime_denied: false }
     }
 
-    pub(crate) fn open_file(&mut self, entry: &FileEntry) -> Result<File, OpenError> {
+    pub(crate) fn open_file(&mut self, entry: &FileEntry) -> Result<(File, Metadata), OpenError> {
         let file = self.open_key(&entry.key).map_err(|error| match error {
             // If the root still responds, only a nested mount has failed. Test the root with `fstatfs`, because the
             // result of `fstat` may be cached.
@@ -114,37 +116,80 @@ impl Root {
             }
             error => classify_open_error(error),
         })?;
-        crate::atime::preserve(&file);
-        let stat = fstat(&file).map_err(classify_open_error)?;
-        if matches_entry(entry, &stat) { Ok(file.into()) } else { Err(OpenError::Outcome(Exception::Gone)) }
+        let file = File::from(file);
+        let metadata =
+            file.metadata().map_err(|error| classify_open_error(Errno::from_io_error(&error).unwrap_or(Errno::IO)))?;
+        if is_as_listed(entry, &metadata) { Ok((file, metadata)) } else { Err(OpenError::Outcome(Exception::Gone)) }
+    }
+
+    pub(crate) fn status(&mut self, entry: &FileEntry) -> Option<FileStatus> {
+        beneath::validate_key(&entry.key).ok()?;
+        let (parent, name) = split_key(&entry.key);
+        self.set_parent(parent);
+        // Like `open`, FORCE_SYNC bypasses the attribute cache of a network file system.
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_FORCE_SYNC;
+        let stat = statx(self.open_parent().ok()?, name, flags, StatxFlags::BASIC_STATS).ok()?;
+        let modified_ns = i128::from(stat.stx_mtime.tv_sec) * 1_000_000_000 + i128::from(stat.stx_mtime.tv_nsec);
+        let is_as_listed = FileType::from_raw_mode(stat.stx_mode.into()) == FileType::RegularFile
+            && Etag::parse(&entry.etag) == Some(Etag { inode: stat.stx_ino, modified_ns, size: stat.stx_size });
+        let ctime_ns = nanoseconds(stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec.into());
+        is_as_listed.then_some(FileStatus { ctime_ns, owner: (stat.stx_nlink > 0).then_some(stat.stx_uid) })
     }
 
     /// Opens the regular file that now has the entry's key. Also returns whether it has the listed inode.
     pub(crate) fn open_current(&mut self, entry: &FileEntry) -> Option<(File, bool)> {
         let file = self.open_key(&entry.key).ok()?;
-        crate::atime::preserve(&file);
         let stat = fstat(&file).ok().filter(|stat| file_type(stat) == FileType::RegularFile)?;
         Some((file.into(), Etag::parse(&entry.etag).is_some_and(|listed| listed.inode == stat.st_ino)))
     }
 
+    /// Opens a file so that reads preserve its access time, if that is permitted.
     fn open_key(&mut self, key: &[u8]) -> Result<OwnedFd, Errno> {
         // Without NONBLOCK, a FIFO that replaced the file would block forever.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-        let Some(slash) = key.iter().rposition(|byte| *byte == b'/') else {
-            return beneath::open(&self.dir, key, flags);
-        };
-        let (parent, name) = (&key[..slash], &key[slash + 1..]);
-        if parent != self.last_parent {
-            self.last_parent.clear();
-            self.last_parent.extend_from_slice(parent);
-            self.parent_fd = None;
+        if !self.is_noatime_denied {
+            match self.open_with(key, flags | OFlags::NOATIME) {
+                Err(Errno::PERM) => self.is_noatime_denied = true,
+                opened => return opened,
+            }
+        }
+        let file = self.open_with(key, flags)?;
+        crate::atime::preserve(&file);
+        Ok(file)
+    }
+
+    fn open_with(&mut self, key: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
+        let (parent, name) = split_key(key);
+        if parent.is_empty() || self.set_parent(parent) {
             return beneath::open(&self.dir, key, flags);
         }
+        beneath::open_in(self.open_parent()?, name, flags)
+    }
+
+    /// Sets `last_parent`, and returns whether it changed.
+    fn set_parent(&mut self, parent: &[u8]) -> bool {
+        let is_new = parent != self.last_parent;
+        if is_new {
+            parent.clone_into(&mut self.last_parent);
+            self.parent_fd = None;
+        }
+        is_new
+    }
+
+    fn open_parent(&mut self) -> Result<&OwnedFd, Errno> {
         let open = match self.parent_fd.take() {
             Some(open) => open,
-            None => beneath::open(&self.dir, parent, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC)?,
+            None => beneath::open(&self.dir, &self.last_parent, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC)?,
         };
-        beneath::open_in(self.parent_fd.insert(open), name, flags)
+        Ok(&*self.parent_fd.insert(open))
+    }
+}
+
+/// Splits a key into its directory, which is empty for the root, and its name.
+fn split_key(key: &[u8]) -> (&[u8], &[u8]) {
+    match key.iter().rposition(|byte| *byte == b'/') {
+        Some(slash) => (&key[..slash], &key[slash + 1..]),
+        None => (&key[..0], key),
     }
 }
 
@@ -152,9 +197,10 @@ pub(crate) fn is_unchanged(entry: &FileEntry, file: &File) -> bool {
     fstat(file).is_ok_and(|stat| matches_entry(entry, &stat))
 }
 
-pub(crate) fn is_as_listed(entry: &FileEntry, metadata: &Metadata) -> bool {
+fn is_as_listed(entry: &FileEntry, metadata: &Metadata) -> bool {
     let modified_ns = i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec());
-    Etag::parse(&entry.etag) == Some(Etag { inode: metadata.ino(), modified_ns, size: metadata.len() })
+    metadata.is_file()
+        && Etag::parse(&entry.etag) == Some(Etag { inode: metadata.ino(), modified_ns, size: metadata.len() })
 }
 
 fn matches_entry(entry: &FileEntry, stat: &Stat) -> bool {
@@ -194,8 +240,7 @@ impl Etag {
 
     /// Parses the output of the `etag` function. Returns `None` if `text` is malformed.
     ///
-    /// Parsing the listed etag is cheaper than formatting the current one for comparison. This matters because a scan
-    /// compares them twice per file.
+    /// Parsing the listed etag is cheaper than formatting the current one for comparison.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);

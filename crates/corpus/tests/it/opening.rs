@@ -1,11 +1,11 @@
 use std::{
     fs::{self, File, FileTimes},
     io::Read as _,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
     time::{Duration, UNIX_EPOCH},
 };
 
-use corpus::{FileEntry, OpenError};
+use corpus::{FileEntry, FileStatus, OpenError};
 use types::Exception;
 
 use crate::test_dir::TestDir;
@@ -31,6 +31,19 @@ fn opens_a_listed_file() {
     file.read_to_string(&mut content).unwrap();
     assert_eq!(content, "d/file");
     assert!(dir.source().is_unchanged(&entry, &file));
+}
+
+#[test]
+fn status_agrees_with_the_open_file_across_directories() {
+    let keys = ["a", "d/a", "d/b", "b", "d/e/a", "d/c"];
+    let dir = TestDir::with_files(&keys);
+    let source = dir.source();
+    let (mut first, mut second) = (source.opener(), source.opener());
+    for entry in keys.map(|key| dir.entry(key)) {
+        let (_, metadata) = first.open_file(&entry, NO_LIMIT).unwrap();
+        let ctime_ns = metadata.ctime() * 1_000_000_000 + metadata.ctime_nsec();
+        assert_eq!(second.status(&entry), Some(FileStatus { ctime_ns, owner: Some(metadata.uid()) }));
+    }
 }
 
 #[test]
@@ -78,6 +91,7 @@ fn changed_or_replaced_file_is_gone() {
         let dir = TestDir::with_files(&["d/file"]);
         let entry = dir.entry("d/file");
         change(&dir);
+        assert_eq!(dir.source().opener().status(&entry), None, "{case}");
         assert_eq!(
             dir.source().open_file(&entry, NO_LIMIT).unwrap_err(),
             OpenError::Outcome(Exception::Gone),
@@ -118,6 +132,7 @@ fn keys_cannot_escape_the_root() {
         b"//secret",
     ];
     for key in keys {
+        assert_eq!(source.opener().status(&forged(key, &secret)), None);
         let result = source.open_file(&forged(key, &secret), NO_LIMIT);
         assert!(
             matches!(result, Err(OpenError::Outcome(Exception::Gone | Exception::Unreadable))),
@@ -157,14 +172,12 @@ fn detects_a_change_during_the_scan() {
     let file = source.open_file(&entry, NO_LIMIT).unwrap();
     dir.remove("file"); // the open file still has the listed content
     assert!(source.is_unchanged(&entry, &file));
-    assert!(source.is_as_listed(&entry, &file.metadata().unwrap()));
 
     dir.write("file", "x");
     let entry = dir.entry("file");
     let file = source.open_file(&entry, NO_LIMIT).unwrap();
     touch(&dir, "file", Duration::from_secs(7));
     assert!(!source.is_unchanged(&entry, &file));
-    assert!(!source.is_as_listed(&entry, &file.metadata().unwrap()));
 }
 
 #[test]

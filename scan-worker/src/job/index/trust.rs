@@ -48,7 +48,7 @@ fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<
     let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
     let mut open = files.source.opener(files.max_file_bytes);
     suspects.retain(|file| {
-        let metadata = open(entry(file)).ok().and_then(|open| open.metadata().ok());
+        let metadata = open(entry(file)).ok().map(|open| open.opened);
         !metadata.is_some_and(|metadata| is_untouched(&metadata, ctimes.and_then(|ctimes| ctimes.get(*file))))
     });
     suspects

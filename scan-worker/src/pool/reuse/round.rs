@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeSet,
-    fs::File,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -13,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use scanner::wire::owner_in;
+use corpus::Opener;
 use tokio_util::sync::CancellationToken;
 use types::{FileOrdinal, Lock as _};
 
@@ -21,10 +20,7 @@ use super::{
     Reuse, context,
     result::{CachedResult, FileContext, Matcher},
 };
-use crate::{
-    origin::{OpenError, Origin},
-    pool::SegmentFiles,
-};
+use crate::{origin::Origin, pool::SegmentFiles};
 
 /// Number of rounds in which copies wait. The second replaces the files that had changed or were stolen in the first.
 const DEFERRING_ROUNDS: u32 = 2;
@@ -68,8 +64,11 @@ impl Round {
     pub fn plan(files: &SegmentFiles, mut pending: BTreeSet<FileOrdinal>, number: u32) -> Self {
         let mut round = Self::default();
         if let Some(reuse) = files.reuse.as_deref().filter(|reuse| reuse.is_trusted()) {
-            let mut open = files.opener();
-            pending.retain(|file| !round.take(reuse, files, *file, &mut open, number < DEFERRING_ROUNDS));
+            let mut directory = match &files.source {
+                Origin::Directory(source) => Some(source.opener()),
+                Origin::Bucket(_) | Origin::Uploaded(_) => None,
+            };
+            pending.retain(|file| !round.take(reuse, files, *file, directory.as_mut(), number < DEFERRING_ROUNDS));
         }
         round.to_scan = pending;
         round
@@ -86,7 +85,7 @@ impl Round {
         reuse: &Reuse,
         files: &SegmentFiles,
         file: FileOrdinal,
-        open: &mut impl FnMut(FileOrdinal) -> Result<File, OpenError>,
+        directory: Option<&mut Opener<'_>>,
         may_defer: bool,
     ) -> bool {
         let Some(key) = reuse.stored_key(files, file) else { return false };
@@ -96,7 +95,7 @@ impl Round {
         let results = cache.visit(key, reuse.scope, &path);
         if !results.is_empty() {
             drop(cache);
-            let Some(copy) = context_if_unchanged(files, file, path, open) else { return false };
+            let Some(copy) = context_if_unchanged(files, file, path, directory) else { return false };
             let matcher = Matcher::new(&reuse.program, &copy);
             if let Some(result) = results.into_iter().find(|result| matcher.accepts(result)) {
                 let is_reused = result.per_copy_units.is_empty() && !reuse.cache.locked().is_check_due();
@@ -140,18 +139,18 @@ impl Drop for Round {
 
 /// Returns the context of a file that still has its stored hash.
 ///
-/// A local file must be readable, and have the listed inode, size and times. An object's entry stands for the version
-/// that was hashed, and a listing finds any later one.
+/// A local file must have the listed inode, size and times. Its change time also covers its permissions. An object's
+/// entry stands for the version that was hashed, and a listing finds any later one.
 fn context_if_unchanged(
     files: &SegmentFiles,
     file: FileOrdinal,
     path: Vec<u8>,
-    open: &mut impl FnMut(FileOrdinal) -> Result<File, OpenError>,
+    directory: Option<&mut Opener<'_>>,
 ) -> Option<FileContext> {
     match files.source {
         Origin::Directory(_) => {
-            let metadata = open(file).ok()?.metadata().ok()?;
-            (!files.is_touched(file, &metadata)).then(|| context(files, file, path, owner_in(&metadata)))
+            let status = directory?.status(&files.manifest.files[file.0 as usize])?;
+            (files.ctimes.as_ref()?.get(file)? == status.ctime_ns).then(|| context(files, file, path, status.owner))
         }
         Origin::Bucket(_) => Some(context(files, file, path, None)),
         Origin::Uploaded(_) => None,

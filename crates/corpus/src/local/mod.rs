@@ -64,12 +64,8 @@ impl LocalDir {
     }
 
     pub(crate) fn path_of(&self, key: &[u8]) -> Vec<u8> {
-        let mut path = self.path.as_os_str().as_bytes().to_vec();
-        if path.last() != Some(&b'/') {
-            path.push(b'/');
-        }
-        path.extend_from_slice(key);
-        path
+        let root = self.path.as_os_str().as_bytes();
+        [root.strip_suffix(b"/").unwrap_or(root), &b"/"[..], key].concat()
     }
 
     fn open_root(&self) -> Result<OwnedFd, Error> {

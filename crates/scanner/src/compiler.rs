@@ -2,32 +2,31 @@
 //! of the system.
 //!
 //! ```text
-//!  check_each, messages ── anonymous file ──► this program, sandboxed ──► libyara or YARA-X
+//!  check_each, messages ── pipe ────────────► this program, sandboxed ──► libyara or YARA-X
 //!                       ◄── pipe ────────────┘
 //! ```
 //!
 //! A file that crashes the compiler is found by bisection and reported like any other error.
 
+mod process;
+
 use std::{
-    fs::File,
-    io::{self, PipeReader, Read as _, Seek as _, Write as _, stdin, stdout},
-    os::unix::process::ExitStatusExt as _,
+    io::{BufReader, stdin, stdout},
+    mem::ManuallyDrop,
     process::ExitCode,
-    sync::mpsc::sync_channel,
-    thread,
     time::Duration,
 };
 
 use engine::{Message, Variable};
 use rules::{Definition, LoadedSource, Problem, Severity, Skipped};
-use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use types::Engine;
 
+pub(crate) use self::process::Process;
+use self::process::{BUFFER_BYTES, Response, send};
 use crate::{
     analysis,
     bundle::{self, Bundle},
-    child::{Child, THIS_PROGRAM},
     document,
     sandbox::{self, Mode, Sandbox},
 };
@@ -40,13 +39,8 @@ const BUNDLE: &str = "bundle";
 const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
-/// Exit code of a compiler process whose setup failed. The process writes the reason to standard output.
-const EXIT_SETUP_FAILED: u8 = 3;
 /// Default memory limit of a compiler process that a server starts.
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
-/// Maximum size of a compiler process's response. This is enough for millions of errors, and limits the output of a
-/// compromised compiler.
-const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -222,7 +216,7 @@ impl From<Value> for Variable {
 }
 
 fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Result<A, Error> {
-    call_within(operation, request, None)
+    Process::start(operation, None)?.call(request)
 }
 
 /// Runs `operation` in a sandboxed process, within `limits`. For an operation of another crate, the executable's `main`
@@ -232,56 +226,7 @@ pub fn call_limited<Q: Serialize, A: DeserializeOwned>(
     request: &Q,
     limits: Limits,
 ) -> Result<A, Error> {
-    call_within(operation, request, Some(limits))
-}
-
-/// Starts a compiler process, sends it `request`, and blocks until it responds. Blocking keeps the calling thread
-/// alive, which matters because the kernel kills the compiler when that thread exits.
-fn call_within<Q: Serialize, A: DeserializeOwned>(
-    operation: &str,
-    request: &Q,
-    limits: Option<Limits>,
-) -> Result<A, Error> {
-    // With a file instead of a pipe, there is no need to write the request while reading the response.
-    let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;
-    let mut file = File::from(file);
-    // Fields are named in both directions, because an artifact leaves out those that have their default value.
-    file.write_all(&rmp_serde::to_vec_named(request)?).and_then(|()| file.rewind()).map_err(Error::Io)?;
-    let mut arguments = vec![SUBCOMMAND.to_owned(), operation.to_owned()];
-    arguments.extend(limits.map(|limits| limits.memory_bytes.to_string()));
-    let (output, child_output) = io::pipe().map_err(Error::Start)?;
-    let stdio = [Some(file.into()), Some(child_output.into()), None];
-    let mut child = Child::spawn(THIS_PROGRAM.as_ref(), "dragnet", &arguments, stdio).map_err(Error::Start)?;
-    let response = read_response(&mut child, output, limits.map(|limits| limits.time));
-    let status = child.wait().map_err(Error::Io)?;
-    let response = response?;
-    match status.code() {
-        Some(0) => Ok(rmp_serde::from_slice(&response)?),
-        Some(code) if code == i32::from(EXIT_SETUP_FAILED) => {
-            Err(Error::Refused { reason: String::from_utf8_lossy(&response).into_owned() })
-        }
-        // Ctrl-C reaches both processes.
-        _ if status.signal() == Some(2) => Err(Error::Refused { reason: "it was interrupted".to_owned() }),
-        _ => Err(Error::Crashed { status: status.to_string() }),
-    }
-}
-
-/// Reads a compiler's output to its end. Kills the compiler if that takes longer than `time_limit`.
-fn read_response(child: &mut Child, output: PipeReader, time_limit: Option<Duration>) -> Result<Vec<u8>, Error> {
-    let mut output = output.take(MAX_RESPONSE_BYTES);
-    let mut read = move || {
-        let mut response = Vec::new();
-        output.read_to_end(&mut response).map(|_| response).map_err(Error::Io)
-    };
-    let Some(limit) = time_limit else { return read() };
-    let (sender, receiver) = sync_channel(1);
-    thread::scope(|scope| {
-        scope.spawn(move || drop(sender.send(read())));
-        receiver.recv_timeout(limit).unwrap_or_else(|_| {
-            child.kill();
-            Err(Error::TimedOut { limit })
-        })
-    })
+    Process::start(operation, Some(limits))?.call(request)
 }
 
 /// Runs this process as a compiler and returns its exit code.
@@ -324,25 +269,21 @@ pub fn serve_if_child<Q: DeserializeOwned, A: Serialize>(
 fn sandboxed(memory_limit: Option<&str>, serve: impl FnOnce() -> ExitCode) -> ExitCode {
     let memory_limit_bytes = memory_limit.and_then(|bytes| bytes.parse().ok()).unwrap_or(u64::MAX);
     if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(memory_limit_bytes)) {
-        let _ = stdout().write_all(error.to_string().as_bytes());
-        return ExitCode::from(EXIT_SETUP_FAILED);
+        return write_response::<()>(Err(error.to_string()));
     }
     serve()
 }
 
 /// Reads the request, and writes the result of `handler`.
 fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
-    let response = read_request().and_then(|request| rmp_serde::to_vec_named(&handler(request)).ok());
-    match response.map(|response| stdout().write_all(&response).and_then(|()| stdout().flush())) {
-        Some(Ok(())) => ExitCode::SUCCESS,
-        Some(Err(_)) | None => ExitCode::FAILURE,
-    }
+    let request = rmp_serde::from_read(BufReader::with_capacity(BUFFER_BYTES, stdin().lock()));
+    request.map_or(ExitCode::FAILURE, |request| write_response(Ok(handler(request))))
 }
 
-fn read_request<Q: DeserializeOwned>() -> Option<Q> {
-    let mut request = Vec::new();
-    stdin().read_to_end(&mut request).ok()?;
-    rmp_serde::from_slice(&request).ok()
+fn write_response<A: Serialize>(response: Response<A>) -> ExitCode {
+    // The caller waits for this process to exit, which frees the memory sooner.
+    let response = ManuallyDrop::new(response);
+    if send(stdout().lock(), &*response).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<WireMessage>>, String> {
@@ -353,7 +294,7 @@ fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<Wir
 
 #[cfg(test)]
 mod tests {
-    use std::process::ExitStatus;
+    use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
     use super::*;
 

@@ -3,6 +3,7 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
+mod json;
 mod memo;
 
 use std::{ops::Range, thread, time::Duration};
@@ -11,6 +12,7 @@ use rules::{Analyzer, Disabled, Program, Units};
 use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
 use crate::compiler::{self, Error, Limits};
+use json::JsonArtifact;
 use memo::Memo;
 pub use memo::SplitCache;
 
@@ -124,10 +126,8 @@ fn checked_units(artifact: &RulesetArtifact, limits: Limits) -> Result<Units, Er
     })
 }
 
-pub(crate) fn serve_split((json, memo): (String, Memo)) -> Split<RulesetArtifact> {
-    let artifact: RulesetArtifact = serde_json::from_str(&json).map_err(|error| unparsable(&error))?;
-    drop(json);
-    recompute(artifact, &memo)
+pub(crate) fn serve_split((JsonArtifact(artifact), memo): (JsonArtifact, Memo)) -> Split<RulesetArtifact> {
+    recompute(artifact.map_err(|error| unparsable(&error))?, &memo)
 }
 
 pub(crate) fn serve_recompute((artifact, memo): (RulesetArtifact, Memo)) -> Split<Vec<UnitSource>> {

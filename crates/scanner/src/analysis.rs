@@ -11,7 +11,7 @@ use std::{ops::Range, thread, time::Duration};
 use rules::{Analyzer, Disabled, Program, Units};
 use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
-use crate::compiler::{self, Error, Limits};
+use crate::compiler::{self, Error, Limits, Process};
 use json::JsonArtifact;
 use memo::Memo;
 pub use memo::SplitCache;
@@ -62,20 +62,30 @@ impl SplitCache {
         }))
     }
 
-    /// Like [`Self::split`], for an artifact that is already decoded.
-    pub fn recompute(
-        &self,
-        ruleset: &RulesetKey,
-        mut artifact: RulesetArtifact,
-        limits: Limits,
-    ) -> Result<Result<RulesetArtifact, String>, Error> {
-        let split: Split<Vec<UnitSource>> = compiler::call_limited(RECOMPUTE, &(&artifact, self.get(ruleset)), limits)?;
+    /// Like [`Self::split`], for an artifact that the caller decodes while the process starts.
+    pub fn start_recompute<'a>(&'a self, ruleset: &'a RulesetKey, limits: Limits) -> Recomputation<'a> {
+        Recomputation { cache: self, ruleset, process: Process::start(RECOMPUTE, Some(limits)) }
+    }
+}
+
+/// A sandboxed process that waits for an artifact. It ends when it is dropped, or with the thread that started it.
+pub struct Recomputation<'a> {
+    cache: &'a SplitCache,
+    ruleset: &'a RulesetKey,
+    process: Result<Process, Error>,
+}
+
+impl Recomputation<'_> {
+    /// Returns `artifact` with recomputed units, or the reason why it cannot be used.
+    pub fn finish(self, mut artifact: RulesetArtifact) -> Result<Result<RulesetArtifact, String>, Error> {
+        let Self { cache, ruleset, process } = self;
+        let split: Split<Vec<UnitSource>> = process?.call(&(&artifact, cache.get(ruleset)))?;
         Ok(split.and_then(|(units, memo)| {
             // The new units refer to the sources in this order.
             artifact.sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
             artifact.units = units;
             artifact.validate().map_err(|error| error.to_string())?;
-            self.insert(ruleset, memo);
+            cache.insert(ruleset, memo);
             Ok(artifact)
         }))
     }

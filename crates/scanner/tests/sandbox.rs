@@ -172,9 +172,9 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     );
     let cache = analysis::SplitCache::default();
     let key = types::RulesetKey { tenant: types::Tenant::default(), name: "rules".parse().unwrap() };
-    assert_eq!(cache.recompute(&key, old.clone(), limits).unwrap(), Ok(old));
+    assert_eq!(cache.start_recompute(&key, limits).finish(old.clone()).unwrap(), Ok(old));
     assert_eq!(cache.split(&key, &json, limits).unwrap(), Ok(new.clone()));
-    assert_eq!(cache.recompute(&key, forged.clone(), limits).unwrap(), Ok(new));
+    assert_eq!(cache.start_recompute(&key, limits).finish(forged.clone()).unwrap(), Ok(new));
     assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
 
     for (condition, is_valid) in [("true", true), ("undeclared", false)] {

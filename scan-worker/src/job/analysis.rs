@@ -48,7 +48,7 @@ pub(super) fn recompute(
         return Ok(rules::recompute_units(artifact));
     }
     let limits = limits(artifact.source_bytes());
-    cache.recompute(ruleset, artifact, limits)?.map_err(Error::Invalid)
+    cache.start_recompute(ruleset, limits).finish(artifact)?.map_err(Error::Invalid)
 }
 
 /// Plans the scan from version `from` to version `to`; see [`rules::program_without`].

@@ -83,9 +83,12 @@ fn read(file: &Path) -> Option<Program> {
 
 fn write(dir: &Path, file: &Path, program: &Program) -> io::Result<()> {
     fs::create_dir_all(dir)?;
-    let body = rmp_serde::to_vec(&(ANALYZER_VERSION, program)).map_err(io::Error::other)?;
+    let mut content = Vec::<u8>::with_capacity(2 * program.units.bytes());
+    content.extend_from_slice(&[0; DIGEST_BYTES]);
+    rmp_serde::encode::write(&mut content, &(ANALYZER_VERSION, program)).map_err(io::Error::other)?;
+    let (digest, body) = content.split_at_mut(DIGEST_BYTES);
+    digest.copy_from_slice(Digest::of(body).as_bytes());
     let unfinished = file.with_extension(format!("{}.unfinished", std::process::id()));
-    let content = [Digest::of(&body).as_bytes(), &body[..]].concat();
     service::fs::write_atomic_unsynced(&unfinished, file, &content)?;
     evict_oldest(dir)
 }

@@ -38,17 +38,18 @@ pub(super) fn split(json: &[u8]) -> Result<RulesetArtifact, Error> {
     analysis::split(json, limits(json.len()))?.map_err(Error::Invalid)
 }
 
-/// Recomputes the units of a version of `ruleset`, without parsing the rules that `cache` has.
-pub(super) fn recompute(
-    cache: &SplitCache,
-    ruleset: &RulesetKey,
-    artifact: RulesetArtifact,
-) -> Result<RulesetArtifact, Error> {
-    if cfg!(test) {
-        return Ok(rules::recompute_units(artifact));
+/// Starts the sandbox for a version of `ruleset` whose artifact has `bytes` bytes. Returns a function that recomputes
+/// its units, without parsing the rules that `cache` has.
+pub(super) fn start_recompute<'a>(
+    cache: &'a SplitCache,
+    ruleset: &'a RulesetKey,
+    bytes: usize,
+) -> impl FnOnce(RulesetArtifact) -> Result<RulesetArtifact, Error> {
+    let sandbox = if cfg!(test) { None } else { Some(cache.start_recompute(ruleset, limits(bytes))) };
+    move |artifact| match sandbox {
+        Some(sandbox) => sandbox.finish(artifact)?.map_err(Error::Invalid),
+        None => Ok(rules::recompute_units(artifact)),
     }
-    let limits = limits(artifact.source_bytes());
-    cache.start_recompute(ruleset, limits).finish(artifact)?.map_err(Error::Invalid)
 }
 
 /// Plans the scan from version `from` to version `to`; see [`rules::program_without`].

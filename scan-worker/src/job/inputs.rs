@@ -376,10 +376,11 @@ impl Inputs {
         let weight = bytes.len();
         let (cache, ruleset) = (Arc::clone(&self.cache), target.key.clone());
         let read = move || {
+            let recompute = analysis::start_recompute(&cache.splits, &ruleset, bytes.len());
             let artifact = read_artifact(digest, &bytes)?;
             drop(bytes);
             // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-            analysis::recompute(&cache.splits, &ruleset, artifact).map_err(|source| Error::Analysis { digest, source })
+            recompute(artifact).map_err(|source| Error::Analysis { digest, source })
         };
         let artifact = spawn_blocking(read).await??;
         Ok(self.cache.artifacts.insert(key, user(target), weight, artifact))

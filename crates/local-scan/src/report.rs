@@ -75,7 +75,7 @@ impl From<ScanOutcome> for Outcome {
                 unpacked,
                 output,
                 signature: _,
-                candidates: _,
+                cacheable: _,
             } => {
                 let sha256 = hashes.map(|hashes| *hashes.sha256.as_bytes());
                 Self::Scanned { size, sha256, hits, rule_failures, output, archive: unpacked.map(|it| it.report) }

@@ -21,7 +21,7 @@ use super::{
     meter::BillingInterval,
     plan::PassTarget,
     program::{AnalyzedRules, Program},
-    reuse::{Mismatch, Probe, Reuse, ReusedFile},
+    reuse::{Mismatch, Reuse, ReusedFile},
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
     task::{Batch, FileOutcome, FileResult, Task},
 };
@@ -359,8 +359,8 @@ impl ScannerThread {
         let probe = context.probe.take()?;
         let (files, file) = (&context.task.files, context.file);
         let reuse = files.reuse.as_ref()?;
-        if let ScanOutcome::Skipped { sha256 } = outcome {
-            return reuse.resolve(probe, files.size(file), *sha256).map(|result| ReusedFile { file, result });
+        if let ScanOutcome::Skipped { fingerprint } = outcome {
+            return reuse.resolve(probe, files.size(file), *fingerprint).map(|result| ReusedFile { file, result });
         }
         for Mismatch { part, unit, rule } in reuse.record(probe, outcome) {
             error!(rule, %unit, "identical files have different results; scans with this rule no longer reuse any");
@@ -478,7 +478,7 @@ fn scan_input(
     let all_hashes = files.all_hashes_policy(file);
     let is_hashed = hash == HashPolicy::Always || all_hashes == HashPolicy::Always;
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
-    let known_contents = probe.as_ref().map(Probe::known_contents);
+    let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
     let context = InFlight {
         task: Arc::clone(&batch.task),
         pass: batch.pass,
@@ -526,16 +526,7 @@ fn has_changed(InFlight { open, copied, .. }: &InFlight) -> bool {
 fn file_outcome(task: &Task, file: FileOrdinal, copied: Option<Copied>, outcome: ScanOutcome) -> FileOutcome {
     match outcome {
         // Use the listed size instead of the scanned size, because receipts add up listed sizes.
-        ScanOutcome::Scanned {
-            size: _,
-            hashes,
-            hits,
-            rule_failures,
-            unpacked,
-            output: _,
-            signature,
-            candidates: _,
-        } => {
+        ScanOutcome::Scanned { size: _, hashes, hits, rule_failures, unpacked, output: _, signature, cacheable: _ } => {
             match copied.zip(hashes) {
                 Some((copied, hashes)) => task.record_copy(file, hashes.sha256, copied),
                 None => task.record_signature(file, &signature),

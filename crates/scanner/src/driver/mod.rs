@@ -31,7 +31,7 @@ use crate::{
     Launcher, Passwords, ProcessError,
     process::Process,
     wire::{
-        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContent, LoadPart, ProgramId,
+        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContents, LoadPart, ProgramId,
         Received, Reply, Request, Unpack,
     },
 };
@@ -54,7 +54,7 @@ pub struct ScanInput<T> {
     pub enrichment: Option<EnrichmentVars>,
     pub unpack: Option<Unpack>,
     pub index_percent: Option<u8>,
-    pub known_contents: Option<Vec<KnownContent>>,
+    pub known_contents: Option<KnownContents>,
 }
 
 /// Controls one scanner process from the parent process. `T` is the data that the caller attaches to each file.

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use types::{ContentHashes, FileHash};
 
 use super::{
-    hashes::{Hasher, sha256, sha256_of_file},
-    mapped_writes::Baseline,
+    hashes::{Hasher, sha256_of_file},
+    known_content::Fingerprinted,
     members::{Container, Results},
     signature::Indexer,
 };
 use crate::{
     Passwords, content,
-    wire::{FileToScan, Hit, RuleFailure, ScanOutcome, Unpacked},
+    wire::{Cacheable, FileToScan, Fingerprint, Hit, RuleFailure, ScanOutcome, Unpacked},
 };
 
 /// Largest file that is read instead of mapped. Up to this size, one `read` into a warm buffer is faster.
@@ -95,7 +95,7 @@ impl FileScan<'_> {
         } else {
             None
         };
-        Ok(scanned(size, hashes, results, None, signature))
+        Ok(scanned(size, hashes, results, None, signature, None))
     }
 
     /// Scans, unpacks, indexes and hashes a file that is in memory. `size` is the size to report.
@@ -107,27 +107,23 @@ impl FileScan<'_> {
         mut indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
-        // Without a likely copy, the SHA-256 is cheaper to compute together with the other hashes.
-        let known_contents = self.request.known_contents.as_deref().unwrap_or_default();
-        let early_hash = (!known_contents.is_empty()).then(|| sha256(bytes, &[]));
-        if let Some(known) = known_contents.iter().find(|known| Some(known.sha256) == early_hash) {
+        let content = self.request.known_contents.as_ref().map(|known| Fingerprinted::new(known, bytes));
+        if let Some(known) = content.as_ref().and_then(Fingerprinted::cached_result) {
             let (units, limit) = (&known.per_copy_units, TimeLimit::strict(self.limit.timeout() / PER_COPY_TIME_RATIO));
             if units.is_empty() || scanner.matches_none(units, bytes, &self.vars(size), &limit) {
-                return Ok(ScanOutcome::Skipped { sha256: known.sha256 });
+                return Ok(ScanOutcome::Skipped { fingerprint: known.fingerprint });
             }
         }
-        let baseline = Baseline::new(bytes, self.request.known_contents.is_some());
         let container = self.container(hasher);
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
         let (mut results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
-        known.extend(early_hash.filter(|_| baseline.is_private_copy()).map(FileHash::Sha256));
+        known.extend(content.as_ref().and_then(Fingerprinted::cached_hash));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));
         let hashes = self.hashes(hasher, bytes, &known, !results.hits.is_empty());
-        results.candidates.take_if(|_| baseline.has_changed(bytes));
-        Ok(scanned(size, hashes, results, unpacked, signature))
+        Ok(scanned(size, hashes, results, unpacked, signature, content.and_then(Fingerprinted::confirm)))
     }
 
     fn vars(&self, size: u64) -> FileVars {
@@ -165,10 +161,12 @@ fn scanned(
     results: Results,
     unpacked: Option<Box<Unpacked>>,
     signature: Option<Vec<u8>>,
+    fingerprint: Option<Fingerprint>,
 ) -> ScanOutcome {
     let Results { hits, rule_failures, candidates } = results;
     let signature = signature.unwrap_or_default();
-    ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature, candidates }
+    let cacheable = fingerprint.zip(candidates).map(|(fingerprint, candidates)| Cacheable { fingerprint, candidates });
+    ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature, cacheable }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

@@ -9,7 +9,7 @@
 
 mod file;
 mod hashes;
-mod mapped_writes;
+mod known_content;
 mod members;
 mod signature;
 mod tracer;
@@ -297,12 +297,12 @@ const ALL_HASHES_BYTES: usize = 35 + 43 + DIGEST_BYTES;
 
 /// Estimates the encoded size of a result in bytes.
 fn estimated_size(outcome: &ScanOutcome) -> usize {
-    let ScanOutcome::Scanned { hits, output, unpacked, signature, candidates, .. } = outcome else {
+    let ScanOutcome::Scanned { hits, output, unpacked, signature, cacheable, .. } = outcome else {
         return ENTRY_BYTES;
     };
     let members = unpacked.as_deref().map_or(0, estimated_members_size);
     let hits: usize = hits.iter().map(estimated_hit_size).sum();
-    let candidates = candidates.as_ref().map_or(0, |units| units.len() * size_of::<usize>());
+    let candidates = cacheable.as_ref().map_or(0, |it| it.candidates.len() * size_of::<usize>());
     output.len() + signature.len() + members + hits + candidates
 }
 

@@ -8,11 +8,13 @@
 //! A frame is a length (`u32`, little endian) followed by a MessagePack value. File descriptors are sent with the
 //! frame's first byte, one per file and in order. Both ends are the same binary, so the protocol is not versioned.
 
+mod content_cache;
 mod progress;
 mod socket;
 mod trace;
 mod unpack;
 
+pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, KnownContent, KnownContents};
 pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use progress::Progress;
 pub use socket::{BlockingConnection, Connection, Error, Received};
@@ -20,7 +22,6 @@ pub use trace::{ModuleData, Trace};
 pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
 use std::{
-    collections::BTreeSet,
     fs::{File, Metadata},
     os::unix::fs::MetadataExt as _,
     sync::Arc,
@@ -135,20 +136,12 @@ pub struct FileToScan {
     pub index_percent: Option<u8>,
     /// If set, the supervisor caches results by content. The scanner may skip a file with one of these contents.
     /// Otherwise it scans and hashes one read of the file, and reports the units that ran.
-    pub known_contents: Option<Vec<KnownContent>>,
+    pub known_contents: Option<KnownContents>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
     #[serde(with = "rules::as_bytes")]
     pub path: Vec<u8>,
-}
-
-/// A content for which the supervisor has a result.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct KnownContent {
-    pub sha256: Digest,
-    /// The numbers of the units that must run on each copy, in ascending order. The result holds if none matches.
-    pub per_copy_units: Vec<usize>,
 }
 
 /// Returns the UID of a file's owner, or `None` for an unlinked file. Objects from buckets are held in unlinked files.
@@ -256,6 +249,7 @@ pub struct FileResult {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "boxing the usual variant would cost an allocation per file")]
 pub enum ScanOutcome {
     Scanned {
         /// Bytes that were scanned. Differs from [`FileToScan::size`] if the file reports a wrong size.
@@ -275,13 +269,12 @@ pub enum ScanOutcome {
         /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested, failed or timed out.
         #[serde(with = "rules::as_bytes")]
         signature: Vec<u8>,
-        /// The numbers of the units that passed the prefilter for the file or a member. `None` if the result must not
-        /// be cached, because [`FileToScan::known_contents`] is not set or the content changed during the scan.
-        candidates: Option<BTreeSet<usize>>,
+        /// `None` if [`FileToScan::known_contents`] is not set, or the content changed during the scan.
+        cacheable: Option<Cacheable>,
     },
-    /// The result of the first of the [`FileToScan::known_contents`] with this hash holds for the file.
+    /// The result of the first of [`KnownContents::with_results`] with this fingerprint holds for the file.
     Skipped {
-        sha256: Digest,
+        fingerprint: Fingerprint,
     },
     TimedOut,
     Unreadable,

@@ -9,6 +9,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use scanner::wire::Fingerprint;
 use types::{CorpusId, Digest};
 
 use super::{result::CachedResult, round::Claim};
@@ -113,6 +114,11 @@ impl ResultCache {
     pub(super) fn expects_copies(&self, key: Key, scope: Digest) -> bool {
         let is_cacheable = |entry: &Entry| entry.failures < MAX_FAILURES || entry.results_in(scope).next().is_some();
         self.entries.get(&key).is_some_and(|entry| entry.is_common && is_cacheable(entry))
+    }
+
+    /// Returns the content's fingerprint, if it has a result for any rules.
+    pub(super) fn fingerprint(&self, key: Key) -> Option<Fingerprint> {
+        Some(self.entries.get(&key)?.results.last()?.fingerprint)
     }
 
     /// Returns the results of the contents that a file with this size and path most likely has.

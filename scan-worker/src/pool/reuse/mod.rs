@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!  SHA-256 stored:  Round::plan ──► cached result, without reading ──────────────────────────────────► Task
-//!  otherwise:       Reuse::prepare ──likely SHA-256s──► scanner ──skipped──► Reuse::resolve ─────────► Task
+//!  otherwise:       Reuse::prepare ──likely contents──► scanner ──skipped──► Reuse::resolve ─────────► Task
 //!                                                          └──────scanned──► Reuse::record ──► cache
 //! ```
 //!
-//! A result is cached only under a SHA-256 that the same scan computed.
+//! A result is cached only under the SHA-256 of the bytes that were scanned.
 
 mod cache;
 mod dependencies;
@@ -22,7 +22,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use scanner::wire::{HashPolicy, KnownContent, ScanOutcome};
+use scanner::wire::{Cacheable, Fingerprint, FingerprintKey, HashPolicy, KnownContent, KnownContents, ScanOutcome};
 use types::{CorpusId, Digest, FileOrdinal, Lock as _};
 
 use super::{Handle, Program, SegmentFiles, TargetRules, plan::PassTarget};
@@ -36,6 +36,7 @@ use result::{CachedResult, FileContext, Matcher, Outputs, estimated_bytes};
 pub struct Reuse {
     cache: Arc<Mutex<ResultCache>>,
     corpus: CorpusId,
+    key: FingerprintKey,
     /// Identifies the corpus, the rules and the settings. A version's digest covers its engine and its defines.
     scope: Digest,
     pub(super) pass_targets: Arc<[PassTarget]>,
@@ -52,14 +53,8 @@ pub(super) struct Probe {
     is_hashed: bool,
     /// The results that the file reuses if it has their content.
     guesses: Vec<Arc<CachedResult>>,
-}
-
-impl Probe {
-    /// Returns the contents for which the scanner may skip the file.
-    pub(super) fn known_contents(&self) -> Vec<KnownContent> {
-        let guesses = self.guesses.iter();
-        guesses.map(|it| KnownContent { sha256: it.hashes.sha256, per_copy_units: it.per_copy_units.clone() }).collect()
-    }
+    /// The fingerprint of the content with the file's stored SHA-256, and that hash.
+    hashed: Option<(Fingerprint, Digest)>,
 }
 
 /// A rule for which a scan contradicts a cached result.
@@ -86,7 +81,15 @@ impl Reuse {
         let digests = versions.chain([Some(&settings)]);
         let scope = Digest::of_parts(digests.map(|digest| digest.map_or(&[][..], |digest| &digest.as_bytes()[..])));
         let cache = Arc::clone(&pool.queue.results);
-        Self { cache, corpus, scope, pass_targets: pass_targets.into(), program, stored }
+        Self {
+            cache,
+            corpus,
+            key: FingerprintKey::of(corpus),
+            scope,
+            pass_targets: pass_targets.into(),
+            program,
+            stored,
+        }
     }
 
     /// Returns whether the pass runs the job's `target`th ruleset.
@@ -101,8 +104,7 @@ impl Reuse {
 
     /// Prepares the scan of a file. Returns `None` if the cache would not repay computing its SHA-256.
     ///
-    /// `is_hashed` is whether the job needs that hash anyway. If not, no results are offered, because an update often
-    /// scans a file faster than it hashes it.
+    /// `is_hashed` is whether the job needs that hash anyway. If not, [`Round`] has already looked for a result.
     pub(super) fn prepare(
         &self,
         files: &SegmentFiles,
@@ -113,12 +115,14 @@ impl Reuse {
     ) -> Option<Probe> {
         if !is_hashed {
             let key = self.stored_key(files, file)?;
+            let cache = self.cache.locked();
             // A second download costs much more than a hash.
-            let pays = matches!(files.source, Origin::Bucket(_)) || self.cache.locked().expects_copies(key, self.scope);
+            let pays = matches!(files.source, Origin::Bucket(_)) || cache.expects_copies(key, self.scope);
             return pays.then(|| Probe {
                 context: context(files, file, path.to_vec(), owner),
                 is_hashed,
                 guesses: Vec::new(),
+                hashed: cache.fingerprint(key).zip(Some(key.sha256)),
             });
         }
         let context = context(files, file, path.to_vec(), owner);
@@ -128,12 +132,21 @@ impl Reuse {
         if !guesses.is_empty() && self.cache.locked().is_check_due() {
             guesses.clear();
         }
-        Some(Probe { context, is_hashed, guesses })
+        Some(Probe { context, is_hashed, guesses, hashed: None })
     }
 
-    /// Returns the result for a file that the scanner skipped, or `None` if it was not offered `sha256`.
-    pub(super) fn resolve(&self, probe: Probe, size: u64, sha256: Digest) -> Option<Arc<CachedResult>> {
-        let result = probe.guesses.into_iter().find(|guess| guess.hashes.sha256 == sha256)?;
+    pub(super) fn known_contents(&self, probe: &Probe) -> KnownContents {
+        let known = |it: &Arc<CachedResult>| KnownContent {
+            fingerprint: it.fingerprint,
+            per_copy_units: it.per_copy_units.clone(),
+        };
+        KnownContents { key: self.key, with_results: probe.guesses.iter().map(known).collect(), hashed: probe.hashed }
+    }
+
+    /// Returns the result for a file that the scanner skipped, or `None` if it was not offered `fingerprint`.
+    pub(super) fn resolve(&self, probe: Probe, size: u64, fingerprint: Fingerprint) -> Option<Arc<CachedResult>> {
+        let result = probe.guesses.into_iter().find(|guess| guess.fingerprint == fingerprint)?;
+        let sha256 = result.hashes.sha256;
         self.cache.locked().visit(Key { corpus: self.corpus, size, sha256 }, self.scope, &probe.context.path);
         Some(result)
     }
@@ -148,7 +161,7 @@ impl Reuse {
             rule_failures,
             unpacked,
             signature,
-            candidates: Some(candidates),
+            cacheable: Some(Cacheable { fingerprint, candidates }),
             output: _,
         } = outcome
         else {
@@ -180,6 +193,7 @@ impl Reuse {
             original: context.clone(),
             per_copy_units,
             uses,
+            fingerprint: *fingerprint,
             hashes: *hashes,
             hits: hits.clone(),
             unpacked: unpacked.clone(),

@@ -10,7 +10,7 @@
 use std::{cell::OnceCell, collections::BTreeSet};
 
 use rules::TextVariable;
-use scanner::wire::{HashPolicy, Hit, MetadataValue, Unpack, Unpacked};
+use scanner::wire::{Fingerprint, HashPolicy, Hit, MetadataValue, Unpack, Unpacked};
 use types::{ContentHashes, Digest, member_path};
 
 use super::dependencies::Uses;
@@ -45,6 +45,7 @@ pub(in crate::pool) struct CachedResult {
     pub(super) per_copy_units: Vec<usize>,
     /// The inputs of the other units that ran on the original or its members.
     pub(super) uses: Uses,
+    pub(super) fingerprint: Fingerprint,
     pub(super) hashes: ContentHashes,
     pub(super) hits: Vec<Hit>,
     pub(super) unpacked: Option<Box<Unpacked>>,
@@ -83,11 +84,12 @@ pub(super) struct Matcher<'a> {
     copy: &'a FileContext,
     /// For each part, the tests that the file's path passes.
     passed: OnceCell<Vec<Vec<usize>>>,
+    name_selects_format: OnceCell<bool>,
 }
 
 impl<'a> Matcher<'a> {
     pub(super) fn new(program: &'a Program, copy: &'a FileContext) -> Self {
-        Self { program, copy, passed: OnceCell::new() }
+        Self { program, copy, passed: OnceCell::new(), name_selects_format: OnceCell::new() }
     }
 
     /// Returns whether scanning the file would give `result`, provided that it has the same content and
@@ -97,7 +99,9 @@ impl<'a> Matcher<'a> {
     pub(super) fn accepts(&self, result: &CachedResult) -> bool {
         let (copy, CachedResult { original, uses, unpacked, .. }) = (self.copy, result);
         // A name can select a format, and names the member of a compressed file.
-        let name_matters = || uses.name || unpacked.is_some() || Unpack::depends_on_name(file_name(&copy.path));
+        let selects_format =
+            || *self.name_selects_format.get_or_init(|| Unpack::depends_on_name(file_name(&copy.path)));
+        let name_matters = || uses.name || unpacked.is_some() || selects_format();
         let owner_matters = || uses.owner || self.tests(TextVariable::Owner);
         copy.outputs == original.outputs
             && copy.path != original.path

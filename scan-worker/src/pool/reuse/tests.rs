@@ -17,6 +17,7 @@ fn reuse(condition: &str) -> Reuse {
     Reuse {
         cache: Arc::default(),
         corpus: CorpusId(1),
+        key: FingerprintKey::of(CorpusId(1)),
         scope: SHA256,
         pass_targets: Vec::new().into(),
         program: Program { parts: vec![Arc::new(part)] },
@@ -27,7 +28,7 @@ fn reuse(condition: &str) -> Reuse {
 fn probe(path: &str, owner: u32) -> Probe {
     let outputs = Outputs { all_hashes: HashPolicy::Never, list_members: HashPolicy::Never, index_percent: None };
     let context = FileContext { path: path.into(), owner: Some(owner), outputs };
-    Probe { context, is_hashed: false, guesses: Vec::new() }
+    Probe { context, is_hashed: false, guesses: Vec::new(), hashed: None }
 }
 
 #[derive(Default)]
@@ -41,10 +42,10 @@ struct Scan {
 
 fn record(reuse: &Reuse, path: &str, scan: Scan) -> Vec<Mismatch> {
     let Scan { is_hashed, has_run, hits, rule_failures, unpacked } = scan;
-    let (hashes, candidates) = (Some(ContentHashes::new(SHA256)), Some(has_run.then_some(0).into_iter().collect()));
+    let (hashes, candidates) = (Some(ContentHashes::new(SHA256)), has_run.then_some(0).into_iter().collect());
+    let cacheable = Some(Cacheable { fingerprint: reuse.key.fingerprint(b"x"), candidates });
     let (output, signature) = Default::default();
-    let outcome =
-        ScanOutcome::Scanned { size: 1, hashes, hits, rule_failures, unpacked, output, signature, candidates };
+    let outcome = ScanOutcome::Scanned { size: 1, hashes, hits, rule_failures, unpacked, output, signature, cacheable };
     reuse.record(Probe { is_hashed, ..probe(path, 0) }, &outcome)
 }
 

@@ -1,0 +1,76 @@
+//! Compares a file with the contents that the supervisor has cached.
+
+use types::FileHash;
+
+use crate::wire::{Fingerprint, KnownContent, KnownContents};
+
+/// A file's content, with its fingerprint from before the scan.
+pub(super) struct Fingerprinted<'a> {
+    known: &'a KnownContents,
+    bytes: &'a [u8],
+    fingerprint: Fingerprint,
+}
+
+impl<'a> Fingerprinted<'a> {
+    pub(super) fn new(known: &'a KnownContents, bytes: &'a [u8]) -> Self {
+        Self { known, bytes, fingerprint: known.key.fingerprint(bytes) }
+    }
+
+    pub(super) fn cached_result(&self) -> Option<&'a KnownContent> {
+        self.known.with_results.iter().find(|it| it.fingerprint == self.fingerprint)
+    }
+
+    pub(super) fn cached_hash(&self) -> Option<FileHash> {
+        self.known.hashed.filter(|(of, _)| *of == self.fingerprint).map(|(_, sha256)| FileHash::Sha256(sha256))
+    }
+
+    /// Returns the fingerprint, unless the content has changed since.
+    ///
+    /// The supervisor compares the file's times, but a write through a shared mapping need not move them. The result
+    /// would then be cached for other content than was scanned.
+    pub(super) fn confirm(self) -> Option<Fingerprint> {
+        let Self { known, bytes, fingerprint } = self;
+        (!engine::is_mapped(bytes.len() as u64) || known.key.fingerprint(bytes) == fingerprint).then_some(fingerprint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use types::{CorpusId, Digest};
+
+    use super::*;
+    use crate::wire::FingerprintKey;
+
+    fn knowing(content: &[u8]) -> KnownContents {
+        let key = FingerprintKey::of(CorpusId(1));
+        let fingerprint = key.fingerprint(content);
+        let with_results = vec![KnownContent { fingerprint, per_copy_units: Vec::new() }];
+        KnownContents { key, with_results, hashed: Some((fingerprint, Digest::of(content))) }
+    }
+
+    #[test]
+    fn only_equal_content_gets_the_cached_result_and_hash() {
+        let known = knowing(b"abc");
+        let [equal, other] = [b"abc", b"abd"].map(|bytes| Fingerprinted::new(&known, bytes));
+        assert!(equal.cached_result().is_some() && other.cached_result().is_none());
+        assert_eq!([equal.cached_hash(), other.cached_hash()], [Some(FileHash::Sha256(Digest::of(b"abc"))), None]);
+    }
+
+    #[test]
+    fn write_during_a_scan_changes_only_mapped_content() {
+        let known = knowing(b"");
+        for (size, is_mapped) in [(4 << 20, false), ((4 << 20) + 1, true)] {
+            let file = tempfile::tempfile().unwrap();
+            file.set_len(size).unwrap();
+            let seen = engine::with_contents(&file, &mut Vec::new(), |bytes| {
+                assert!(Fingerprinted::new(&known, bytes).confirm().is_some());
+                let content = Fingerprinted::new(&known, bytes);
+                file.write_all_at(b"x", 1000).unwrap();
+                (std::hint::black_box(bytes)[1000] == b'x', content.confirm().is_none())
+            });
+            assert_eq!(seen.unwrap(), (is_mapped, is_mapped));
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The messages with which a supervisor caches results by content.
+//!
+//! A scanner recognizes a known content by its *fingerprint*, which is several times as fast as its SHA-256. It is the
+//! content's GMAC (NIST SP 800-38D) under a secret key. Without the key, two different contents of n blocks collide
+//! with a probability of at most (n + 1) / 2^128, however they were chosen. The nonce is fixed, so fingerprints reveal
+//! the key: they must never be stored, logged or sent to another machine.
+
+use std::{collections::BTreeSet, fmt, sync::LazyLock};
+
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use serde::{Deserialize, Serialize};
+use types::{CorpusId, Digest};
+
+/// The contents that a file may have, as far as the supervisor's cache knows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KnownContents {
+    pub key: FingerprintKey,
+    /// The scanner may skip a file with one of these contents.
+    pub with_results: Vec<KnownContent>,
+    /// A content whose SHA-256 the scanner need not compute again.
+    pub hashed: Option<(Fingerprint, Digest)>,
+}
+
+/// A content for which the supervisor has a result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KnownContent {
+    pub fingerprint: Fingerprint,
+    /// The numbers of the units that must run on each copy, in ascending order. The result holds if none matches.
+    pub per_copy_units: Vec<usize>,
+}
+
+/// The facts that the supervisor needs to cache a result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cacheable {
+    pub fingerprint: Fingerprint,
+    /// The numbers of the units that passed the prefilter for the file or a member.
+    pub candidates: BTreeSet<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint([u64; 2]);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct FingerprintKey(Digest);
+
+impl FingerprintKey {
+    /// Returns this process's key for `corpus`. A compromised scanner thus learns no other tenant's key.
+    pub fn of(corpus: CorpusId) -> Self {
+        static SECRET: LazyLock<[u8; 32]> = LazyLock::new(|| {
+            let mut secret = [0; 32];
+            aws_lc_rs::rand::fill(&mut secret).expect("the system has a random number generator");
+            secret
+        });
+        Self(Digest::of_parts([&SECRET[..], &corpus.0.to_le_bytes()[..]]))
+    }
+
+    pub fn fingerprint(&self, content: &[u8]) -> Fingerprint {
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, self.0.as_bytes()).expect("a digest has 256 bits"));
+        let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(content), &mut []).expect("GMAC takes 2^61 bytes");
+        Fingerprint(std::array::from_fn(|at| u64::from_le_bytes(tag.as_ref().as_chunks().0[at])))
+    }
+}
+
+impl fmt::Debug for Fingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Fingerprint").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for FingerprintKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("FingerprintKey").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fingerprint_depends_on_every_byte_the_length_and_the_corpus() {
+        let of = |corpus, content: &[u8]| FingerprintKey::of(CorpusId(corpus)).fingerprint(content).0;
+        let mut seen = BTreeSet::from([of(1, &[0; 1000]), of(1, &[0; 1000]), of(2, &[0; 1000])]);
+        for at in 0..1000 {
+            let mut content = [0; 1000];
+            content[at] = 1;
+            seen.extend([of(1, &content), of(1, &content[..at])]);
+        }
+        assert_eq!(seen.len(), 2002);
+    }
+}

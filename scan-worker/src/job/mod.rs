@@ -57,13 +57,14 @@ use protocol::{
     client::LeaderClient,
     v1::{self, ruleset_result::Verdict},
 };
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     metrics::Metrics,
     origin::Buckets,
     passwords::CurrentPasswords,
-    pool::{self, Meter, TaskOwner},
+    pool::{self, MemoryPermit, Meter, TaskOwner, plan::Pass},
 };
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
@@ -118,7 +119,7 @@ impl Runner {
             }
         };
         let source = unwritten.scanned.files.source.clone();
-        let _memory = unwritten.scanned.memory.take(); // held until the output is written
+        let _memory = std::mem::take(&mut unwritten.scanned.memory); // held until the output is written
         let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
         bucket_reads::charge(&source, &mut results);
@@ -156,11 +157,16 @@ impl Runner {
         // only for a large segment.
         let lease = (files.index_percent.is_none() || job.segment.is_large()).then_some(job.lease);
         let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease };
+        let Some(budget) = cancel.run_until_cancelled(self.reserve_findings(job, &passes, meter)).await else {
+            return Ok(None);
+        };
         let mut scanned = match self.scan_passes(owner, files, passes, prepared, &job.corpus.datasets, cancel).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Ok(None),
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
         };
+        // With few findings, the next job can scan while this one writes.
+        scanned.memory.extend(budget.filter(|_| !scanned.result.is_small()));
 
         scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
         if job.corpus.is_gated {
@@ -184,5 +190,16 @@ impl Runner {
         let hashes = (stored_hashes.as_ref() != Some(&hashes)).then_some(hashes);
         self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
         Ok(Some(Unwritten { scanned, index, hashes, identities }))
+    }
+
+    /// Reserves a findings budget, unless the job scans nothing or is live. Live jobs never share a slot.
+    async fn reserve_findings(&self, job: &ScanJob, passes: &[Pass], meter: &Meter) -> Option<MemoryPermit> {
+        if passes.is_empty() || self.pool.is_prioritized(job.lease) {
+            return None;
+        }
+        let since = Instant::now();
+        let permit = self.pool.memory().reserve_findings().await;
+        meter.add_time_in_pool(since.elapsed());
+        Some(permit)
     }
 }

@@ -47,8 +47,8 @@ pub(super) struct ScannedSegment {
     pub(super) excluded_archives: BTreeMap<FileOrdinal, ArchiveReport>,
     /// See [`SegmentContext::follows_moves`].
     pub(super) follows_moves: bool,
-    /// The memory that a scan of more than 256 MiB has reserved.
-    pub(super) memory: Option<MemoryPermit>,
+    /// The memory that a scan of more than 256 MiB has reserved, and that for many findings.
+    pub(super) memory: Vec<MemoryPermit>,
 }
 
 impl Runner {
@@ -94,7 +94,7 @@ impl Runner {
             result = scanned.ok_or(ScanError::Cancelled)??;
             lookups.retain_members(&members_with_hits(&result));
         }
-        let memory = scan.memory;
+        let memory = Vec::from_iter(scan.memory);
         let mut hashes = files.hashes.clone().unwrap_or_else(|| Hashes::unknown(files.manifest.files.len()));
         collect_hashes(&mut hashes, &result);
         Ok(ScannedSegment {

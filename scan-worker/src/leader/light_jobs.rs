@@ -42,7 +42,7 @@ impl LightJobs {
         let is_quick = grant.attempt == 1 && self.quick_scan_at.is_some_and(|at| now - at <= QUICK);
         let is_small = job.segment.as_ref().is_some_and(|it| it.files as usize <= MAX_FILES && it.bytes <= MAX_BYTES)
             && job.targets.iter().map(|target| u64::from(target.prior_findings)).sum::<u64>() <= MAX_FINDINGS;
-        waits && is_quick && is_small && !grant.in_live_slot
+        waits && is_quick && is_small && !grant.in_live_slot && !grant.is_live_scan
     }
 }
 
@@ -73,6 +73,7 @@ mod tests {
         assert!(!after_scan("s3://bucket", QUICK * 2).is_light(&small, now));
         assert!(!after_scan("file:///data", QUICK).is_light(&small, now));
 
+        assert!(!jobs.is_light(&v1::Grant { is_live_scan: true, ..small.clone() }, now));
         let (retry, live) = (v1::Grant { attempt: 2, ..small.clone() }, v1::Grant { in_live_slot: true, ..small });
         for grant in [scan(1_025, 1, 0), scan(1, 65, 0), scan(1, 1, 4_097), retry, live] {
             assert!(!jobs.is_light(&grant, now), "{grant:?}");

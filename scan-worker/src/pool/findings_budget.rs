@@ -28,6 +28,8 @@ const HIT_BYTES: usize = 768;
 /// Memory budget for a segment's findings in archive members. With short member names it fits about 230,000 findings,
 /// which leaves over half of [`MAX_HITS`] for other findings.
 const MEMBER_BYTES: usize = 192 << 20;
+/// Memory that a job's findings may take after its scan without a reservation.
+const UNRESERVED_BYTES: usize = 8 << 20;
 
 /// The memory budget for one segment's findings.
 ///
@@ -52,6 +54,8 @@ pub struct FindingsBudget {
     members: SharedBudget,
     /// Number of hits for each ruleset of the job. A hit with a long archive member path counts as several hits.
     hits: BTreeMap<usize, usize>,
+    /// The size of all new hits before truncation.
+    bytes: usize,
     pub(super) scale: usize,
 }
 
@@ -65,7 +69,7 @@ impl FindingsBudget {
     /// Creates the budget for a segment of this `scale`.
     pub fn new(scale: usize) -> Self {
         let [matches, rules, members] = [MATCH_BYTES, RULE_BYTES, MEMBER_BYTES].map(|it| SharedBudget::new(it * scale));
-        Self { matches, rules, members, hits: BTreeMap::new(), scale }
+        Self { matches, rules, members, hits: BTreeMap::new(), bytes: 0, scale }
     }
 
     /// Creates a budget that is already charged for the `findings` reused from the previous ruleset version. If each
@@ -119,16 +123,23 @@ impl FindingsBudget {
         self.hits.remove(&target);
     }
 
+    /// Returns whether the new findings and `members` listed archive members take little memory.
+    pub(super) fn is_barely_used(&self, members: usize) -> bool {
+        self.bytes + members * HIT_BYTES <= UNRESERVED_BYTES
+    }
+
     /// Charges `hit` to the budget, truncating it if it does not fit.
     pub(super) fn fit(&mut self, hit: &mut Hit) {
-        let matches = hit.matches.iter().map(|found| found.pattern.len() + found.data.len());
-        if !self.matches.take(&hit.namespace, &hit.rule, memory_for(matches)) && hit.matches.len() > 1 {
+        let matches = memory_for(hit.matches.iter().map(|found| found.pattern.len() + found.data.len()));
+        if !self.matches.take(&hit.namespace, &hit.rule, matches) && hit.matches.len() > 1 {
             hit.matches = hit.matches.drain(..1).collect();
             hit.truncated = true;
         }
         let tags = hit.tags.iter().map(String::len);
         let metadata = hit.metadata.iter().map(entry_bytes);
-        if !self.rules.take(&hit.namespace, &hit.rule, memory_for(tags.chain(metadata))) {
+        let rule = memory_for(tags.chain(metadata));
+        self.bytes += HIT_BYTES + matches + rule + hit.member.as_deref().map_or(0, path_bytes);
+        if !self.rules.take(&hit.namespace, &hit.rule, rule) {
             let mut allowance = ESSENTIAL_BYTES;
             let mut fits =
                 |bytes: usize| allowance.checked_sub(ENTRY_BYTES + bytes).map(|rest| allowance = rest).is_some();
@@ -205,6 +216,15 @@ mod tests {
         let mut found = hit(100);
         budget.fit(&mut found);
         assert_eq!((found.matches.len(), found.truncated), (100, false));
+    }
+
+    #[test]
+    fn many_matches_or_members_need_a_reservation() {
+        let mut budget = FindingsBudget::default();
+        budget.fit(&mut hit(5));
+        assert!(budget.is_barely_used(0) && !budget.is_barely_used(4_096));
+        budget.fit(&mut hit(1));
+        assert!(!budget.is_barely_used(0));
     }
 
     #[test]

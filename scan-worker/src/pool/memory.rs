@@ -1,4 +1,4 @@
-//! Limits how many jobs work on large segments at once.
+//! Limits how many jobs work on large segments, or fill a findings budget, at once.
 //!
 //! A job holds its segment's content index and findings in memory, and both grow with the files that it reads. With
 //! 4 GiB of files, building or merging a content index of 4% takes about 350 MB.
@@ -8,9 +8,14 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::SegmentDescriptor;
 
-/// A worker's memory for large segments, in units of their [scale](SegmentDescriptor::scale).
+/// A worker's memory for the segments of its jobs.
 #[derive(Clone, Debug)]
-pub struct SegmentMemory(Arc<Semaphore>);
+pub struct SegmentMemory {
+    /// Room for large segments, in units of their [scale](SegmentDescriptor::scale).
+    large: Arc<Semaphore>,
+    /// One findings budget for each of the worker's slots.
+    findings: Arc<Semaphore>,
+}
 
 /// A share of [`SegmentMemory`], which is released when this is dropped.
 #[derive(Debug)]
@@ -23,17 +28,25 @@ impl SegmentMemory {
     /// scanners then work on one segment while the index of another is written.
     pub fn new(scanners: u32) -> Self {
         let segments = 1 + (scanners as usize).saturating_sub(2).div_ceil(8);
-        Self(Arc::new(Semaphore::new(segments * SegmentDescriptor::MAX_SCALE)))
+        let large = Arc::new(Semaphore::new(segments * SegmentDescriptor::MAX_SCALE));
+        Self { large, findings: Arc::new(Semaphore::new(scanners as usize + 1)) }
+    }
+
+    /// Waits until a job may fill its findings budget. That takes time only while jobs share slots.
+    ///
+    /// Call this before [`Self::reserve`] and before claiming contents, or two jobs could wait for each other.
+    pub async fn reserve_findings(&self) -> MemoryPermit {
+        MemoryPermit { _permit: Arc::clone(&self.findings).acquire_owned().await.ok() }
     }
 
     /// Waits until there is room for a segment of this `scale`. A segment that is not large never waits.
     ///
-    /// A job must hold at most one permit, or two jobs could wait for each other.
+    /// A job must hold at most one such permit, or two jobs could wait for each other.
     pub async fn reserve(&self, scale: usize) -> MemoryPermit {
         let Ok(units @ 2..) = u32::try_from(scale.min(SegmentDescriptor::MAX_SCALE)) else {
             return MemoryPermit { _permit: None };
         };
-        MemoryPermit { _permit: Arc::clone(&self.0).acquire_many_owned(units).await.ok() }
+        MemoryPermit { _permit: Arc::clone(&self.large).acquire_many_owned(units).await.ok() }
     }
 }
 
@@ -42,6 +55,16 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
+
+    #[test]
+    fn each_slot_has_one_findings_budget() {
+        let memory = SegmentMemory::new(2);
+        let reserve = || memory.reserve_findings().now_or_never();
+        let mut held: Vec<_> = std::iter::from_fn(reserve).take(9).collect();
+        assert_eq!(held.len(), 3);
+        held.pop();
+        assert!(reserve().is_some());
+    }
 
     #[test]
     fn only_large_segments_wait_for_memory() {

@@ -60,6 +60,15 @@ impl TaskResult {
         Self { member_budgets: MemberBudgets::new(budget.scale), budget, ..Self::default() }
     }
 
+    /// Returns whether a job may hold this result without reserving a findings budget.
+    pub fn is_small(&self) -> bool {
+        let members = self.results.iter().map(|result| {
+            let FileOutcome::Scanned { archive: Some(archive), .. } = &result.outcome else { return 0 };
+            archive.members.len()
+        });
+        self.budget.is_barely_used(members.sum())
+    }
+
     /// Returns all hits, each with its file.
     pub fn hits(&self) -> impl Iterator<Item = (FileOrdinal, &Hit)> {
         self.results.iter().flat_map(|result| {

@@ -492,8 +492,8 @@ impl Session {
                 },
                 command = self.commands.recv() => match command {
                     Some(Command::Request(request, reply)) => {
-                        if let Request::Settle { cost, .. } = &request {
-                            self.light_jobs.record_scan(*cost, Instant::now());
+                        if let Request::Settle { lease, cost, .. } = &request {
+                            self.light_jobs.record_scan(*lease, *cost, Instant::now());
                         }
                         let (number, message) = self.ledger.request(request);
                         self.waiting.insert(number, reply);
@@ -596,6 +596,7 @@ impl Session {
         if !self.ledger.on_grant(lease.into(), grant.in_live_slot) {
             return None;
         }
+        self.light_jobs.record_grant(lease.into(), &grant);
         let is_light = self.light_jobs.is_light(&grant, Instant::now());
         let _ = self.events.send(Event::Granted(Box::new(grant))).await;
         if is_light { self.ledger.share_slot(lease.into()) } else { None }

@@ -80,7 +80,16 @@ impl Artifacts {
 
     /// Stores the next version of a ruleset, records the hashes that it adds, and returns it as it is stored.
     pub(crate) async fn store(&self, key: &RulesetKey, sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
-        let digest = sent.digest();
+        self.store_hashed(key, sent.digest(), sent).await
+    }
+
+    /// Like [`Self::store`], for a caller that has computed the `digest` of `sent`.
+    pub(crate) async fn store_hashed(
+        &self,
+        key: &RulesetKey,
+        digest: Digest,
+        sent: RulesetArtifact,
+    ) -> Result<RulesetArtifact, Status> {
         let stored = Box::pin(self.write(&key.tenant, digest, sent)).await?;
         let (_, state) = self.replica.view.clone_state();
         run_blocking(|| self.look_ups.record(&state, key, digest, &stored));
@@ -169,8 +178,12 @@ impl Artifacts {
 }
 
 async fn encode(artifact: RulesetArtifact) -> Result<(Vec<u8>, RulesetArtifact), Status> {
-    let (bytes, artifact) = blocking(move || (serde_json::to_vec(&artifact), artifact)).await?;
-    Ok((bytes.map_err(|error| Status::internal(error.to_string()))?, artifact))
+    let encode = move || {
+        // Growing the buffer would copy megabytes. This leaves room for escapes and units.
+        let mut json = Vec::<u8>::with_capacity(artifact.source_bytes() / 4 * 5 + 256 * artifact.units.len());
+        serde_json::to_writer(&mut json, &artifact).map(|()| (json, artifact))
+    };
+    blocking(encode).await?.map_err(|error| Status::internal(error.to_string()))
 }
 
 fn is_referenced(state: &State, digest: Digest) -> bool {

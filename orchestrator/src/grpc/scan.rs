@@ -360,7 +360,7 @@ impl Service {
             self.0.replica.view.read(|state| ruleset::check_engine(state, &key, engine))?;
         }
         // Store the sources before the log references them.
-        let artifact = self.0.artifacts.store(&key, sent).await?;
+        let artifact = self.0.artifacts.store_hashed(&key, digest, sent).await?;
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
         let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };

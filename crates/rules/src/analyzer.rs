@@ -32,7 +32,7 @@ pub struct Analyzer<'c> {
 }
 
 /// A source's index, or `None` if the source cannot be analysed.
-type SharedIndex = Option<Arc<SourceIndex>>;
+pub(crate) type SharedIndex = Option<Arc<SourceIndex>>;
 
 impl<'c> Analyzer<'c> {
     /// Creates an analyzer that reuses results from `cache` and stores new results there.

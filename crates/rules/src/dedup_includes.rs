@@ -6,7 +6,6 @@ use types::{Digest, Engine, RulesetArtifact, UnitSource};
 
 use crate::{
     Analyzer, Definition, LoadedSource, Origin,
-    analyzer::Text,
     lexer::{Lexer, rule_name_spans},
     substitute_variables,
 };
@@ -83,7 +82,7 @@ pub fn recompute_units_with(analyzer: &Analyzer<'_>, artifact: RulesetArtifact) 
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
     let RulesetArtifact { engine, mut sources, extensions, .. } = artifact;
     sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
-    let units = analyzer.split_sorted(engine, &sources, &Text::of_sources(&sources).0);
+    let units = analyzer.split_once(engine, &sources);
     let mut artifact = RulesetArtifact { extensions, ..RulesetArtifact::new(engine, sources, units) };
     if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
         return artifact;

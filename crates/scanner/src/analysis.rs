@@ -35,15 +35,15 @@ const MAX_UNITS: usize = 600_000;
 ///
 /// Returns the valid artifact, or the reason why it cannot be used.
 pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, String>, Error> {
-    Ok(split_with(json, &Memo::default(), limits)?.map(|(artifact, _)| artifact))
+    Ok(split_with(Process::start(SPLIT, Some(limits))?, json, &Memo::default())?.map(|(artifact, _)| artifact))
 }
 
 /// A result with the memo for the next version, or the reason why the artifact cannot be used.
 type Split<T> = Result<(T, Memo), String>;
 
-fn split_with(json: &[u8], memo: &Memo, limits: Limits) -> Result<Split<RulesetArtifact>, Error> {
+fn split_with(process: Process, json: &[u8], memo: &Memo) -> Result<Split<RulesetArtifact>, Error> {
     match str::from_utf8(json) {
-        Ok(json) => compiler::call_limited(SPLIT, &(json, memo), limits),
+        Ok(json) => process.call(&(json, memo)),
         Err(error) => Ok(Err(unparsable(&error))),
     }
 }
@@ -56,7 +56,7 @@ impl SplitCache {
         json: &[u8],
         limits: Limits,
     ) -> Result<Result<RulesetArtifact, String>, Error> {
-        Ok(split_with(json, &self.get(ruleset), limits)?.map(|(artifact, memo)| {
+        Ok(split_with(self.spare.start(SPLIT, limits)?, json, &self.get(ruleset))?.map(|(artifact, memo)| {
             self.insert(ruleset, memo);
             artifact
         }))
@@ -64,7 +64,7 @@ impl SplitCache {
 
     /// Like [`Self::split`], for an artifact that the caller decodes while the process starts.
     pub fn start_recompute<'a>(&'a self, ruleset: &'a RulesetKey, limits: Limits) -> Recomputation<'a> {
-        Recomputation { cache: self, ruleset, process: Process::start(RECOMPUTE, Some(limits)) }
+        Recomputation { cache: self, ruleset, process: self.spare.start(RECOMPUTE, limits) }
     }
 }
 

@@ -9,6 +9,7 @@
 //! A file that crashes the compiler is found by bisection and reported like any other error.
 
 mod process;
+mod spare;
 
 use std::{
     io::{BufReader, stdin, stdout},
@@ -22,8 +23,8 @@ use rules::{Definition, LoadedSource, Problem, Severity, Skipped};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use types::Engine;
 
-pub(crate) use self::process::Process;
 use self::process::{BUFFER_BYTES, Response, send};
+pub(crate) use self::{process::Process, spare::Spare};
 use crate::{
     analysis,
     bundle::{self, Bundle},
@@ -34,6 +35,8 @@ use crate::{
 /// The first command-line argument of a compiler process, chosen not to look like the name of a rule file. The second
 /// argument names the operation, and the third is the memory limit in bytes, if there is one.
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
+/// Stands for an operation and a memory limit that arrive as the first line of the input.
+const SPARE: &str = "spare";
 const CHECK: &str = "check";
 const BUNDLE: &str = "bundle";
 const SKIP: &str = "skip";
@@ -231,7 +234,13 @@ pub fn call_limited<Q: Serialize, A: DeserializeOwned>(
 
 /// Runs this process as a compiler and returns its exit code.
 pub(crate) fn serve(operation: &str, memory_limit: Option<&str>) -> ExitCode {
-    sandboxed(memory_limit, || dispatch(operation))
+    if operation != SPARE {
+        return sandboxed(memory_limit, || dispatch(operation));
+    }
+    // The input ends if the server exits first.
+    let line = stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    let Some((operation, memory_limit)) = line.split_once(' ') else { return ExitCode::FAILURE };
+    sandboxed(Some(memory_limit), || dispatch(operation))
 }
 
 fn dispatch(operation: &str) -> ExitCode {
@@ -281,7 +290,7 @@ fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> E
 }
 
 fn write_response<A: Serialize>(response: Response<A>) -> ExitCode {
-    // The caller waits for this process to exit, which frees the memory sooner.
+    // The caller ends this process, which frees the memory sooner.
     let response = ManuallyDrop::new(response);
     if send(stdout().lock(), &*response).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

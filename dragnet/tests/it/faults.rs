@@ -89,7 +89,9 @@ pub(crate) fn children_of(parent: u32) -> Vec<u32> {
 /// Returns the scanners' process IDs. With PID namespaces, they are the worker's grandchildren.
 fn scanners_of(worker: u32) -> Vec<u32> {
     let working = |child| Some(children_of(child)).filter(|working| !working.is_empty()).unwrap_or(vec![child]);
-    children_of(worker).into_iter().flat_map(working).collect()
+    let is_scanner =
+        |pid: &u32| fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains("\0scanner\0"));
+    children_of(worker).into_iter().filter(is_scanner).flat_map(working).collect()
 }
 
 /// Returns a process's user CPU time in clock ticks.

@@ -190,7 +190,10 @@ impl Fixture {
     /// Returns the scanners' PIDs. With PID namespaces, they are the worker's grandchildren.
     pub(crate) fn scanners(&self) -> Vec<u32> {
         let working = |child| Some(children_of(child)).filter(|working| !working.is_empty()).unwrap_or(vec![child]);
-        children_of(self.worker.id()).into_iter().flat_map(working).collect()
+        let is_scanner = |pid: &u32| {
+            std::fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.contains("\0scanner\0"))
+        };
+        children_of(self.worker.id()).into_iter().filter(is_scanner).flat_map(working).collect()
     }
 
     /// Waits for a scanner other than `not` whose CPU time shows that it is scanning a slow file.

@@ -12,6 +12,8 @@ use rules::Analyzer;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Lock as _, RulesetKey};
 
+use crate::compiler::Spare;
+
 /// Maximum size of one memo. A rule takes about 120 bytes, and rules that do not fit are parsed every time.
 const MAX_MEMO_BYTES: usize = 8 << 20;
 /// Maximum total size and number of a server's memos.
@@ -27,7 +29,8 @@ pub(crate) struct Memo(#[serde(with = "rules::as_bytes")] Vec<u8>);
 impl Memo {
     /// Runs `work` with these entries. Also returns the entries that it used or added.
     pub(super) fn run<T>(&self, work: impl FnOnce(&Analyzer<'_>) -> T) -> (T, Self) {
-        let cache = Cache { known: self.entries().collect(), used: Mutex::default() };
+        let cache =
+            Cache { known: self.entries().collect(), used: Mutex::new(Self(Vec::with_capacity(self.0.len() * 2))) };
         let result = work(&Analyzer::with_cache(&cache));
         let used = mem::take(&mut *cache.used.locked());
         (result, used)
@@ -73,10 +76,13 @@ impl rules::Cache for Cache<'_> {
 }
 
 /// The parsed rules of each ruleset's last split, up to 32 MiB in all. Rulesets, and so tenants, share nothing.
+///
+/// Once used, it also keeps a process ready for the next call.
 #[derive(Debug, Default)]
 pub struct SplitCache {
     /// Oldest first.
     memos: Mutex<VecDeque<(RulesetKey, Memo)>>,
+    pub(super) spare: Spare,
 }
 
 impl SplitCache {

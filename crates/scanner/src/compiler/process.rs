@@ -31,6 +31,8 @@ pub(crate) struct Process {
     input: PipeWriter,
     output: PipeReader,
     time_limit: Option<Duration>,
+    /// Whether the process is reaped in the background. Only a server lives long enough for that.
+    was_spare: bool,
 }
 
 struct KillOnDrop(Child);
@@ -50,19 +52,43 @@ impl Process {
         let ((child_input, input), (output, child_output)) = (pipe()?, pipe()?);
         let stdio = [Some(child_input.into()), Some(child_output.into()), None];
         let child = Child::spawn(THIS_PROGRAM.as_ref(), "dragnet", &arguments, stdio).map_err(Error::Start)?;
-        Ok(Self { child: KillOnDrop(child), input, output, time_limit: limits.map(|limits| limits.time) })
+        Ok(Self {
+            child: KillOnDrop(child),
+            input,
+            output,
+            time_limit: limits.map(|limits| limits.time),
+            was_spare: false,
+        })
     }
 
-    /// Sends `request`, and blocks until the process has responded and exited. The time limit starts now.
+    /// Sends a spare process the arguments that it was started without. Returns `None` if it has exited.
+    pub(super) fn assign(mut self, operation: &str, limits: Limits) -> Option<Self> {
+        let line = format!("{operation} {}\n", limits.memory_bytes);
+        self.input.write_all(line.as_bytes()).ok()?;
+        Some(Self { time_limit: Some(limits.time), was_spare: true, ..self })
+    }
+
+    /// Sends `request`, and blocks until the process has responded. Then ends the process. The time limit starts now.
     pub(crate) fn call<Q: Serialize, A: DeserializeOwned>(self, request: &Q) -> Result<A, Error> {
-        let Self { mut child, input, output, time_limit } = self;
+        let Self { mut child, input, output, time_limit, was_spare } = self;
         let exchange = || (send(input, request), receive::<A>(output));
         let (sent, response) = with_timeout(&mut child.0, time_limit, exchange)?;
+        let invalid = match response {
+            Ok(response) => {
+                child.0.kill();
+                if was_spare {
+                    // The kernel takes milliseconds to free the memory. If no thread starts, this one waits for that.
+                    drop(thread::Builder::new().spawn(move || drop(child)));
+                }
+                return response.map_err(|reason| Error::Refused { reason });
+            }
+            Err(error) => error,
+        };
         let status = child.0.wait().map_err(Error::Io)?;
-        // A failed write means that the process has exited. Its response or status has the reason.
+        // A failed write means that the process has exited. Its status has the reason.
         match sent {
             Err(error @ Error::Encode(_)) => Err(error),
-            _ if status.success() => response?.map_err(|reason| Error::Refused { reason }),
+            _ if status.success() => Err(invalid),
             // Ctrl-C reaches both processes.
             _ if status.signal() == Some(2) => Err(Error::Refused { reason: "it was interrupted".to_owned() }),
             _ => Err(Error::Crashed { status: status.to_string() }),
@@ -86,11 +112,13 @@ pub(super) fn send(pipe: impl Write, message: &impl Serialize) -> Result<(), Err
     }
 }
 
-/// Decodes a response, and reads the output to its end.
+/// Decodes a response. If it is invalid, reads the output to its end, so that the process can exit.
 fn receive<A: DeserializeOwned>(output: PipeReader) -> Result<Response<A>, Error> {
     let mut output = BufReader::with_capacity(BUFFER_BYTES, output.take(MAX_RESPONSE_BYTES));
-    let response = rmp_serde::from_read(&mut output);
-    io::copy(&mut output, &mut io::sink()).map_err(Error::Io)?;
+    let response: Result<Response<A>, _> = rmp_serde::from_read(&mut output);
+    if response.is_err() {
+        io::copy(&mut output, &mut io::sink()).map_err(Error::Io)?;
+    }
     response.map_err(Error::Decode)
 }
 

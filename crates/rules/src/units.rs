@@ -111,6 +111,16 @@ impl Units {
         Self { sources, units, literals, engine, ..Self::default() }
     }
 
+    /// Like [`Self::new`], but uses the analyzer's cache only to index the sources.
+    pub fn with_uncached_preconditions(analyzer: &Analyzer<'_>, artifact: &RulesetArtifact) -> Self {
+        let by_source = by_source(artifact.units.iter());
+        let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
+        let texts = Text::all(sources.iter().map(|source| source.text.as_str()));
+        let memo = Memo::default().for_engine(artifact.engine);
+        let (units, literals) = Self::analyze(analyzer, memo, &texts, &by_source, &StepBudget::new());
+        Self { sources, units, literals, engine: artifact.engine, ..Self::default() }
+    }
+
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
     fn analyze(
         analyzer: &Analyzer<'_>,

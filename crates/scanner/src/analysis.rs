@@ -8,7 +8,7 @@ mod memo;
 
 use std::{ops::Range, thread, time::Duration};
 
-use rules::{Analyzer, Disabled, Program, Units};
+use rules::{Disabled, Program, Units};
 use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
 use crate::compiler::{self, Error, Limits, Process};
@@ -24,6 +24,8 @@ pub(crate) const CHECK_UNITS: &str = "check-units";
 
 /// Sizes of the rule text that is checked in advance. Less is not worth a process.
 const CHECKED_BYTES: Range<usize> = (256 << 10)..engine::MAX_DEFERRED_BYTES;
+/// Size of the rule text below which parsing it again is cheaper than sending a memo.
+const MIN_BYTES_FOR_MEMO: usize = 256 << 10;
 /// Time after which the check is left to the scanners.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -99,7 +101,9 @@ pub fn program(
     limits: Limits,
 ) -> Result<Program, Error> {
     if to.engine == Engine::Libyara {
-        return rules::program_using(to, from, disabled, |new| compiler::call_limited(UNITS, new, limits));
+        return rules::program_using(to, from, disabled, |new| {
+            compiler::call_limited(UNITS, &(new, Memo::default()), limits)
+        });
     }
     // YARA-X's search method depends on all sources of a version.
     let from = from.map(|from| {
@@ -110,27 +114,41 @@ pub fn program(
 }
 
 /// Like [`program`], but also tries to confirm that the units compile; see [`Units::is_checked`].
+///
+/// `last_split` is the cache and the ruleset with which `to` was split, if any. That work is reused.
 pub fn checked_program(
+    last_split: Option<(&SplitCache, &RulesetKey)>,
     to: &RulesetArtifact,
     from: Option<&RulesetArtifact>,
     disabled: &Disabled,
     limits: Limits,
 ) -> Result<Program, Error> {
     match to.engine {
-        Engine::Libyara => rules::program_using(to, from, disabled, |new| checked_units(new, limits)),
+        Engine::Libyara => rules::program_using(to, from, disabled, |new| checked_units(last_split, new, limits)),
         Engine::YaraX => program(to, from, disabled, limits),
     }
 }
 
 /// Runs libyara in a process of its own, so that it can neither crash nor alter the analysis.
-fn checked_units(artifact: &RulesetArtifact, limits: Limits) -> Result<Units, Error> {
-    let check = || {
-        CHECKED_BYTES.contains(&artifact.source_bytes())
-            && compiler::call_limited(CHECK_UNITS, artifact, Limits { time: CHECK_TIMEOUT, ..limits }).unwrap_or(false)
+fn checked_units(
+    last_split: Option<(&SplitCache, &RulesetKey)>,
+    artifact: &RulesetArtifact,
+    limits: Limits,
+) -> Result<Units, Error> {
+    let start = |operation: &str, limits: Limits| match last_split {
+        Some((cache, _)) => cache.spare.start(operation, limits),
+        None => Process::start(operation, Some(limits)),
     };
+    let bytes = artifact.source_bytes();
+    // The check takes longest, so it gets the process that has already loaded.
+    let start_checker = || start(CHECK_UNITS, Limits { time: CHECK_TIMEOUT, ..limits });
+    let checker = CHECKED_BYTES.contains(&bytes).then(start_checker).and_then(Result::ok);
+    let check = move || checker.is_some_and(|process| process.call::<_, bool>(artifact).unwrap_or(false));
+    let memo =
+        last_split.filter(|_| bytes >= MIN_BYTES_FOR_MEMO).map(|(cache, key)| cache.get(key)).unwrap_or_default();
     thread::scope(|scope| {
         let check = scope.spawn(check);
-        let mut units: Units = compiler::call_limited(UNITS, artifact, limits)?;
+        let mut units: Units = start(UNITS, limits)?.call(&(artifact, &memo))?;
         units.set_checked(check.join().unwrap_or(false));
         Ok(units)
     })
@@ -154,8 +172,8 @@ fn recompute(artifact: RulesetArtifact, memo: &Memo) -> Split<RulesetArtifact> {
     Ok((artifact, memo))
 }
 
-pub(crate) fn serve_units(artifact: RulesetArtifact) -> Units {
-    Units::new(&Analyzer::default(), &artifact)
+pub(crate) fn serve_units((artifact, memo): (RulesetArtifact, Memo)) -> Units {
+    memo.run(|analyzer| Units::with_uncached_preconditions(analyzer, &artifact)).0
 }
 
 pub(crate) fn serve_check_units(artifact: RulesetArtifact) -> bool {

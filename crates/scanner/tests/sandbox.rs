@@ -179,8 +179,11 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
 
     for (condition, is_valid) in [("true", true), ("undeclared", false)] {
         let large = artifact(format!("{first} rule b {{ condition: {condition} }} // {}", "x".repeat(300_000)));
-        let program = analysis::checked_program(&large, None, &rules::Disabled::default(), limits).unwrap();
+        let program = analysis::checked_program(None, &large, None, &rules::Disabled::default(), limits).unwrap();
         assert_eq!((program.units.len(), program.units.is_checked()), (2, is_valid));
+        let reusing =
+            analysis::checked_program(Some((&cache, &key)), &large, None, &rules::Disabled::default(), limits);
+        assert_eq!(reusing.unwrap(), program);
     }
 
     forged.sources[0].text += &" rule c { condition: true }".repeat(300_000);
@@ -189,6 +192,10 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     assert!(matches!(timed_out, Err(Error::TimedOut { .. })));
     let out_of_memory = analysis::split(&json, Limits { memory_bytes: 4 << 20, ..limits });
     assert!(out_of_memory.is_err_and(|error| error.is_crash()));
+    // The limits also apply to a process that was started in advance.
+    let timed_out = cache.split(&key, &json, Limits { time: Duration::ZERO, ..limits });
+    assert!(matches!(timed_out, Err(Error::TimedOut { .. })));
+    assert!(cache.split(&key, &json, Limits { memory_bytes: 4 << 20, ..limits }).is_err_and(|error| error.is_crash()));
 }
 
 /// Compiles on several threads, with errors and variables.

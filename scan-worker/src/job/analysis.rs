@@ -54,6 +54,7 @@ pub(super) fn start_recompute<'a>(
 
 /// Plans the scan from version `from` to version `to`; see [`rules::program_without`].
 pub(super) fn program(
+    last_split: Option<(&SplitCache, &RulesetKey)>,
     to: &RulesetArtifact,
     from: Option<&RulesetArtifact>,
     disabled: &Disabled,
@@ -61,7 +62,7 @@ pub(super) fn program(
     if cfg!(test) {
         return Ok(engine::with_search_method(to, from.cloned(), |from| rules::program_without(to, from, disabled)));
     }
-    Ok(analysis::checked_program(to, from, disabled, limits(to.source_bytes()))?)
+    Ok(analysis::checked_program(last_split, to, from, disabled, limits(to.source_bytes()))?)
 }
 
 fn limits(bytes: usize) -> Limits {

@@ -351,8 +351,9 @@ impl Inputs {
                     None => None,
                 };
                 let (disk_cache, disabled) = (self.cache.disk_cache.of(&target.key.tenant), target.disabled.clone());
+                let (cache, ruleset) = (Arc::clone(&self.cache), target.key.clone());
                 let build = move || {
-                    let program = analysis::program(&new, old.as_deref(), &disabled);
+                    let program = analysis::program(Some((&cache.splits, &ruleset)), &new, old.as_deref(), &disabled);
                     program.inspect(|program| disk_cache.insert(from, to, program))
                 };
                 spawn_blocking(build).await?.map_err(|source| Error::Analysis { digest, source })?

@@ -24,7 +24,7 @@ impl Draft {
     pub(super) fn analyze(tenant: Tenant, artifact: &[u8], disabled: DisabledRules) -> Result<Self, analysis::Error> {
         let digest = disabled.digest_with(Digest::of(artifact));
         let disabled = rules::Disabled { from: DisabledRules::default(), to: disabled };
-        let program = analysis::program(&analysis::split(artifact)?, None, &disabled)?;
+        let program = analysis::program(None, &analysis::split(artifact)?, None, &disabled)?;
         Ok(Self::new(tenant, digest, program))
     }
 

@@ -1,0 +1,34 @@
+//! The alerts of a scan result, where they differ from one alert for each new finding ID.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Notify, Transition};
+use crate::Timestamp;
+
+/// The namespace of a report's rules for hashes and file names, which look-ups also answer.
+pub const IDENTITY_NAMESPACE: &str = "identities";
+
+/// The alert of a finding that continues or reopens an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Due {
+    pub finding: u128,
+    /// The ID under which the alert is sent.
+    pub alert: u128,
+    /// See [`Chain::item`](super::Chain::item).
+    pub item: u128,
+    pub transition: Transition,
+    pub notify: Notify,
+    /// The predecessor's first-found time.
+    pub earlier_found: Option<Timestamp>,
+}
+
+/// The exceptions that a sender applies to one scan result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertPlan {
+    /// Sorted by finding.
+    pub due: Vec<Due>,
+    /// The findings that do not alert, as in [`Comparison::unchanged`](super::Comparison::unchanged).
+    pub unchanged: Vec<u8>,
+    /// Whether a report has already shown the findings in [`IDENTITY_NAMESPACE`].
+    pub skips_identities: bool,
+}

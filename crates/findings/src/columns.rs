@@ -334,6 +334,8 @@ impl<'a> Columns<'a> {
             enrichment: self.enrichment.map_or(Some(Vec::new()), |entries| read_enrichment(&entries.value(row)))?,
             severity_override: None,
             host: None,
+            lifecycle: None,
+            gone_reason: None,
         })
     }
 }

@@ -2,9 +2,9 @@
 
 use std::{borrow::Cow, ops::Range, time::SystemTime};
 
-use types::{Digest, Member, Severity, Timestamp};
+use types::{Digest, Member, Severity, Timestamp, lifecycle::EndReason};
 
-use crate::Enrichment;
+use crate::{Enrichment, Lifecycle};
 
 /// A record that one rule matched one stored file, or one archive member inside a stored file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub struct Finding {
     pub member: Option<Member>,
     pub namespace: String,
     /// The namespace that [`Finding::id`] uses instead of `namespace`. It is set when a rule moves to another source
-    /// file, so that its findings keep their IDs.
+    /// file, so that its findings keep their IDs, and by [`mark_twins`](crate::mark_twins).
     pub id_namespace: Option<String>,
     pub rule: String,
     pub tags: Vec<String>,
@@ -64,6 +64,10 @@ pub struct Finding {
     /// The host that the key names, escaped for display. It is never stored; see
     /// [`HostPatterns::set_host`](crate::HostPatterns::set_host).
     pub host: Option<String>,
+    /// The finding's place in its item. It is never stored; see [`Chains::lifecycle`](crate::Chains::lifecycle).
+    pub lifecycle: Option<Lifecycle>,
+    /// The reason why the file is gone, if it is gone and one was recorded. It is never stored with the finding.
+    pub gone_reason: Option<EndReason>,
 }
 
 impl Finding {
@@ -96,8 +100,17 @@ pub enum Presence {
     Current,
     /// The file has since been deleted or changed.
     Gone,
+    /// Like `Gone`, but the findings of a later version of the file supersede this one.
+    Carried,
     /// The results no longer have the finding. It is kept until it is closed, because work on it has started.
     Kept,
+}
+
+impl Presence {
+    /// Returns whether the file is known to have been deleted or changed.
+    pub const fn is_gone(self) -> bool {
+        matches!(self, Self::Gone | Self::Carried)
+    }
 }
 
 /// Returns the current time, for [`Finding::first_found`].

@@ -25,10 +25,18 @@ impl Finding {
     /// path, file hash and member names, each prefixed with its length. The namespace is
     /// [`Self::namespace_in_id`].
     ///
-    /// Members of one archive that have the same name share an ID.
+    /// [`mark_twins`](crate::mark_twins) separates the members of one archive that have the same name.
     pub fn id(&self) -> FindingId {
-        let names: [&str; 5] = [&self.tenant, &self.ruleset, self.namespace_in_id(), &self.rule, &self.corpus];
-        let names = names.map(str::as_bytes);
+        self.id_in(self.namespace_in_id())
+    }
+
+    pub(crate) fn id_names<'a>(&'a self, namespace: &'a str) -> [&'a str; 5] {
+        [&self.tenant, &self.ruleset, namespace, &self.rule, &self.corpus]
+    }
+
+    /// Returns the ID that the finding would have in `namespace`.
+    pub fn id_in(&self, namespace: &str) -> FindingId {
+        let names = self.id_names(namespace).map(str::as_bytes);
         let file: [&[u8]; 2] = [&self.path, self.sha256.as_bytes()];
         let member = self.member.iter().flat_map(|member| &member.path).map(String::as_bytes);
         let digest = Digest::of_parts(names.into_iter().chain(file).chain(member));
@@ -54,6 +62,18 @@ impl FindingId {
 impl From<[u8; 16]> for FindingId {
     fn from(bytes: [u8; 16]) -> Self {
         Self(bytes)
+    }
+}
+
+impl From<u128> for FindingId {
+    fn from(number: u128) -> Self {
+        Self(number.to_be_bytes())
+    }
+}
+
+impl From<FindingId> for u128 {
+    fn from(id: FindingId) -> Self {
+        Self::from_be_bytes(id.0)
     }
 }
 

@@ -12,12 +12,14 @@
 //!
 //! Suppressions and rule overrides are not stored with findings. A [`Matcher`] applies them when findings are read.
 
+mod change;
 mod checksum;
 mod columns;
 mod enrichment;
 mod finding;
 mod hosts;
 mod id;
+mod lifecycle;
 mod member_columns;
 pub mod ndjson;
 mod parquet_file;
@@ -25,16 +27,20 @@ mod policy;
 mod rule_failure;
 mod selection;
 mod severity;
+mod twins;
 
+pub use change::compare;
 pub use checksum::is_intact;
 pub use enrichment::{Enrichment, LookupResult};
 pub use finding::{Finding, Match, Presence, now};
 pub use hosts::HostPatterns;
 pub use id::{FindingId, FindingIdError};
-pub use parquet_file::{Error, decode, encode};
+pub use lifecycle::{Chains, Lifecycle};
+pub use parquet_file::{Error, decode, decode_stored, encode};
 pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict, check_scope, covers_corpus};
 pub use rule_failure::RuleFailureRecord;
 pub use selection::{Selection, decode_rules};
 pub use severity::{
     severity, severity_level, severity_of_rule, severity_of_word, stated_severity_level, states_severity,
 };
+pub use twins::mark_twins;

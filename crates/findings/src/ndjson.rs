@@ -11,9 +11,9 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use types::{Digest, Severity, Timestamp};
+use types::{Digest, Severity, Timestamp, lifecycle::EndReason};
 
-use crate::{Enrichment, Finding, LookupResult, Match};
+use crate::{Enrichment, Finding, Lifecycle, LookupResult, Match};
 
 /// Maximum number of bytes printed per match, which is the default of `yr --print-strings`.
 const MAX_PRINTED_BYTES: usize = 120;
@@ -75,6 +75,16 @@ struct Rule<'a, T> {
     enrichment: Vec<EnrichmentJson<'a>>,
     #[serde(flatten)]
     extra: T,
+    /// Absent for a local scan, which has no tenant.
+    #[serde(flatten)]
+    lifecycle: Option<LifecycleJson>,
+}
+
+#[derive(Serialize)]
+struct LifecycleJson {
+    #[serde(flatten)]
+    lifecycle: Lifecycle,
+    gone_reason: Option<EndReason>,
 }
 
 /// The result of a lookup in one dataset. `reason` is set if the dataset was unavailable. During a migration between
@@ -166,6 +176,8 @@ fn rule<T>(finding: &Finding, extra: T) -> Rule<'_, T> {
         strings_truncated: finding.matches_truncated,
         enrichment: finding.enrichment.iter().map(enrichment_json).collect(),
         extra,
+        lifecycle: (!finding.tenant.is_empty())
+            .then(|| LifecycleJson { lifecycle: finding.lifecycle_or_opened(), gone_reason: finding.gone_reason }),
     }
 }
 

@@ -11,7 +11,7 @@ use parquet::{
     file::{metadata::KeyValue, properties::WriterProperties},
 };
 
-use crate::{Finding, checksum, columns};
+use crate::{Finding, checksum, columns, mark_twins};
 
 /// The Parquet metadata key that holds the format version. See [`FORMAT`].
 const FORMAT_KEY: &str = "dragnet.findings.format";
@@ -56,10 +56,17 @@ pub fn encode(findings: &[Finding]) -> Result<Bytes, Error> {
     write(findings).map(checksum::insert).map_err(|source| Error::Write { source })
 }
 
-/// Decodes the output of [`encode`], in row order.
+/// Decodes the output of [`encode`] in row order, and applies [`mark_twins`].
 ///
 /// Returns [`Error::Corrupt`] if the file is corrupt, and [`Error::Format`] if it has a newer format.
 pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
+    let mut findings = decode_stored(bytes)?;
+    mark_twins(&mut findings, &[]);
+    Ok(findings)
+}
+
+/// Like [`decode`], but adds no marks, so the findings have the IDs that release 0.5 derives from the same object.
+pub fn decode_stored(bytes: Bytes) -> Result<Vec<Finding>, Error> {
     read_verified(bytes, |bytes| read_rows(open(bytes)?))
 }
 
@@ -182,6 +189,8 @@ mod tests {
             }],
             severity_override: None,
             host: None,
+            lifecycle: None,
+            gone_reason: None,
         }
     }
 

@@ -9,7 +9,7 @@ use arrow_array::{BooleanArray, RecordBatch, StringArray, UInt32Array};
 use bytes::Bytes;
 use parquet::arrow::{ProjectionMask, arrow_reader::RowSelection};
 
-use crate::{Error, Finding, parquet_file};
+use crate::{Error, Finding, mark_twins, parquet_file};
 
 /// The result of [`decode_rules`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -41,13 +41,15 @@ pub fn decode_rules(
             let filter = pass.filter(&batch?);
             filters.push(filter.ok_or(Error::Corrupt { reason: "a column is missing or has the wrong type" })?);
         }
-        let findings = if pass.rules.values().any(|wanted| *wanted) {
+        let mut findings = if pass.rules.values().any(|wanted| *wanted) {
             parquet_file::read_rows(
                 parquet_file::open(bytes)?.with_row_selection(RowSelection::from_filters(&filters)),
             )?
         } else {
             Vec::new()
         };
+        // Twins have the same rule, so the selection has all of them or none.
+        mark_twins(&mut findings, &[]);
         Ok(Selection { findings, rows: pass.rows, rules: pass.rules.into_keys().collect() })
     })
 }

@@ -5,9 +5,13 @@ mod format;
 #[cfg(test)]
 mod id;
 #[cfg(test)]
+mod lifecycle;
+#[cfg(test)]
 mod ndjson;
 #[cfg(test)]
 mod policy;
 #[cfg(test)]
 mod sample;
 mod severity;
+#[cfg(test)]
+mod twins;

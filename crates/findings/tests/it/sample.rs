@@ -32,6 +32,8 @@ pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

@@ -16,6 +16,7 @@ mod convert_corpus;
 mod convert_discovery;
 mod convert_feeds;
 mod convert_file_format;
+mod convert_lifecycle;
 mod convert_policy;
 pub mod corpus_settings;
 pub mod coverage;

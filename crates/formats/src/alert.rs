@@ -124,7 +124,7 @@ impl Alert {
         Self { at, subject: Subject::Finding { finding: Box::new(finding), discovery } }
     }
 
-    /// Returns the alert's ID. For a finding, it is the finding's ID.
+    /// Returns the alert's ID. For a finding, it is [`findings::Lifecycle::alert_id`].
     pub fn id(&self, tenant: &str) -> AlertId {
         let id = |names: &[&[u8]], numbers: &[u64]| {
             let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
@@ -132,7 +132,7 @@ impl Alert {
             AlertId::of_parts(kind.into_iter().chain(names.iter().copied()).chain([&numbers[..]]))
         };
         match &self.subject {
-            Subject::Finding { finding, .. } => AlertId(finding.id()),
+            Subject::Finding { finding, .. } => AlertId(finding.lifecycle_or_opened().alert_id),
             Subject::Unscanned { file, .. } => id(
                 &[
                     file.ruleset.as_bytes(),

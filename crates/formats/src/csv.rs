@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, ops::RangeInclusive};
 
-use findings::{Finding, FindingId, Presence, Suppressed};
-use types::{Digest, Member, Severity, Timestamp};
+use findings::{Finding, FindingId, Lifecycle, Presence, Suppressed};
+use types::{Digest, Member, Severity, Timestamp, lifecycle::EndReason};
 
 use crate::{
     Decision, TriageState, data,
@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of matches in a cell. Excel allows 32,767 characters per cell.
 const MAX_MATCHES: usize = 20;
 
-const COLUMNS: [&str; 25] = [
+const COLUMNS: [&str; 30] = [
     "id",
     "first_found",
     "ruleset",
@@ -40,6 +40,11 @@ const COLUMNS: [&str; 25] = [
     "assignee",
     "kept",
     "host",
+    "item_id",
+    "alert_id",
+    "latest_id",
+    "transition",
+    "gone_reason",
 ];
 /// The positions in [`COLUMNS`] from `state` to `gone`.
 const STATE_TO_GONE: RangeInclusive<usize> = 13..=18;
@@ -81,6 +86,9 @@ pub struct CsvRow<'a> {
     /// The text of the cell; see [`csv_match_positions`].
     pub matches: &'a str,
     pub presence: Presence,
+    /// `None` stands for [`Lifecycle::opened`].
+    pub lifecycle: Option<Lifecycle>,
+    pub gone_reason: Option<EndReason>,
 }
 
 impl CsvRow<'_> {
@@ -88,6 +96,7 @@ impl CsvRow<'_> {
     pub fn line(&self, order: CsvOrder) -> String {
         let (member, decision) = (self.member, self.decision);
         let member_path = member.map(|member| member.path.join(types::MEMBER_SEPARATOR)).unwrap_or_default();
+        let lifecycle = self.lifecycle.unwrap_or_else(|| Lifecycle::opened(self.id));
         let cells = [
             self.id.to_string().into(),
             self.first_found.map(rfc3339).unwrap_or_default().into(),
@@ -109,7 +118,7 @@ impl CsvRow<'_> {
             self.matches.into(),
             match self.presence {
                 Presence::Current => "false".into(),
-                Presence::Gone => "true".into(),
+                Presence::Gone | Presence::Carried => "true".into(),
                 // The file is no longer tracked.
                 Presence::Kept => "".into(),
             },
@@ -119,6 +128,11 @@ impl CsvRow<'_> {
             decision.map_or("", |decision| decision.assignee).into(),
             (self.presence == Presence::Kept).to_string().into(),
             self.host.unwrap_or_default().into(),
+            lifecycle.item_id.to_string().into(),
+            lifecycle.alert_id.to_string().into(),
+            lifecycle.latest_id.to_string().into(),
+            lifecycle.transition.as_str().into(),
+            self.gone_reason.map_or("", EndReason::as_str).into(),
         ];
         record(cells, order)
     }
@@ -154,6 +168,8 @@ pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
         suppression: event.suppression,
         matches: &matches(finding, event.include_matches),
         presence: event.presence,
+        lifecycle: finding.lifecycle,
+        gone_reason: finding.gone_reason,
     }
     .line(CsvOrder::CommandLine)
 }
@@ -194,13 +210,14 @@ mod tests {
     fn released_columns_keep_their_positions() {
         let first =
             "id,first_found,ruleset,namespace,rule,severity,tags,corpus,path,sha256,size,member_path,member_sha256";
+        let lifecycle = "item_id,alert_id,latest_id,transition,gone_reason";
         for (order, rest) in [
             (CsvOrder::CommandLine, "state,note,triaged_by,triaged_at,matches,gone,severity_level"),
             (CsvOrder::Web, "gone,state,note,triaged_by,triaged_at,matches,severity_level"),
         ] {
             assert_eq!(
                 csv_header(order).replace('"', ""),
-                format!("{first},{rest},suppressed,suppression_reason,assignee,kept,host\n")
+                format!("{first},{rest},suppressed,suppression_reason,assignee,kept,host,{lifecycle}\n")
             );
         }
     }

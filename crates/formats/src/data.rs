@@ -3,9 +3,9 @@
 
 use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
 
-use findings::{Enrichment, Finding, Match, Presence, Suppressed};
+use findings::{Enrichment, Finding, Lifecycle, Match, Presence, Suppressed};
 use serde_json::{Map, Value, json};
-use types::Member;
+use types::{Member, lifecycle::EndReason};
 
 use crate::{
     RetrohuntSummary,
@@ -70,6 +70,9 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
         Body::RetrohuntSummary(hunt) => summary_fields(hunt),
         Body::Test { destination } => fields([("destination", destination.into())]),
     });
+    if let (Body::Finding(finding), Some(lifecycle)) = (event.body, event.lifecycle) {
+        data.extend(lifecycle_fields(event, finding, lifecycle));
+    }
     data
 }
 
@@ -126,7 +129,8 @@ fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
         ("sha256", finding.sha256.to_string().into()),
         ("size", finding.size.into()),
         ("member", finding.member.as_ref().map(member).into()),
-        ("gone", (event.presence == Presence::Gone).then_some(true).into()),
+        ("gone", event.presence.is_gone().then_some(true).into()),
+        ("gone_reason", finding.gone_reason.map(EndReason::as_str).into()),
         ("kept", (event.presence == Presence::Kept).then_some(true).into()),
         ("first_found", finding.first_found.map(rfc3339).into()),
         ("matches", matches.map(|found| pattern_match(found, event.include_matches)).collect()),
@@ -134,6 +138,18 @@ fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
         ("triage", triage(event)),
         ("suppression", event.suppression.map(suppression).into()),
         ("truncated", is_truncated.into()),
+    ])
+}
+
+fn lifecycle_fields(event: &Event<'_>, finding: &Finding, lifecycle: Lifecycle) -> Map<String, Value> {
+    // An alert's `id` is its own, and a report's is the finding's. Each gets the other one here.
+    let is_alert = event.discovery.is_some() || event.change.is_some();
+    fields([
+        ("item_id", lifecycle.item_id.to_string().into()),
+        ("transition", lifecycle.transition.as_str().into()),
+        ("version_id", is_alert.then(|| finding.id().to_string()).into()),
+        ("alert_id", (!is_alert).then(|| lifecycle.alert_id.to_string()).into()),
+        ("latest_id", (!is_alert).then(|| lifecycle.latest_id.to_string()).into()),
     ])
 }
 

@@ -1,7 +1,7 @@
 //! Defines `Event`, which represents either an alert or a finding in a report. Every output format is rendered from an
 //! `Event`.
 
-use findings::{Finding, FindingId, Presence, Suppressed};
+use findings::{Finding, FindingId, Lifecycle, Presence, Suppressed};
 use serde_json::Value;
 use types::{Exception, Severity, Timestamp};
 
@@ -30,6 +30,8 @@ pub(crate) struct Event<'a> {
     pub(crate) change: Option<&'a TriageChange>,
     pub(crate) suppression: Option<Suppressed<'a>>,
     pub(crate) presence: Presence,
+    /// The finding's place in its item. `None` for a local scan, and for a triage event whose sender does not know it.
+    pub(crate) lifecycle: Option<Lifecycle>,
     /// The rule's metadata in source order. Empty unless the event is a finding.
     pub(crate) metadata: Vec<(String, Value)>,
     pub(crate) include_matches: bool,
@@ -84,6 +86,10 @@ impl<'a> Event<'a> {
             Subject::Test => (Body::Test { destination: options.destination }, Some(Severity::Informational), None),
         };
         let change = if let Subject::Triage(change) = &alert.subject { Some(&**change) } else { None };
+        let lifecycle = match (body, change) {
+            (Body::Finding(finding), None) => Some(finding.lifecycle_or_opened()),
+            _ => change.and_then(|change| change.finding.as_ref()?.lifecycle),
+        };
         Self {
             id: alert.id(options.tenant),
             kind: alert.subject.kind(),
@@ -97,6 +103,7 @@ impl<'a> Event<'a> {
             change,
             suppression: None,
             presence: Presence::Current,
+            lifecycle,
             metadata: if let Body::Finding(finding) = body { metadata(finding) } else { Vec::new() },
             include_matches: options.include_matches,
             limits: Limits::ALERT,
@@ -117,6 +124,7 @@ impl<'a> Event<'a> {
             change: None,
             suppression: None,
             presence: Presence::Current,
+            lifecycle: (!finding.tenant.is_empty()).then(|| finding.lifecycle_or_opened()),
             metadata: metadata(finding),
             include_matches: options.include_matches,
             limits: Limits::NONE,

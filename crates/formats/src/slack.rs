@@ -4,6 +4,7 @@
 
 use findings::Finding;
 use serde_json::{Value, json};
+use types::lifecycle::Transition;
 
 use crate::{
     RetrohuntSummary, TriageChange, data,
@@ -101,11 +102,14 @@ fn summary_lines(hunt: &RetrohuntSummary) -> Vec<String> {
 }
 
 /// Returns the Slack context block under an alert. The block shows the severity, whether the alert is live or
-/// retroactive, the tenant, the ID and a link.
+/// retroactive, whether it continues or reopens an item, the tenant, the ID and a link.
 fn context(event: &Event<'_>) -> Value {
     let severity = event.severity.filter(|_| matches!(event.body, Body::Finding(_)));
+    let transition = event.lifecycle.map(|lifecycle| lifecycle.transition);
+    let transition = transition.filter(|transition| *transition != Transition::Opened && event.change.is_none());
     let facts: Vec<_> = (severity.map(|severity| format!("severity {severity}")).into_iter())
         .chain(event.discovery.map(|discovery| discovery.as_str().to_owned()))
+        .chain(transition.map(|transition| transition.as_str().to_owned()))
         .chain([format!("tenant {}", event.tenant), format!("ID {}", event.id)])
         .chain(event.change.map(|change| format!("finding {}", change.finding_id)))
         .collect();

@@ -16,6 +16,7 @@ fn json_has_the_payload_of_standard_webhooks() {
             "id": id, "title": "Rule eval_post matched /srv/up/x.php",
             "url": format!("https://dragnet.example/findings?tenant=acme&finding={id}"),
             "tenant": "acme", "severity": "high", "discovery": "live",
+            "item_id": id, "version_id": id, "transition": "opened",
             "ruleset": "webshells", "version": 3, "namespace": "php", "rule": "eval_post", "tags": ["webshell"],
             "meta": [
                 {"name": "description", "value": "Runs a POST field"},

@@ -4,6 +4,7 @@
 
 mod alerts;
 mod hosts;
+mod lifecycle;
 mod reports;
 mod sample;
 mod sarif;

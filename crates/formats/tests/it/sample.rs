@@ -53,6 +53,8 @@ pub(crate) fn finding() -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

@@ -3,10 +3,11 @@
 //! One member keeps the shared ID. The others get a mark in [`Finding::id_namespace`], which is a NUL and the member's
 //! SHA-256 in hex. Earlier releases preserve that column, and derive the same IDs from it.
 
-use foldhash::HashMap;
 use types::{Digest, Member};
 
 use crate::{Finding, FindingId};
+
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 
 const SEPARATOR: char = '\0';
 

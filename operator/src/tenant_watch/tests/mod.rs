@@ -131,6 +131,13 @@ impl scan_server::Scan for Leader {
         }
     }
 
+    async fn find_earlier(
+        &self,
+        _: Request<v1::FindEarlierRequest>,
+    ) -> Result<Response<v1::FindEarlierResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn hunt_again(&self, _: Request<v1::HuntAgainRequest>) -> Result<Response<v1::HuntAgainResponse>, Status> {
         Err(Status::unimplemented(""))
     }

@@ -30,7 +30,7 @@ pub(crate) struct Event<'a> {
     pub(crate) change: Option<&'a TriageChange>,
     pub(crate) suppression: Option<Suppressed<'a>>,
     pub(crate) presence: Presence,
-    /// The finding's place in its item. `None` for a local scan, and for a triage event whose sender does not know it.
+    /// The finding's place in its item. `None` for a local scan, and for an event without a finding.
     pub(crate) lifecycle: Option<Lifecycle>,
     /// The rule's metadata in source order. Empty unless the event is a finding.
     pub(crate) metadata: Vec<(String, Value)>,
@@ -86,10 +86,7 @@ impl<'a> Event<'a> {
             Subject::Test => (Body::Test { destination: options.destination }, Some(Severity::Informational), None),
         };
         let change = if let Subject::Triage(change) = &alert.subject { Some(&**change) } else { None };
-        let lifecycle = match (body, change) {
-            (Body::Finding(finding), None) => Some(finding.lifecycle_or_opened()),
-            _ => change.and_then(|change| change.finding.as_ref()?.lifecycle),
-        };
+        let lifecycle = if let Body::Finding(finding) = body { Some(finding.lifecycle_or_opened()) } else { None };
         Self {
             id: alert.id(options.tenant),
             kind: alert.subject.kind(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::{Cluster, names};
 use protocol::v1::{self, ReportAction};
 use tokio::task::spawn_blocking;
-use types::Name;
+use types::{Name, lifecycle::IDENTITY_NAMESPACE};
 
 use crate::{Error, Prepared, ReportProgress, ReportSummary, definition::Definition, generate, prepare};
 
@@ -65,7 +65,7 @@ pub async fn activate(cluster: &Cluster, name: &Name) -> Result<ReportSummary, E
     let title = summary(cluster.report(name).await?.report)?.title;
     let (mut artifact, definition) = Definition::read(cluster, name).await?;
     let complete = move || {
-        let has_them = artifact.sources.iter().any(|source| source.namespace == generate::IDENTITY_NAMESPACE);
+        let has_them = artifact.sources.iter().any(|source| source.namespace == IDENTITY_NAMESPACE);
         if !has_them && let Some(source) = generate::identity_rules(&definition, &title) {
             prepare::append(&mut artifact, rules::split(vec![source]));
         }

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, fmt::Write as _};
 
 use indicators::IndicatorKind;
-use types::{Digest, RulesetSource};
+use types::{Digest, RulesetSource, lifecycle::IDENTITY_NAMESPACE};
 
 use crate::{
     ReportIndicator,
@@ -14,8 +14,6 @@ use crate::{
 
 /// The source of the rules that search the contents of files.
 const TEXT_NAMESPACE: &str = "text";
-/// The source of the rules that check the hashes and names of new files. Look-ups do that for stored files.
-pub(crate) const IDENTITY_NAMESPACE: &str = "identities";
 /// Maximum length of a text in a rule's metadata.
 const MAX_META_CHARS: usize = 400;
 

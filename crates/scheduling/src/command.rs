@@ -5,16 +5,17 @@ use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, EventSource, Exception, FileOrdinal,
     IdentityLevel, LeaseId, RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor,
     SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    lifecycle::{Comparison, Ended},
 };
 
 use crate::{
     ACCESS_FORMAT, ADVANCE_FORMAT, ALERTS_FORMAT, APPROVALS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, AccessCommand,
     Advance, AlertCommand, ApprovalCommand, BucketReads, BudgetCommand, CELLS_FORMAT, CellCommand, CompactionCommand,
     CompactionResult, DELIVERY_FORMAT, DISABLED_RULES_FORMAT, FeedCommand, HASH_INDEX_FORMAT, HELD_REVIEW_FORMAT,
-    HashIndexCommand, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, NewRange, PINS_FORMAT, POLICY_FORMAT,
-    PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, READ_BUDGET_FORMAT, Reasons, RulesetState, SetTriage,
-    Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage, VERDICTS_FORMAT,
-    VerdictCommand,
+    HashIndexCommand, IDENTITIES_FORMAT, INGEST_FORMAT, IndexReport, IndexResult, LIFECYCLE_FORMAT, NewRange,
+    PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, PinFindings, PolicyCommand, Priority, READ_BUDGET_FORMAT, Reasons,
+    RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand, UNIT_CHANGES_FORMAT, UnitChanges, UpdateTriage,
+    VERDICTS_FORMAT, VerdictCommand,
 };
 
 /// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
@@ -283,6 +284,16 @@ pub enum Command {
     /// Makes results count for a ruleset's current version without jobs. Segments that need a job are ignored. Added in
     /// log format 14.
     AdvanceSegments(Advance),
+    /// Starts to track findings across the versions of their files. Added in log format 14.
+    EnableLifecycle,
+    /// Like [`Self::AppendSegments`], for a listing that reports why entries ended. Added in log format 14.
+    AppendTracked {
+        lease: LeaseId,
+        segments: Vec<SegmentDescriptor>,
+        gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+        /// Includes the entries that the files in `segments` replace.
+        ended: Vec<Ended>,
+    },
 }
 
 /// The scope of a rescan.
@@ -321,6 +332,15 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::EnableFormat14 => 14,
+            Self::EnableLifecycle | Self::AppendTracked { .. } => LIFECYCLE_FORMAT,
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_comparison()) => {
+                LIFECYCLE_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_comparison() || others.iter().any(|it| it.outcome.has_comparison()) =>
+            {
+                LIFECYCLE_FORMAT
+            }
             Self::AdvanceSegments(_) => ADVANCE_FORMAT,
             Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_reused_files()) => {
                 REUSED_FILES_FORMAT
@@ -514,6 +534,7 @@ impl Command {
             | Self::Budget(_)
             | Self::Report(_)
             | Self::AdvanceSegments(_)
+            | Self::AppendTracked { .. }
             | Self::Tokens(_)
             | Self::Access(_)
             | Self::EnableTriage
@@ -527,6 +548,7 @@ impl Command {
             | Self::EnableRecovery
             | Self::EnableFormat13
             | Self::EnableFormat14
+            | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
@@ -589,9 +611,9 @@ impl Command {
             Self::SettleAttempt { results, .. } => {
                 BASE_BYTES + results.iter().map(RulesetResult::estimated_size).sum::<usize>()
             }
-            Self::AppendSegments { segments, gone, .. } => {
-                let gone = gone.iter().map(|(_, files)| 16 + files.len() * 5);
-                BASE_BYTES + segments.len() * 80 + gone.sum::<usize>()
+            Self::AppendSegments { segments, gone, .. } => BASE_BYTES + estimated_append_size(segments, gone),
+            Self::AppendTracked { segments, gone, ended, .. } => {
+                BASE_BYTES + estimated_append_size(segments, gone) + ended.len() * 60
             }
             Self::SettleListing { result, .. } => BASE_BYTES + result.estimated_size(),
             Self::SettleIndex { result: IndexResult::Failed { reason }, .. } => BASE_BYTES + reason.len(),
@@ -611,6 +633,7 @@ impl Command {
             | Self::EnableRecovery
             | Self::EnableFormat13
             | Self::EnableFormat14
+            | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
             | Self::RaiseArchiveFormats { .. }
@@ -641,6 +664,10 @@ impl AttemptResult {
 
     fn has_bucket_reads(&self) -> bool {
         matches!(self, Self::Done(done) if !done.bucket_reads.is_empty())
+    }
+
+    fn has_comparison(&self) -> bool {
+        matches!(self, Self::Done(done) if done.comparison.is_some())
     }
 
     fn has_reused_files(&self) -> bool {
@@ -677,13 +704,23 @@ impl AttemptResult {
                 let level = if self.has_identities() { 20 } else { 0 };
                 let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
                 let reused = if self.has_reused_files() { 20 } else { 0 };
-                let files = done.excepted.len() * 20 + partly_scanned + reused;
+                let comparison = done.comparison.as_deref().map_or(0, estimated_comparison_size);
+                let files = done.excepted.len() * 20 + partly_scanned + reused + comparison;
                 let unchanged = if done.unchanged { 12 } else { 0 };
                 96 + index + reads + level + unchanged + files + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
     }
+}
+
+fn estimated_append_size(segments: &[SegmentDescriptor], gone: &[(SegmentOrdinal, Vec<FileOrdinal>)]) -> usize {
+    segments.len() * 80 + gone.iter().map(|(_, files)| 16 + files.len() * 5).sum::<usize>()
+}
+
+fn estimated_comparison_size(Comparison { steps, returned, unchanged, fates, rules }: &Comparison) -> usize {
+    let rules: usize = rules.iter().map(|(rule, namespace)| 8 + rule.len() + namespace.len()).sum();
+    80 + steps.len() * 104 + returned.len() * 18 + unchanged.len() * 2 + fates.len() * 22 + rules
 }
 
 /// Estimates the encoded size of a segment's archive records, in bytes.
@@ -779,6 +816,7 @@ pub struct RulesetResult {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly every result is `Done`")]
 pub enum AttemptResult {
     Done(ScanDone),
     /// A failure caused by the segment or the rules. It counts toward the attempt limit.
@@ -840,6 +878,9 @@ pub struct ScanDone {
     /// log format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity_level: Option<IdentityLevel>,
+    /// The relation of the findings to those of the files' earlier entries. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Box<Comparison>>,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -11,7 +11,8 @@ use types::{
 
 use crate::{
     Compaction, Discovery, HashIndex, IdentityLevels, IndexState, PendingWork, Predecessors, Verdicts,
-    compaction::Expiry, gone_times::GoneTimes, manifest_set::ManifestSet, paged::PagedMap, segment_list::SegmentList,
+    compaction::Expiry, gone_times::GoneTimes, lifecycle::EntryRecords, manifest_set::ManifestSet, paged::PagedMap,
+    segment_list::SegmentList,
 };
 
 /// A corpus: its segments and listing status.
@@ -68,6 +69,9 @@ pub struct Corpus {
     /// The verdicts of the files. Added in log format 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub verdicts: Verdicts,
+    /// The reasons why entries ended. Added in log format 14.
+    #[serde(default, skip_serializing_if = "EntryRecords::is_empty")]
+    pub(crate) entries: EntryRecords,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -125,6 +129,7 @@ impl Corpus {
             hash_index: HashIndex::default(),
             gone_times: GoneTimes::default(),
             verdicts: Verdicts::default(),
+            entries: EntryRecords::default(),
         }
     }
 
@@ -304,6 +309,7 @@ impl Corpus {
             self.hash_index.uncover(*ordinal);
             self.predecessors.forget(*ordinal);
             self.verdicts.forget(*ordinal);
+            self.entries.forget(*ordinal);
         }
     }
 }
@@ -376,6 +382,9 @@ impl Corpus {
         }
         if !self.predecessors.is_within(self) {
             return Err("its lost or shared manifests do not match its segments");
+        }
+        if !self.entries.is_within(self) {
+            return Err("its ended entries do not match its segments");
         }
         if !self.are_verdicts_valid() {
             return Err("its verdicts do not match its segments");

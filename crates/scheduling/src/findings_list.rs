@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use roaring::RoaringBitmap;
 use types::{CorpusId, Digest, RulesetId, SegmentOrdinal, Tenant};
 
-use crate::{FindingsObject, Ruleset, State, paged::PagedMap};
+use crate::{FindingsObject, Ruleset, State, lifecycle::EntryRecords, paged::PagedMap};
 
 /// Identifies the result of one ruleset for one segment.
 pub(crate) type ResultId = (CorpusId, SegmentOrdinal, RulesetId);
@@ -23,6 +23,8 @@ pub(crate) struct FindingsList {
 struct CorpusList {
     hunts: BTreeMap<RulesetId, Objects>,
     gone: PagedMap<SegmentOrdinal, RoaringBitmap>,
+    entries: EntryRecords,
+    carried: BTreeMap<RulesetId, PagedMap<SegmentOrdinal, RoaringBitmap>>,
     /// The earlier manifest of each segment whose manifest was replaced.
     replaced: Arc<BTreeMap<SegmentOrdinal, Digest>>,
 }
@@ -33,7 +35,9 @@ impl FindingsList {
             // A report's objects are added when it is first activated.
             let listed = state.coverage_of(id).filter(|(id, _)| !state.ruleset(*id).is_some_and(Ruleset::is_hidden));
             let hunts = listed.map(|(ruleset, it)| (ruleset, it.findings_map().clone())).collect();
-            (id, CorpusList { hunts, gone: corpus.gone_map().clone(), replaced: corpus.predecessors.shared.clone() })
+            let carried = state.coverage_of(id).map(|(ruleset, it)| (ruleset, it.ended.carried().clone())).collect();
+            let (gone, entries) = (corpus.gone_map().clone(), corpus.entries.clone());
+            (id, CorpusList { hunts, gone, entries, carried, replaced: corpus.predecessors.shared.clone() })
         });
         Self { corpora: corpora.collect() }
     }
@@ -44,7 +48,7 @@ impl FindingsList {
     }
 
     /// Returns the results whose findings object was added, replaced or removed since `earlier`, or whose segment has
-    /// other gone files or another manifest. The list is sorted.
+    /// other gone or carried files, other reasons or another manifest. The list is sorted.
     pub(crate) fn changes_since(&self, earlier: &Self) -> Vec<ResultId> {
         let (empty, mut changes) = (CorpusList::default(), Vec::new());
         for id in keys_of_both(&self.corpora, &earlier.corpora) {
@@ -59,7 +63,8 @@ impl FindingsList {
 
 impl CorpusList {
     fn visit_changes(&self, earlier: &Self, visit: &mut dyn FnMut(SegmentOrdinal, RulesetId)) {
-        let mut segments: Vec<_> = self.gone.differing(&earlier.gone).collect();
+        let mut segments: Vec<_> =
+            self.gone.differing(&earlier.gone).chain(self.entries.differing(&earlier.entries)).collect();
         if !Arc::ptr_eq(&self.replaced, &earlier.replaced) {
             let changed = self.replaced.iter().filter(|(segment, old)| earlier.replaced.get(*segment) != Some(*old));
             segments.extend(changed.map(|(segment, _)| *segment));
@@ -71,7 +76,10 @@ impl CorpusList {
             let listed =
                 |objects: &Objects, segment| objects.get(segment).map(|it| (it.version, it.lease, it.findings));
             let replaced = new.differing(old).filter(|segment| listed(new, *segment) != listed(old, *segment));
-            for segment in replaced.chain(segments.iter().copied().filter(|segment| new.get(*segment).is_some())) {
+            let carried = self.carried.get(&ruleset).zip(earlier.carried.get(&ruleset));
+            let carried = carried.into_iter().flat_map(|(new, old)| new.differing(old));
+            let changed = segments.iter().copied().chain(carried);
+            for segment in replaced.chain(changed.filter(|segment| new.get(*segment).is_some())) {
                 visit(segment, ruleset);
             }
         }

@@ -46,6 +46,7 @@ mod identities;
 mod index;
 pub mod invariants;
 mod lease;
+mod lifecycle;
 pub mod location;
 mod manifest_set;
 pub mod model;
@@ -121,6 +122,7 @@ pub use hash_index::{HASH_INDEX_FORMAT, HashIndex, HashIndexCommand, HashRun, In
 pub use identities::{IDENTITIES_FORMAT, IdentityLevels};
 pub use index::{IndexReport, IndexResult, IndexState};
 pub use lease::{Lease, Session};
+pub use lifecycle::{LIFECYCLE_FORMAT, LifecycleFlags};
 pub use pending_work::{PendingWork, PendingWorkCache};
 pub use planner::{
     ADVANCE_TIMEOUT_MS, Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets,

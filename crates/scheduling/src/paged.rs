@@ -62,6 +62,14 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
         Arc::make_mut(self.0.get_mut(&key.page())?).get_mut(&key)
     }
 
+    /// Returns a key's value, after inserting the default if it has none.
+    pub(crate) fn get_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        Arc::make_mut(self.0.entry(key.page()).or_default()).entry(key).or_default()
+    }
+
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         Arc::make_mut(self.0.entry(key.page()).or_default()).insert(key, value)
     }

@@ -73,7 +73,7 @@ pub struct ReportRules {
 
 impl Ruleset {
     /// Returns whether this is an active report whose next result for `segment` covers only files that existed at the
-    /// activation. The report has already shown those files, so they cause no alert.
+    /// activation. The matches that the report has already shown in those files cause no alert.
     pub(crate) fn has_shown(&self, coverage: &Coverage, segment: SegmentOrdinal) -> bool {
         let Some(since) = self.report.as_ref().and_then(|report| report.active_since) else { return false };
         // A full rescan forgets which files are new. Findings that it only repeats cause no alert anyway.

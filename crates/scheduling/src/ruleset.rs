@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{CorpusSelection, Digest, DisabledRules, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
 
-use crate::{Report, disabled::DisabledHistory};
+use crate::{Report, disabled::DisabledHistory, lifecycle::IdNamespaces};
 
 /// The log format that introduced the authors of ruleset versions.
 pub const AUTHORS_FORMAT: u32 = 12;
@@ -67,6 +67,9 @@ pub struct Ruleset {
     /// Set if the ruleset is a report. Added in log format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
+    /// The namespaces in the finding IDs of each rule. Added in log format 14.
+    #[serde(default, skip_serializing_if = "IdNamespaces::is_empty")]
+    pub(crate) namespaces: IdNamespaces,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +117,7 @@ impl Ruleset {
             priority: Priority::default(),
             disabled: DisabledHistory::default(),
             report: None,
+            namespaces: IdNamespaces::default(),
         }
     }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
+use types::{
+    DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp,
+    lifecycle::AlertPlan,
+};
 
 use super::{Cursor, TriageEntry};
 use crate::{FindingsObject, paged::PagedMap};
@@ -56,6 +59,9 @@ pub struct OutboxEntry {
     /// The only destination of a replayed entry. Other destinations skip the entry. `None` unless this is a replay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_for: Option<Name>,
+    /// The findings that do not simply alert under their own ID, if any. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Arc<AlertPlan>>,
 }
 
 impl OutboxEntry {
@@ -83,9 +89,16 @@ impl OutboxEntry {
         self.findings.map_or(0, |object| u64::from(object.findings)) + unscanned
     }
 
-    /// Returns the entry's relative size in memory. An entry without unscanned files has weight 1.
+    /// Returns the entry's relative size in memory. An entry without unscanned files or a plan has weight 1.
     pub(crate) fn weight(&self) -> u64 {
-        1 + ((self.unscanned.len() * 8 + self.corpus_url.len()) / BYTES_PER_WEIGHT) as u64
+        let plan = self.plan.as_ref().map_or(0, |plan| plan.due.len() * 144 + plan.unchanged.len() * 2);
+        1 + ((self.unscanned.len() * 8 + self.corpus_url.len() + plan) / BYTES_PER_WEIGHT) as u64
+    }
+
+    /// Returns every stored time.
+    pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
+        let due = self.plan.iter_mut().flat_map(|plan| Arc::make_mut(plan).due.iter_mut());
+        due.filter_map(|due| due.earlier_found.as_mut()).chain([&mut self.at])
     }
 }
 
@@ -141,7 +154,7 @@ pub struct Outbox {
 impl Outbox {
     /// Calls `visit` with the time of every entry.
     pub(crate) fn visit_times(&mut self, visit: &impl Fn(&mut Timestamp)) {
-        self.entries.values_mut().for_each(|entry| visit(&mut entry.at));
+        self.entries.values_mut().flat_map(OutboxEntry::times).for_each(visit);
         self.triage.values_mut().flat_map(|entry| Arc::make_mut(entry).times()).for_each(visit);
     }
 
@@ -222,6 +235,13 @@ impl Outbox {
             self.first += 1;
             self.weight -= weight;
         }
+    }
+
+    /// Returns whether storing the outbox requires [`LIFECYCLE_FORMAT`](crate::LIFECYCLE_FORMAT).
+    pub(crate) fn needs_lifecycle_format(&self) -> bool {
+        let mut changes = self.triage_entries().flat_map(|(_, entry)| &entry.changes);
+        self.entries().any(|entry| entry.plan.is_some())
+            || changes.any(|it| it.decision.is_exact || !it.alerts.is_empty())
     }
 
     /// Returns whether an outbox from another cell is consistent.

@@ -83,6 +83,7 @@ impl Coverage {
         current: RulesetVersion,
         corpus: &Corpus,
     ) {
+        self.ended.renumber(layout, merged);
         let Some(first) = layout.parts().next().map(|part| part.ordinal()) else { return };
         let Some(version) = self.done_version(first) else {
             if !self.is_fresh(first) {
@@ -217,6 +218,8 @@ impl Coverage {
             findings: _,
             unchanged: _,
             index_excluded: _,
+            // Endings outlive a rescan of their segment.
+            ended: _,
             // These fields hold no per-segment data.
             first_fresh: _,
             hunts: _,

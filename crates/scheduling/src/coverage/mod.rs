@@ -23,7 +23,10 @@ use types::{
     SegmentArchives, SegmentDescriptor, SegmentOrdinal, Timestamp,
 };
 
-use crate::{Attempts, BucketReads, Corpus, ReadPlan, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
+use crate::{
+    Attempts, BucketReads, Corpus, ReadPlan, Reasons, ScanDone, attempts::AttemptTable, lifecycle::Endings,
+    paged::PagedMap,
+};
 pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
@@ -108,6 +111,9 @@ pub struct Coverage {
     /// The segments whose latest result lacks the rules that its version withholds. Added in log format 13.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     lacking_rules: RoaringBitmap,
+    /// The ended entries that may have findings. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Endings::is_unused")]
+    pub(crate) ended: Endings,
 }
 
 /// Identifies the object that holds a segment's findings. The object's key includes the lease ID, so a worker that lost

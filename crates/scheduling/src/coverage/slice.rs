@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use types::{RulesetVersion, SegmentOrdinal};
 
 use super::{Coverage, Hunt};
-use crate::{Attempts, Corpus, paged::PagedMap};
+use crate::{Attempts, Corpus, lifecycle::Endings, paged::PagedMap};
 
 /// An iterator over pairs of a segment's old and new ordinals.
 pub(crate) trait Renumbering: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone {}
@@ -47,6 +47,7 @@ impl Coverage {
             archive_formats: self.archive_formats,
             outdated: copy_bits(&self.outdated, segments.clone()),
             lacking_rules: copy_bits(&self.lacking_rules, segments.clone()),
+            ended: Endings::default(),
         };
         for (segment, position) in segments {
             sliced.set_index_excluded(position, self.index_excluded_of(segment));

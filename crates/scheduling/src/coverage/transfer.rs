@@ -57,6 +57,9 @@ impl Coverage {
         if versions.any(|version| ruleset.version(version).is_none() || self.hunt(version).is_none()) {
             return Err("results refer to an unknown version");
         }
+        if !self.ended.is_valid(corpus) {
+            return Err("endings refer to unknown files");
+        }
         if !self.are_unchanged_valid() {
             return Err("unchanged findings have no earlier object");
         }

@@ -183,6 +183,7 @@ impl Model {
             .chain(self.shares.iter().filter(|(_, share)| **share != Default::default()).map(|(tenant, _)| tenant))
             .chain(self.prefixes.keys())
             .chain(self.triage.tenants.keys())
+            .chain(self.triage.chains.keys())
             .chain(self.triage.tokens.keys().map(|(tenant, _)| tenant))
             .chain(self.alerts.tenants.keys())
             .chain(self.policies.keys())

@@ -1,8 +1,8 @@
 //! Applies commands to the reference model.
 
 use types::{
-    CorpusId, CorpusKey, CorpusSpec, Exception, FileOrdinal, LeaseId, MAX_DATASETS, NodeId, RulesetId, RulesetKey,
-    RulesetVersion, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    CorpusId, CorpusKey, CorpusSpec, Exception, FileOrdinal, IdentityLevel, LeaseId, MAX_DATASETS, NodeId, RulesetId,
+    RulesetKey, RulesetVersion, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp, lifecycle::AlertPlan,
 };
 
 use super::{
@@ -52,6 +52,10 @@ impl Model {
             Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 | Command::EnableFormat14 => {
                 Ok(Vec::new())
             }
+            Command::EnableLifecycle => {
+                self.triage.has_lifecycle = true;
+                Ok(Vec::new())
+            }
             Command::AdvanceSegments(advance) => Ok(vec![self.advance_segments(&advance)]),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
@@ -81,7 +85,8 @@ impl Model {
             Command::EndSessions { sessions } => Ok(self.end_sessions(&sessions)),
             Command::GrantLeases { grants } => self.grant_leases(stamp, grants),
             Command::SettleAttempt { lease, results } => self.settle_attempt(lease, &results),
-            Command::AppendSegments { lease, segments, gone } => self.append_segments(lease, segments, gone),
+            Command::AppendSegments { lease, segments, gone }
+            | Command::AppendTracked { lease, segments, gone, .. } => self.append_segments(lease, segments, gone),
             Command::SettleListing { lease, result } => self.settle_listing(lease, result),
             Command::AllocateNode => {
                 self.nodes += 1;
@@ -567,6 +572,9 @@ impl Model {
         };
         self.leases.remove(&id);
         let mut events = vec![Event::LeaseEnded { lease: id, session: lease.session }];
+        let stored = &self.corpora[&corpus];
+        let level = IdentityLevel(stored.identities.get(&segment).copied().unwrap_or_default());
+        let skips_identities = level.contains(stored.spec.identity_level());
         for target in targets {
             let of_target = |result: &&RulesetResult| result.ruleset == target.ruleset && result.to == target.to;
             let outcomes: Vec<_> = results.iter().filter(of_target).map(|result| &result.outcome).collect();
@@ -578,10 +586,12 @@ impl Model {
                         self.fail(id, corpus, segment, target, reason, 0)
                     }
                     None => {
-                        self.queue_alerts((corpus, target.ruleset, segment), target.to, id, done);
+                        let key = (corpus, target.ruleset, segment);
+                        let plan = AlertPlan { skips_identities, ..self.apply_comparison(key, target.to, id, done) };
+                        self.queue_alerts(key, target.to, id, done, plan);
                         done.index.into_iter().for_each(|report| self.record_index(corpus, segment, report));
                         self.record_scanned_identities(corpus, segment, done);
-                        let mut row = ResultRow::new(target.to, id, done.clone());
+                        let mut row = ResultRow::new(target.to, id, ScanDone { comparison: None, ..done.clone() });
                         if let Some(kept) =
                             self.findings_object((corpus, target.ruleset, segment)).filter(|_| done.unchanged)
                         {
@@ -698,7 +708,7 @@ impl Model {
         let files = self.segments[&(corpus, segment)].files;
         let excepted = (0..files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
-        self.queue_alerts((corpus, target.ruleset, segment), target.to, lease, &done);
+        self.queue_alerts((corpus, target.ruleset, segment), target.to, lease, &done, AlertPlan::default());
         let mut row = ResultRow { is_abandoned: true, ..ResultRow::new(target.to, lease, done) };
         if let Some(kept) = self.findings_object((corpus, target.ruleset, segment)).filter(|_| self.is_recovery_enabled)
         {

@@ -148,6 +148,9 @@ impl Model {
             let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.removed_patterns);
             differences.compare_all("host pattern of removed corpus", triage.removed_patterns().iter(), rows);
         }
+        differences.compare("life cycle", &state.has_lifecycle(), &self.triage.has_lifecycle);
+        let chains = state.tenants().into_iter().filter_map(|tenant| Some((tenant, state.chains(tenant)?)));
+        differences.compare_all("chains", chains, self.triage.chains.iter());
         let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
         let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));
         differences.compare_all("token", state.tenants().into_iter().flat_map(of_tenant), rows);

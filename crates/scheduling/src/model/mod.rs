@@ -23,6 +23,7 @@ mod feeds;
 mod hunts;
 mod indexes;
 mod init;
+mod lifecycle;
 mod listings;
 mod merges;
 mod moves;

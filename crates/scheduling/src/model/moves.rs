@@ -144,6 +144,7 @@ impl Model {
         self.ended.extend(new.ended);
         self.prefixes.extend(new.prefixes);
         self.triage.tenants.extend(new.triage.tenants);
+        self.triage.chains.extend(new.triage.chains);
         self.triage.tokens.extend(new.triage.tokens);
         self.alerts.tenants.extend(new.alerts.tenants);
         self.alerts.history.extend(new.alerts.history);

@@ -1,8 +1,10 @@
 //! Implements the alert outbox in the reference model.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-use types::{CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion};
+use types::{
+    CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion, lifecycle::AlertPlan,
+};
 
 use super::{
     Model, SegmentKey,
@@ -17,7 +19,14 @@ use crate::{
 
 impl Model {
     /// Queues the alerts of a result that is about to be committed.
-    pub(super) fn queue_alerts(&mut self, key: SegmentKey, version: RulesetVersion, lease: LeaseId, done: &ScanDone) {
+    pub(super) fn queue_alerts(
+        &mut self,
+        key: SegmentKey,
+        version: RulesetVersion,
+        lease: LeaseId,
+        done: &ScanDone,
+        mut plan: AlertPlan,
+    ) {
         let (corpus, _, segment) = key;
         let tenant = self.corpora[&corpus].key.tenant.clone();
         if !self.alerts.tenants.contains_key(&tenant) || self.is_inactive_report(key.1) {
@@ -62,7 +71,12 @@ impl Model {
                     row.version < since || (row.lacks_rules && plan.is_some_and(|plan| plan.withheld_since <= since))
                 })
         });
-        if !specs.is_empty() && !was_shown && (findings.is_some() || !entry.unscanned.is_empty()) {
+        plan.skips_identities &= was_shown;
+        if findings.is_some() && plan != AlertPlan::default() {
+            entry.plan = Some(Arc::new(plan));
+        }
+        let is_dropped = was_shown && !self.triage.has_lifecycle;
+        if !specs.is_empty() && !is_dropped && (findings.is_some() || !entry.unscanned.is_empty()) {
             let is_arrival = live && !self.corpora[&corpus].discovery.first_listed.contains(&segment);
             // Disabled rules and the live lane have the same log format.
             let lane = if is_arrival && self.skips_disabled_rules { Lane::Live } else { Lane::Retroactive };
@@ -112,7 +126,11 @@ impl Model {
         let has_started = row.replay_from.is_none_or(|first| (row.cursor.sequence, row.cursor.offset) > (first, 0));
         let is_replayed = row.spec.triage && row.spec.format != types::AlertFormat::Slack;
         let changes = self.triage.tenants.get(&key.tenant).filter(|_| is_replayed).map(TriageRows::current_changes);
-        let triage = TriageEntry::replay(changes.unwrap_or_default(), self.now, &key.name);
+        let mut changes = changes.unwrap_or_default();
+        if let Some(chains) = self.triage.chains.get(&key.tenant) {
+            chains.address(&mut changes, &BTreeSet::new());
+        }
+        let triage = TriageEntry::replay(changes, self.now, &key.name);
         if has_started && entries.len() + triage.len() > 0 {
             let rows =
                 &mut self.alerts.tenants.entry(key.tenant.clone()).or_default().lanes[Lane::Retroactive as usize];
@@ -153,6 +171,7 @@ impl Model {
             corpus_url: String::new(),
             live: false,
             replay_for: None,
+            plan: None,
         }
     }
 

@@ -21,6 +21,7 @@ impl Model {
             }
         }
         self.access.rewind(to);
+        self.triage.chains.values_mut().for_each(|chains| chains.rewind(to));
         for at in self.times().into_iter().filter(|at| **at > to) {
             *at = to;
         }
@@ -61,7 +62,7 @@ impl Model {
         }
         for rows in self.alerts.tenants.values_mut() {
             for lane in &mut rows.lanes {
-                times.extend(lane.entries.iter_mut().map(|entry| &mut entry.at));
+                times.extend(lane.entries.iter_mut().flat_map(crate::OutboxEntry::times));
                 times.extend(lane.triage.values_mut().flat_map(crate::TriageEntry::times));
             }
             for row in rows.destinations.values_mut() {

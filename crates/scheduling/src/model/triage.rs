@@ -10,8 +10,9 @@ use types::{Digest, HostPattern, Name, Tenant, Timestamp};
 
 use super::{Model, commands::malformed};
 use crate::{
-    Decision, Event, Pin, PinFindings, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageChange,
-    TriageEntry, TriageState, UpdateTriage,
+    Decision, Event, Pin, PinFindings, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, Triage,
+    TriageChange, TriageEntry, TriageState, UpdateTriage,
+    lifecycle::Chains,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{
         MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS,
@@ -27,6 +28,8 @@ pub(super) struct TriageTables {
     /// Whether a command of log format 9 has been applied.
     pub(super) is_enabled: bool,
     pub(super) tenants: BTreeMap<Tenant, TriageRows>,
+    pub(super) has_lifecycle: bool,
+    pub(super) chains: BTreeMap<Tenant, Chains>,
     pub(super) tokens: BTreeMap<(Tenant, Digest), Token>,
 }
 
@@ -47,36 +50,44 @@ pub(super) struct TriageRows {
 
 impl TriageTables {
     pub(super) fn from_state(state: &State) -> Self {
-        let mut tables = Self { is_enabled: state.format() >= TRIAGE_FORMAT, ..Self::default() };
+        let mut tables = Self {
+            is_enabled: state.format() >= TRIAGE_FORMAT,
+            has_lifecycle: state.has_lifecycle(),
+            ..Self::default()
+        };
         for tenant in state.tenants() {
             tables.tokens.extend(state.tokens(tenant).map(|(digest, it)| ((tenant.clone(), *digest), it.clone())));
-            let Some(triage) = state.triage(tenant) else { continue };
-            let mut shared = BTreeMap::new();
-            let findings = triage.rows().map(|(finding, revision, decision)| {
-                (finding, (revision, Arc::clone(shared.entry(revision).or_insert_with(|| Arc::new(decision.clone())))))
-            });
-            let (started_at, revision, purged_at) = (triage.started_at(), triage.revision(), triage.oldest_revision());
-            let mut rows =
-                TriageRows { started_at, revision, purged_at, findings: findings.collect(), ..TriageRows::default() };
-            rows.removed_patterns.clone_from(triage.removed_patterns());
-            for (pin, findings) in triage.pins() {
-                rows.pins.extend(findings.iter().map(|finding| (*finding, pin.clone())));
-            }
-            for (key, decision) in triage.history_rows() {
-                rows.history.insert(key, Arc::clone(shared.entry(key.1).or_insert_with(|| Arc::new(decision.clone()))));
-            }
-            tables.tenants.insert(tenant.clone(), rows);
+            tables.tenants.extend(state.triage(tenant).map(|triage| (tenant.clone(), TriageRows::of(triage))));
+            tables.chains.extend(state.chains(tenant).map(|chains| (tenant.clone(), chains.clone())));
         }
         tables
     }
 
     pub(super) fn remove_tenant(&mut self, tenant: &Tenant) {
         self.tenants.remove(tenant);
+        self.chains.remove(tenant);
         self.tokens.retain(|(owner, _), _| owner != tenant);
     }
 }
 
 impl TriageRows {
+    pub(super) fn of(triage: &Triage) -> Self {
+        let mut shared = BTreeMap::new();
+        let findings = triage.rows().map(|(finding, revision, decision)| {
+            (finding, (revision, Arc::clone(shared.entry(revision).or_insert_with(|| Arc::new(decision.clone())))))
+        });
+        let (started_at, revision, purged_at) = (triage.started_at(), triage.revision(), triage.oldest_revision());
+        let mut rows = Self { started_at, revision, purged_at, findings: findings.collect(), ..Self::default() };
+        rows.removed_patterns.clone_from(triage.removed_patterns());
+        for (pin, findings) in triage.pins() {
+            rows.pins.extend(findings.iter().map(|finding| (*finding, pin.clone())));
+        }
+        for (key, decision) in triage.history_rows() {
+            rows.history.insert(key, Arc::clone(shared.entry(key.1).or_insert_with(|| Arc::new(decision.clone()))));
+        }
+        rows
+    }
+
     pub(super) fn header(&self) -> (Timestamp, u64, u64) {
         (self.started_at, self.revision, self.purged_at)
     }
@@ -88,7 +99,7 @@ impl TriageRows {
         let changes = rows.chunk_by(|(_, a), (_, b)| a.0 == b.0).map(|group| {
             let (revision, decision) = group[0].1;
             let findings = group.iter().map(|(finding, _)| **finding).collect();
-            TriageChange { revision: *revision, decision: Decision::clone(decision), findings }
+            TriageChange { revision: *revision, decision: Decision::clone(decision), findings, alerts: Vec::new() }
         });
         changes.collect()
     }
@@ -179,18 +190,26 @@ impl Model {
         Ok(Vec::new())
     }
 
-    fn change_triage(&mut self, command: UpdateTriage, keeps_history: bool) -> Result<Vec<Event>> {
+    fn change_triage(&mut self, mut command: UpdateTriage, keeps_history: bool) -> Result<Vec<Event>> {
+        let (chains, rows) = (self.triage.chains.get(&command.tenant), self.triage.tenants.get(&command.tenant));
+        let state_of = |id: u128| Some(rows?.findings.get(&id)?.1.state);
+        let silent = chains.map(|it| it.retarget(&mut command, &state_of)).unwrap_or_default();
         let UpdateTriage { tenant, findings, state, note, assignee, forget, user } = command;
         let empty = TriageRows { started_at: self.now, ..TriageRows::default() };
         let mut rows = self.triage.tenants.get(&tenant).cloned().unwrap_or(empty);
-        let untriaged = (String::new(), TriageState::New, String::new());
+        let untriaged = (String::new(), TriageState::New, String::new(), self.triage.has_lifecycle);
         let alerts = self.alerts.tenants.get(&tenant);
         let is_reported = !forget && alerts.is_some_and(|it| it.destinations.values().any(|row| row.spec.triage));
         let (mut changes, mut reported) = (BTreeSet::new(), Vec::new());
-        for finding in findings {
-            let old = rows.findings.get(&finding).map(|(_, it)| (it.note.clone(), it.state, it.assignee.clone()));
+        for &finding in &findings {
+            let old = rows
+                .findings
+                .get(&finding)
+                .map(|(_, it)| (it.note.clone(), it.state, it.assignee.clone(), it.is_exact));
             let kept = old.clone().filter(|_| !forget).unwrap_or_else(|| untriaged.clone());
-            let new = (note.clone().unwrap_or(kept.0), state.unwrap_or(kept.1), assignee.clone().unwrap_or(kept.2));
+            let is_exact = if state.is_some() { self.triage.has_lifecycle } else { kept.3 };
+            let new =
+                (note.clone().unwrap_or(kept.0), state.unwrap_or(kept.1), assignee.clone().unwrap_or(kept.2), is_exact);
             let is_repeat = old.as_ref() == Some(&new) && rows.findings[&finding].1.user == user;
             if (old.is_some() || new != untriaged) && !(is_reported && is_repeat) {
                 changes.insert((new, finding));
@@ -201,12 +220,17 @@ impl Model {
         }
         for group in Vec::from_iter(changes).chunk_by(|(first, _), (second, _)| first == second) {
             rows.revision += 1;
-            let (note, state, assignee) = group[0].0.clone();
-            let decision = Arc::new(Decision { state, note, user: user.clone(), at: self.now, assignee });
+            let (note, state, assignee, is_exact) = group[0].0.clone();
+            let decision = Arc::new(Decision { state, note, user: user.clone(), at: self.now, assignee, is_exact });
             group.iter().for_each(|(_, finding)| rows.replace(*finding, &decision, keeps_history && !forget));
             if is_reported {
                 let findings = group.iter().map(|(_, finding)| *finding).collect();
-                reported.push(TriageChange { revision: rows.revision, decision: Decision::clone(&decision), findings });
+                reported.push(TriageChange {
+                    revision: rows.revision,
+                    decision: Decision::clone(&decision),
+                    findings,
+                    alerts: Vec::new(),
+                });
             }
         }
         rows.evict_history();
@@ -217,6 +241,12 @@ impl Model {
         }
         if rows.is_too_large() {
             return Err(Rejection::TriageFull);
+        }
+        if let Some(chains) = self.triage.chains.get_mut(&tenant) {
+            chains.address(&mut reported, &silent);
+            if forget {
+                chains.forget(&findings);
+            }
         }
         if let Some(alerts) = self.alerts.tenants.get_mut(&tenant).filter(|_| !reported.is_empty()) {
             alerts.queue_triage(TriageEntry { at: self.now, changes: reported, replay_for: None });

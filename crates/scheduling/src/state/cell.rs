@@ -52,6 +52,7 @@ impl State {
             .chain(self.shares.keys())
             .chain(self.prefixes.allowed.keys())
             .chain(self.triage.keys())
+            .chain(self.chains.keys())
             .chain(self.tokens.keys())
             .chain(self.alerts.keys())
             .chain(self.feeds.keys())

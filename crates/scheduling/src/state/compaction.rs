@@ -131,6 +131,7 @@ impl State {
             return Err("the merged manifest is already in the corpus");
         }
         corpus.copy_gone(layout, merged);
+        corpus.copy_entry_records(layout, merged);
         corpus.copy_verdicts(layout, merged);
         if sources.iter().all(|source| corpus.discovery.is_first_listed(*source)) {
             Arc::make_mut(&mut corpus.discovery.first_listed).insert(merged.0);

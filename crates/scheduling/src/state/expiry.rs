@@ -47,6 +47,7 @@ impl State {
     pub(super) fn drop_segments(&mut self, id: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
         self.update_coverage(id, |_, current, coverage, corpus| {
             coverage.drop_segments(segments, current, corpus);
+            segments.iter().for_each(|segment| coverage.ended.forget(*segment));
             coverage.record_expired(files, bytes, current);
         });
         if let Some(corpus) = self.corpus_mut(id) {

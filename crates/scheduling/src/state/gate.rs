@@ -119,6 +119,7 @@ impl State {
             Command::SettleAttempt { .. }
             | Command::SettleCompact { .. }
             | Command::AppendSegments { .. }
+            | Command::AppendTracked { .. }
             | Command::SettleListing { .. }
             | Command::SettleIndex { .. }
             | Command::EndSessions { .. } => None,
@@ -135,6 +136,7 @@ impl State {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
+            | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Cell(
                 CellCommand::JoinSite { .. }

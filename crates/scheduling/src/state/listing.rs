@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp};
+use types::{
+    CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp,
+    lifecycle::Ended,
+};
 
 use super::{State, malformed, truncate_error};
 use crate::{Corpus, Event, HOSTS_FORMAT, LIVE_LANE_FORMAT, ListingResult, Rejection, Work};
@@ -19,6 +22,7 @@ impl State {
         lease: LeaseId,
         segments: Vec<SegmentDescriptor>,
         gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+        ended: Option<Vec<Ended>>,
         events: &mut Vec<Event>,
     ) -> Result<(), Rejection> {
         let id = self.listed_corpus(lease)?;
@@ -42,6 +46,9 @@ impl State {
         }
         for (segment, _) in gone {
             self.confirm_gone(id, segment);
+        }
+        if let Some(ended) = ended {
+            self.end_entries(id, first, ended);
         }
         if count > 0 {
             self.update_progress(id);

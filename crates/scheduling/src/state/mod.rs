@@ -18,6 +18,7 @@ mod grant;
 mod hash_index;
 mod identities;
 mod index;
+mod lifecycle;
 mod listing;
 mod missing;
 mod moves;
@@ -52,8 +53,8 @@ use types::{
 
 use crate::{
     Alerts, AuditArchive, Command, Corpus, Coverage, DISABLED_RULES_FORMAT, Event, Lease, Ledger, Priority, Rejection,
-    Ruleset, RulesetState, Session, Share, Stamp, Triage, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES,
-    ruleset::Push, token::Tokens, triage::check_user,
+    Ruleset, RulesetState, Session, Share, Stamp, Triage, audit::AuditLog, feed::Feeds, lifecycle::Chains,
+    location::MAX_URL_BYTES, ruleset::Push, token::Tokens, triage::check_user,
 };
 pub(crate) use cell::conflict;
 pub use hash_index::MissingHashCauses;
@@ -129,6 +130,12 @@ pub struct State {
     policies: BTreeMap<Tenant, Arc<FindingPolicy>>,
     #[serde(default, skip_serializing_if = "Ledger::is_default")]
     access: Arc<Ledger>,
+    /// Whether findings are tracked across the versions of their files. Added in log format 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_lifecycle: bool,
+    /// The chains of each tenant whose scans have reported a step. Added in log format 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    chains: BTreeMap<Tenant, Arc<Chains>>,
 }
 
 impl State {
@@ -170,7 +177,7 @@ impl State {
             Command::Approvals(command) => self.apply_approval(command, &mut events),
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetTriage(command) => self.set_triage(command),
-            Command::UpdateTriage(command) => self.update_triage(&command),
+            Command::UpdateTriage(command) => self.update_triage(command),
             Command::PinFindings(command) => self.pin_findings(&command),
             Command::Policy(command) => self.apply_policy(&command, &mut events),
             Command::SkipDisabledRules { key } => {
@@ -197,6 +204,10 @@ impl State {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14 => Ok(()),
+            Command::EnableLifecycle => {
+                self.has_lifecycle = true;
+                Ok(())
+            }
             Command::AdvanceSegments(advance) => {
                 self.advance_segments(&advance, &mut events);
                 Ok(())
@@ -209,7 +220,10 @@ impl State {
             }
             Command::SettleAttempt { lease, results } => self.settle_attempt(lease, None, results, &mut events),
             Command::AppendSegments { lease, segments, gone } => {
-                self.append_segments(lease, segments, gone, &mut events)
+                self.append_segments(lease, segments, gone, None, &mut events)
+            }
+            Command::AppendTracked { lease, segments, gone, ended } => {
+                self.append_segments(lease, segments, gone, Some(ended), &mut events)
             }
             Command::SettleListing { lease, result } => self.settle_listing(lease, result, &mut events),
             Command::AllocateNode => self.allocate_node(&mut events),

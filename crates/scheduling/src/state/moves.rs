@@ -7,8 +7,8 @@ use types::{Digest, Tenant, Timestamp};
 use super::{State, cell::conflict, malformed};
 use crate::{
     ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
-    LARGE_MOVES_FORMAT, MAX_CHUNK_BYTES, MoveStep, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT, Staging, Stamp,
-    StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy,
+    LARGE_MOVES_FORMAT, LIFECYCLE_FORMAT, MAX_CHUNK_BYTES, MoveStep, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT,
+    Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy,
     transfer::StagingLimits,
 };
 
@@ -33,13 +33,14 @@ impl State {
     /// Returns a command that enables the log format required to import `tenant`, or `None` if no command is needed.
     /// The command must be committed before the move's `Prepare` step.
     pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
-        match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
+        let is_missing = |format: &u32| *format > self.format || (*format == LIFECYCLE_FORMAT && !self.has_lifecycle);
+        match self.staging(tenant)?.format().filter(is_missing)? {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
             ALERTS_FORMAT => Some(Command::EnableAlerts),
             SCALE_FORMAT => Some(Command::EnableScale),
             RECOVERY_FORMAT => Some(Command::EnableRecovery),
             13 => Some(Command::EnableFormat13),
-            14 => Some(Command::EnableFormat14),
+            LIFECYCLE_FORMAT => Some(Command::EnableLifecycle),
             _ => None,
         }
     }
@@ -94,6 +95,7 @@ impl State {
                 let rows =
                     corpora.map(|(id, corpus)| corpus.segment_count() as usize * (1 + self.coverage_of(id).count()));
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64
+                    + self.chains.get(tenant).map_or(0, |it| it.estimated_size()) as u64
                     + self.policy(tenant).map_or(0, |it| policy::estimated_size(it)) as u64;
                 let queued = self.alerts(tenant).map_or(0, crate::Alerts::weight);
                 FREEZE_TIMEOUT_MS

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use roaring::RoaringBitmap;
 use types::{
     CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, Name, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
-    Timestamp,
+    Timestamp, lifecycle::AlertPlan,
 };
 
 use super::State;
@@ -33,6 +33,7 @@ impl State {
         segment: SegmentOrdinal,
         target: Target,
         done: &ScanDone,
+        plan: AlertPlan,
     ) {
         let Some(hunt) = self.alerted_hunt(corpus, target.ruleset) else { return };
         let history = hunt.alerts.history(&hunt.key, segment).cloned().unwrap_or_default();
@@ -43,10 +44,12 @@ impl State {
         let live = hunt.coverage.is_fresh(segment);
         let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
-        let entry = hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, ..it });
-        let entry = entry.filter(|entry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec)));
+        let plan = (findings.is_some() && plan != AlertPlan::default()).then(|| Arc::new(plan));
         let entry =
-            entry.filter(|_| !self.ruleset(target.ruleset).is_some_and(|it| it.has_shown(hunt.coverage, segment)));
+            hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, plan, ..it });
+        let entry = entry.filter(|entry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec)));
+        // Members of older releases drop the whole entry.
+        let entry = entry.filter(|_| self.has_lifecycle || !self.has_shown(corpus, target.ruleset, segment));
 
         let existing = done.excepted.iter().filter(|(file, _)| !hunt.corpus.is_gone(segment, *file));
         let excepted: RoaringBitmap = existing.map(|(file, _)| file.0).collect();
@@ -61,6 +64,12 @@ impl State {
         if let Some(entry) = entry {
             alerts.append(lane, entry);
         }
+    }
+
+    /// Returns whether a report [has shown](crate::Ruleset::has_shown) a segment's files.
+    pub(super) fn has_shown(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
+        let hunt = self.ruleset(ruleset).zip(self.coverage(corpus, ruleset));
+        hunt.is_some_and(|(ruleset, coverage)| ruleset.has_shown(coverage, segment))
     }
 
     /// Saves a hunt's exceptions in its alert history, so that they are not reported twice. Call this before a full
@@ -168,6 +177,7 @@ impl AlertedHunt<'_> {
             unscanned,
             live: false,
             replay_for: None,
+            plan: None,
         })
     }
 

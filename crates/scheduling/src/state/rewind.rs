@@ -24,6 +24,7 @@ impl State {
         self.coverage.values_mut().for_each(|coverage| Arc::make_mut(coverage).visit_times(&clamp));
         self.alerts.values_mut().for_each(|alerts| Arc::make_mut(alerts).visit_times(&clamp));
         self.triage.values_mut().for_each(|triage| Arc::make_mut(triage).rewind(to));
+        self.chains.values_mut().for_each(|chains| Arc::make_mut(chains).rewind(to));
         Arc::make_mut(&mut self.access).rewind(to);
         for ruleset in self.rulesets.values_mut().map(Arc::make_mut) {
             ruleset.versions.iter_mut().for_each(|version| clamp(&mut version.put_at));

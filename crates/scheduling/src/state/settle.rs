@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal};
+use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal, lifecycle::AlertPlan};
 
 use super::{FAILED_ATTEMPTS_LIMIT, State, archives, truncate_error};
 use crate::{
@@ -35,6 +35,9 @@ impl State {
         let mut outcomes = results.iter().map(|result| &result.outcome).chain(default_result);
         let is_done = outcomes.any(|outcome| matches!(outcome, AttemptResult::Done(_)));
         let causes = self.indexed_causes(corpus, segment).filter(|_| is_done);
+        // The first target may record identities, which no earlier look-up could use.
+        let was_identified =
+            self.corpus(corpus).is_some_and(|it| it.identities.level_of(segment).contains(it.spec.identity_level()));
         events.reserve(targets.len());
         results.sort_by_key(|result| (result.ruleset, result.to));
         for target in targets {
@@ -43,10 +46,12 @@ impl State {
             let mut matching = results[first..].iter().take_while(|result| (result.ruleset, result.to) == wanted);
             match (matching.next().map(|result| &result.outcome).or(default_result), matching.next()) {
                 (None, _) => {} // returned unscanned: pending again, and not a failure
-                (Some(outcome), None) => self.settle_target(id, corpus, segment, target, outcome, events),
+                (Some(outcome), None) => {
+                    self.settle_target(id, corpus, segment, target, outcome, was_identified, events)
+                }
                 (Some(_), Some(_)) => {
                     let outcome = AttemptResult::Failed { reason: "the worker settled one ruleset twice".to_owned() };
-                    self.settle_target(id, corpus, segment, target, &outcome, events);
+                    self.settle_target(id, corpus, segment, target, &outcome, was_identified, events);
                 }
             }
         }
@@ -54,6 +59,7 @@ impl State {
         Ok(())
     }
 
+    #[expect(clippy::too_many_arguments, reason = "they identify one attempt")]
     fn settle_target(
         &mut self,
         lease: LeaseId,
@@ -61,6 +67,7 @@ impl State {
         segment: SegmentOrdinal,
         target: Target,
         outcome: &AttemptResult,
+        was_identified: bool,
         events: &mut Vec<Event>,
     ) {
         match outcome {
@@ -75,6 +82,9 @@ impl State {
                         self.fail(lease, corpus, segment, target, archives::WRONG_SETTING, false, events);
                     }
                     Ok(()) => {
+                        let mut plan = self.apply_comparison(lease, corpus, segment, target, done);
+                        plan.skips_identities = was_identified && self.has_shown(corpus, target.ruleset, segment);
+                        self.queue_alerts(lease, corpus, segment, target, done, plan);
                         self.record_scanned_identities(corpus, segment, done);
                         self.finish(lease, corpus, segment, target, done, events);
                     }
@@ -100,7 +110,6 @@ impl State {
         done: &ScanDone,
         events: &mut Vec<Event>,
     ) {
-        self.queue_alerts(lease, corpus_id, segment, target, done);
         if let Some(report) = done.index {
             self.record_index(corpus_id, segment, report);
         }
@@ -171,6 +180,7 @@ impl State {
         let attempts = self.coverage(corpus, target.ruleset).map(|coverage| coverage.attempts_of(segment));
         let earlier = self.coverage(corpus, target.ruleset).and_then(|coverage| coverage.versioned_findings(segment));
         let earlier = earlier.filter(|_| self.format() >= RECOVERY_FORMAT);
+        self.queue_alerts(lease, corpus, segment, target, &done, AlertPlan::default());
         self.finish(lease, corpus, segment, target, &done, events);
         if let (Some(coverage), Some(attempts)) = (self.coverage_mut(corpus, target.ruleset), attempts) {
             coverage.record_abandoned(segment, abandon_reason(&attempts));

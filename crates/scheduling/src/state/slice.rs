@@ -7,7 +7,9 @@ use roaring::RoaringBitmap;
 use types::{CorpusId, SegmentOrdinal};
 
 use super::State;
-use crate::{Compaction, Corpus, Discovery, IndexReport, Work, model::Slice, predecessors::Successors};
+use crate::{
+    Compaction, Corpus, Discovery, IndexReport, Work, lifecycle::IdNamespaces, model::Slice, predecessors::Successors,
+};
 
 impl State {
     /// Returns a valid copy of the state that has only the segments in `slice`.
@@ -42,6 +44,9 @@ impl State {
         }
         for session in sliced.sessions.values_mut() {
             session.leases.retain(|lease| sliced.leases.contains_key(lease) || !self.leases.contains_key(lease));
+        }
+        for ruleset in sliced.rulesets.values_mut().filter(|it| !it.namespaces.is_empty()) {
+            Arc::make_mut(ruleset).namespaces = IdNamespaces::default(); // they come from the results of all slices
         }
         for alerts in sliced.alerts.values_mut() {
             *alerts = Arc::new(alerts.without_deliveries()); // an outbox orders the results of all slices

@@ -32,6 +32,7 @@ impl State {
             alerts,
             feeds,
             policies,
+            chains,
             // Derived from the fields above.
             corpus_ids: _,
             ruleset_ids: _,
@@ -47,6 +48,7 @@ impl State {
             audit_archive: _,
             cell: _,
             access: _,
+            has_lifecycle: _,
         } = self;
         let export_corpus = |(id, corpus): (&CorpusId, &Arc<Corpus>)| {
             let hunts = coverage.range((*id, RulesetId(0))..=(*id, RulesetId(u32::MAX))).map(|(key, coverage)| {
@@ -72,6 +74,7 @@ impl State {
             alerts: alerts.get(tenant).cloned(),
             feeds: feeds.get(tenant).cloned(),
             policy: policies.get(tenant).cloned(),
+            chains: chains.get(tenant).cloned(),
         };
         TenantState(Contents { format: contents.required_format(), ..contents })
     }
@@ -110,8 +113,10 @@ impl State {
             alerts,
             feeds,
             policy,
+            chains,
         } = copy;
         self.triage.extend(triage.clone().map(|triage| (tenant.clone(), triage)));
+        self.chains.extend(chains.clone().map(|chains| (tenant.clone(), chains)));
         self.tokens.extend(tokens.clone().map(|tokens| (tenant.clone(), tokens)));
         self.alerts.extend(alerts.clone().map(|alerts| (tenant.clone(), alerts)));
         self.feeds.extend(feeds.clone().map(|feeds| (tenant.clone(), feeds)));
@@ -170,6 +175,7 @@ impl State {
             alerts,
             feeds,
             policies,
+            chains,
             // Owned by the cluster.
             now: _,
             last_node: _,
@@ -180,6 +186,7 @@ impl State {
             audit_archive: _,
             cell: _,
             access: _,
+            has_lifecycle: _,
         } = self;
         for (id, corpus) in corpora.extract_if(.., |_, corpus| corpus.key.tenant == *tenant) {
             corpus_ids.remove(&corpus.key);
@@ -202,5 +209,6 @@ impl State {
         alerts.remove(tenant);
         feeds.remove(tenant);
         policies.remove(tenant);
+        chains.remove(tenant);
     }
 }

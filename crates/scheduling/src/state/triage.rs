@@ -58,23 +58,31 @@ impl State {
     pub(super) fn set_triage(&mut self, command: SetTriage) -> Result<(), Rejection> {
         command.check().map_err(malformed)?;
         // Members of older releases apply this command too, and they keep no history.
-        self.change_triage(&command.into(), self.format >= ASSIGNEES_FORMAT)
+        self.change_triage(command.into(), self.format >= ASSIGNEES_FORMAT)
     }
 
-    pub(super) fn update_triage(&mut self, command: &UpdateTriage) -> Result<(), Rejection> {
+    pub(super) fn update_triage(&mut self, command: UpdateTriage) -> Result<(), Rejection> {
         command.check().map_err(malformed)?;
         self.change_triage(command, true)
     }
 
-    fn change_triage(&mut self, command: &UpdateTriage, keeps_history: bool) -> Result<(), Rejection> {
+    fn change_triage(&mut self, mut command: UpdateTriage, keeps_history: bool) -> Result<(), Rejection> {
+        let (chains, triage) = (self.chains(&command.tenant), self.triage(&command.tenant));
+        let silent = chains.map(|it| it.retarget(&mut command, &|id| Some(triage?.get(id)?.state))).unwrap_or_default();
         // Pruning forgets the triage of findings that no longer exist. As an event, that would reopen their tickets.
         let alerts = self.alerts.get_mut(&command.tenant).filter(|alerts| alerts.wants_triage() && !command.forget);
         let triage = self.triage.entry(command.tenant.clone()).or_insert_with(|| Arc::new(Triage::new(self.now)));
-        let result = Arc::make_mut(triage).set(command, self.now, keeps_history, alerts.is_some());
+        let result = Arc::make_mut(triage).set(&command, self.now, keeps_history, alerts.is_some(), self.has_lifecycle);
         if triage.revision() == 0 {
             self.triage.remove(&command.tenant);
         }
-        let changes = result?;
+        let mut changes = result?;
+        if let Some(chains) = self.chains.get_mut(&command.tenant) {
+            chains.address(&mut changes, &silent);
+            if command.forget {
+                Arc::make_mut(chains).forget(&command.findings);
+            }
+        }
         if let Some(alerts) = alerts.filter(|_| !changes.is_empty()) {
             Arc::make_mut(alerts).append_triage(TriageEntry { at: self.now, changes, replay_for: None });
         }
@@ -86,6 +94,10 @@ impl State {
     pub(super) fn replay_triage(&self, key: &DestinationKey) -> Vec<TriageEntry> {
         let is_wanted = self.destination(key).is_some_and(|it| it.spec.triage && it.spec.format != AlertFormat::Slack);
         let changes = self.triage(&key.tenant).filter(|_| is_wanted).map(Triage::current_changes);
-        TriageEntry::replay(changes.unwrap_or_default(), self.now, &key.name)
+        let mut changes = changes.unwrap_or_default();
+        if let Some(chains) = self.chains(&key.tenant) {
+            chains.address(&mut changes, &BTreeSet::new());
+        }
+        TriageEntry::replay(changes, self.now, &key.name)
     }
 }

@@ -17,8 +17,9 @@ use types::{Digest, Engine, FindingPolicy, Name, Tenant, Timestamp};
 use crate::{
     ALERTS_FORMAT, ASSIGNEES_FORMAT, AUTHORS_FORMAT, Alerts, Approval, BUCKET_READS_FORMAT, CELLS_FORMAT, Clearance,
     Corpus, Coverage, DELIVERY_FORMAT, FORMATS_RESCAN_FORMAT, HELD_REVIEW_FORMAT, HeldReview, HuntView,
-    IDENTITIES_FORMAT, INGEST_FORMAT, PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT, Pin,
-    Ruleset, SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, YARA_X_FORMAT, feed::Feeds, token::Tokens,
+    IDENTITIES_FORMAT, INGEST_FORMAT, Lane, PARTLY_SCANNED_FORMAT, PINS_FORMAT, POLICY_FORMAT, PREDECESSORS_FORMAT,
+    Pin, Ruleset, SCALE_FORMAT, Share, State, TRIAGE_FORMAT, Triage, YARA_X_FORMAT, feed::Feeds, lifecycle::Chains,
+    token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -65,6 +66,9 @@ pub(crate) struct Contents {
     /// The tenant's suppressions and rule overrides. Added in log format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) policy: Option<Arc<FindingPolicy>>,
+    /// The chains of the tenant's findings. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) chains: Option<Arc<Chains>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -158,7 +162,9 @@ impl Contents {
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if hunts.clone().any(|hunt| hunt.coverage.has_reused_files()) {
+        if self.uses_lifecycle() {
+            crate::LIFECYCLE_FORMAT
+        } else if hunts.clone().any(|hunt| hunt.coverage.has_reused_files()) {
             crate::REUSED_FILES_FORMAT
         } else if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
             crate::REPORTS_FORMAT
@@ -232,6 +238,16 @@ impl Contents {
 
     fn reviews(&self) -> impl Iterator<Item = &HeldReview> {
         self.feeds.iter().flat_map(|feeds| feeds.values()).filter_map(|feed| feed.review())
+    }
+
+    fn uses_lifecycle(&self) -> bool {
+        let has_endings = |corpus: &TenantCorpus| corpus.hunts.values().any(|hunt| !hunt.coverage.ended.is_unused());
+        let is_queued = |alerts: &Alerts| Lane::ALL.into_iter().any(|it| alerts.outbox_of(it).needs_lifecycle_format());
+        self.chains.is_some()
+            || self.corpora.iter().any(|it| !it.corpus.entries.is_empty() || has_endings(it))
+            || self.rulesets.iter().any(|ruleset| !ruleset.namespaces.is_empty())
+            || self.triage.as_deref().is_some_and(Triage::needs_lifecycle_format)
+            || self.alerts.as_deref().is_some_and(is_queued)
     }
 
     fn uses_read_budgets(&self) -> bool {

@@ -63,8 +63,10 @@ impl History {
         self.findings.len() * 19 + self.entries * 5 + self.decisions.len() * 80 + self.text_bytes
     }
 
-    /// Adds the decision that a finding had until now. Call [`Self::evict`] after the last addition.
+    /// Adds an earlier decision about a finding, unless it is present. Call [`Self::evict`] after the last addition.
     pub(super) fn push(&mut self, finding: u128, revision: u64, decision: &Decision) {
+        let known = self.findings.get(finding).map(Vec::as_slice).unwrap_or_default();
+        let Err(position) = known.binary_search(&revision) else { return };
         if let Some(stored) = self.decisions.get_mut(revision) {
             stored.findings += 1;
         } else {
@@ -73,11 +75,22 @@ impl History {
         }
         self.entries += 1;
         let mut revisions = self.findings.remove(finding).unwrap_or_default();
-        revisions.push(revision);
+        revisions.insert(position, revision);
         if revisions.len() > MAX_HISTORY_PER_FINDING {
             self.release(revisions.remove(0));
         }
         self.findings.insert(finding, revisions);
+    }
+
+    /// Moves the history of one finding into that of another.
+    pub(super) fn transfer(&mut self, from: u128, to: u128) {
+        let Some(revisions) = self.findings.get(from).filter(|_| from != to).cloned() else { return };
+        for revision in revisions {
+            if let Some(decision) = self.decisions.get(revision).map(|stored| stored.decision.clone()) {
+                self.push(to, revision, &decision);
+            }
+        }
+        self.forget(from);
     }
 
     /// Deletes the history of a finding.

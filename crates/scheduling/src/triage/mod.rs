@@ -3,6 +3,7 @@
 //! Triage refers to a finding only by its ID, a hash stored as a big-endian number. Triage is therefore independent of
 //! corpora and ruleset versions, and survives their deletion.
 
+mod handover;
 pub(crate) mod history;
 mod pins;
 mod table;
@@ -12,6 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{Tenant, Timestamp};
 
+pub(crate) use handover::Handover;
 pub use pins::{MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings};
 pub use table::Triage;
 
@@ -74,6 +76,10 @@ pub struct Decision {
     /// The name of the person who handles the findings, or empty. Added in log format 12.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub assignee: String,
+    /// Whether the state was set while archive members of the same name had distinct IDs. Otherwise it may concern
+    /// any of them. Added in log format 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exact: bool,
 }
 
 /// A decision with the findings that it was made for.
@@ -84,12 +90,15 @@ pub struct TriageChange {
     pub decision: Decision,
     /// The IDs of the findings, sorted.
     pub findings: Vec<u128>,
+    /// The findings whose latest alert has another ID, sorted, each with that ID. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<(u128, u128)>,
 }
 
 impl TriageChange {
     /// Estimates the encoded size in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
-        100 + self.decision.text_bytes() + self.findings.len() * 18
+        100 + self.decision.text_bytes() + self.findings.len() * 18 + self.alerts.len() * 37
     }
 }
 
@@ -144,6 +153,10 @@ impl Decision {
         matches!(self.state, TriageState::New | TriageState::InProgress) && !self.is_reset()
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self.state, TriageState::Resolved | TriageState::FalsePositive)
+    }
+
     fn text_bytes(&self) -> usize {
         self.note.len() + self.user.len() + self.assignee.len()
     }
@@ -157,6 +170,7 @@ impl Decision {
     /// Returns whether `next` differs in nothing but its time.
     fn is_repeated_by(&self, next: &Self) -> bool {
         (self.state, &self.note, &self.assignee, &self.user) == (next.state, &next.note, &next.assignee, &next.user)
+            && self.is_exact == next.is_exact
     }
 }
 

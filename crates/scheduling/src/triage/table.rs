@@ -31,9 +31,9 @@ pub struct Triage {
     decisions: PagedMap<u64, StoredDecision>,
     /// The sum of [`Decision::text_bytes`].
     text_bytes: usize,
-    /// The replaced decisions that had a note. Added in log format 12.
+    /// The replaced decisions that had a note, or that a scan replaced. Added in log format 12.
     #[serde(default, skip_serializing_if = "History::is_empty")]
-    history: History,
+    pub(super) history: History,
     /// The objects that hold started findings. Added in log format 13.
     #[serde(default, skip_serializing_if = "Pins::is_empty")]
     pins: Pins,
@@ -69,6 +69,18 @@ impl Triage {
         }
     }
 
+    /// Builds a table from its start time, latest and oldest revisions, and `(finding, revision, decision)` rows.
+    pub(crate) fn from_rows<'a>(
+        (started_at, revision, purged_at): (Timestamp, u64, u64),
+        current: impl Iterator<Item = (u128, u64, &'a Decision)>,
+        history: impl Iterator<Item = (u128, u64, &'a Decision)>,
+    ) -> Self {
+        let mut table = Self { revision, purged_at, ..Self::new(started_at) };
+        current.for_each(|(finding, revision, decision)| table.put(finding, revision, decision.clone()));
+        history.for_each(|(finding, revision, decision)| table.history.push(finding, revision, decision));
+        table
+    }
+
     /// Returns the time of the first decision.
     pub fn started_at(&self) -> Timestamp {
         self.started_at
@@ -87,7 +99,18 @@ impl Triage {
 
     /// Returns the current decision about a finding, or `None` if it has not been triaged.
     pub fn get(&self, finding: u128) -> Option<&Decision> {
-        Some(&self.decisions.get(*self.findings.get(finding)?)?.decision)
+        self.entry(finding).map(|(_, decision)| decision)
+    }
+
+    /// Returns the current decision about a finding with its revision.
+    pub(super) fn entry(&self, finding: u128) -> Option<(u64, &Decision)> {
+        let revision = *self.findings.get(finding)?;
+        Some((revision, &self.decisions.get(revision)?.decision))
+    }
+
+    /// Returns whether a finding has a current or an earlier decision.
+    pub(crate) fn knows(&self, finding: u128) -> bool {
+        self.get(finding).is_some() || self.history(finding).next().is_some()
     }
 
     /// Returns the earlier decisions about a finding that had a note, newest first, without the current decision.
@@ -173,6 +196,11 @@ impl Triage {
         !self.history.is_empty() || self.decisions.iter().any(|(_, stored)| !stored.decision.assignee.is_empty())
     }
 
+    /// Returns whether storing the table requires [`LIFECYCLE_FORMAT`](crate::LIFECYCLE_FORMAT).
+    pub(crate) fn needs_lifecycle_format(&self) -> bool {
+        self.decisions.iter().any(|(_, it)| it.decision.is_exact) || self.history.rows().any(|(_, it)| it.is_exact)
+    }
+
     /// Returns the decisions made after `revision`, oldest first. Each comes with a sorted list of the findings that it
     /// still applies to.
     ///
@@ -191,7 +219,8 @@ impl Triage {
     pub(crate) fn current_changes(&self) -> Vec<TriageChange> {
         let mut changes = BTreeMap::new();
         for (finding, revision, decision) in self.rows().filter(|(.., decision)| !decision.is_reset()) {
-            let new = || TriageChange { revision, decision: decision.clone(), findings: Vec::new() };
+            let new =
+                || TriageChange { revision, decision: decision.clone(), findings: Vec::new(), alerts: Vec::new() };
             changes.entry(revision).or_insert_with(new).findings.push(finding);
         }
         changes.into_values().collect()
@@ -218,15 +247,17 @@ impl Triage {
         now: Timestamp,
         keeps_history: bool,
         is_reported: bool,
+        is_exact: bool,
     ) -> Result<Vec<TriageChange>, Rejection> {
-        let (mut changes, mut reported) = (self.plan(command, now), Vec::new());
+        let (mut changes, mut reported) = (self.plan(command, now, is_exact), Vec::new());
         if is_reported {
             changes.retain_mut(|(decision, findings)| {
                 findings.retain(|finding| !self.get(*finding).is_some_and(|old| old.is_repeated_by(decision)));
                 !findings.is_empty()
             });
             reported.extend(changes.iter().zip(self.revision + 1..).map(|((decision, findings), revision)| {
-                TriageChange { revision, decision: decision.clone(), findings: findings.iter().copied().collect() }
+                let findings = findings.iter().copied().collect();
+                TriageChange { revision, decision: decision.clone(), findings, alerts: Vec::new() }
             }));
         }
         self.store_if_it_fits(changes, command, keeps_history).map(|()| reported)
@@ -259,18 +290,19 @@ impl Triage {
 
     /// Returns the decisions that `command` produces, sorted by note, state and assignee. There can be several, because
     /// findings keep the values that the command does not set.
-    fn plan(&self, command: &UpdateTriage, at: Timestamp) -> Changes {
-        let mut groups: BTreeMap<(&str, TriageState, &str), BTreeSet<u128>> = BTreeMap::new();
+    fn plan(&self, command: &UpdateTriage, at: Timestamp, is_exact: bool) -> Changes {
+        let mut groups: BTreeMap<(&str, TriageState, &str, bool), BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {
             let old = self.get(finding).filter(|_| !command.forget);
             let note = command.note.as_ref().or(old.map(|old| &old.note)).map_or("", String::as_str);
             let state = command.state.or(old.map(|old| old.state)).unwrap_or(TriageState::New);
             let assignee = command.assignee.as_ref().or(old.map(|old| &old.assignee)).map_or("", String::as_str);
-            groups.entry((note, state, assignee)).or_default().insert(finding);
+            let is_exact = old.filter(|_| command.state.is_none()).map_or(is_exact, |old| old.is_exact);
+            groups.entry((note, state, assignee, is_exact)).or_default().insert(finding);
         }
-        let changes = groups.into_iter().map(|((note, state, assignee), mut findings)| {
+        let changes = groups.into_iter().map(|((note, state, assignee, is_exact), mut findings)| {
             let (note, assignee) = (note.to_owned(), assignee.to_owned());
-            let decision = Decision { state, note, user: command.user.clone(), at, assignee };
+            let decision = Decision { state, note, user: command.user.clone(), at, assignee, is_exact };
             findings.retain(|finding| !decision.is_reset() || self.findings.get(*finding).is_some());
             (decision, findings)
         });
@@ -301,6 +333,37 @@ impl Triage {
         self.history.evict();
     }
 
+    /// Returns whether the limits allow an entry for `finding`, and `text_bytes` of further text.
+    pub(super) fn has_room(&self, finding: u128, text_bytes: usize) -> bool {
+        fits(self.findings.len() + usize::from(self.get(finding).is_none()), self.text_bytes + text_bytes)
+    }
+
+    /// Gives a finding the decision with this revision, and stores the decision if it is new. Checks no limit.
+    pub(super) fn put(&mut self, finding: u128, revision: u64, decision: Decision) {
+        self.revision = self.revision.max(revision);
+        if !decision.is_started() {
+            self.pins.remove(finding);
+        }
+        if let Some(stored) = self.decisions.get_mut(revision) {
+            stored.findings += 1;
+        } else {
+            self.text_bytes += decision.text_bytes();
+            self.decisions.insert(revision, StoredDecision { decision, findings: 1 });
+        }
+        if let Some(replaced) = self.findings.insert(finding, revision) {
+            self.release(replaced);
+        }
+    }
+
+    /// Copies the current decision about `from` into the history of `to`, unless it is a reset.
+    pub(super) fn archive(&mut self, from: u128, to: u128) {
+        if let Some(&revision) = self.findings.get(from)
+            && let Some(stored) = self.decisions.get(revision).filter(|it| !it.decision.is_reset())
+        {
+            self.history.push(to, revision, &stored.decision);
+        }
+    }
+
     /// Removes one reference to a decision, and deletes the decision if that was the last reference.
     fn release(&mut self, revision: u64) {
         let Some(stored) = self.decisions.get_mut(revision) else { return };
@@ -311,7 +374,7 @@ impl Triage {
         }
     }
 
-    fn purge_resets(&mut self) {
+    pub(super) fn purge_resets(&mut self) {
         let resets = self.decisions.iter().filter(|(_, stored)| stored.decision.is_reset());
         let resets: BTreeSet<_> = resets.map(|(revision, _)| revision).collect();
         let purged = self.findings.iter().filter(|(_, revision)| resets.contains(revision));

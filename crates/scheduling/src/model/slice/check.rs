@@ -1,6 +1,8 @@
 //! Checks one slice of the state (a subset of its segments) by replaying the same commands on it and on its reference
 //! model.
 
+use types::Tenant;
+
 use super::{Slice, SliceTotals, commands::Effect};
 use crate::{
     CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, MoveStep, Stamp, State, Work,
@@ -105,12 +107,13 @@ fn diverging_parts(whole: &State, replayed: &State) -> Vec<String> {
             parts.push(format!("the results in corpus {id:?}"));
         }
     }
+    let has_same_triage = |it: &Tenant| whole.chains(it).is_some() || whole.triage(it) == replayed.triage(it);
     let others = [
         ("the number of corpora", whole.corpora().count() == replayed.corpora().count()),
         ("the rulesets", whole.rulesets().eq(replayed.rulesets())),
         ("the leases", whole.leases().eq(replayed.leases())),
         ("the sessions", whole.sessions().eq(replayed.sessions())),
-        ("the triage", whole.tenants().into_iter().all(|it| whole.triage(it) == replayed.triage(it))),
+        ("the triage", whole.tenants().into_iter().all(has_same_triage)),
         ("the tokens", whole.tenants().into_iter().all(|it| whole.tokens(it).eq(replayed.tokens(it)))),
         ("the destinations", whole.all_alerts().eq(replayed.all_alerts())),
         ("the access ledger", whole.access() == replayed.access()),

@@ -3,7 +3,7 @@
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
 use super::Slice;
-use crate::{Advance, AlertCommand, Command, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State, Work};
+use crate::{Advance, AlertCommand, AttemptResult, Command, Event, Grant, RECOVERY_FORMAT, SegmentGrant, State, Work};
 
 /// An invalid session ID that makes a slice reject grants for other slices' segments.
 ///
@@ -41,9 +41,9 @@ impl Slice {
                 let enables = command.format() >= RECOVERY_FORMAT && !matches!(effect.events, [Event::Rejected { .. }]);
                 let enable =
                     if command.format() > RECOVERY_FORMAT { Command::EnableFormat13 } else { Command::EnableRecovery };
-                own.lease(*lease).map(|_| command.clone()).or_else(|| enables.then_some(enable))
+                own.lease(*lease).map(|_| without_comparisons(command.clone())).or_else(|| enables.then_some(enable))
             }
-            Command::AppendSegments { lease, segments: _, gone } => {
+            Command::AppendSegments { lease, segments: _, gone } | Command::AppendTracked { lease, gone, .. } => {
                 // Take the new segments from the whole state. A slice cannot detect duplicates, so it cannot tell which
                 // ordinals the segments get.
                 let &Event::SegmentsAppended { corpus, first, count } = effect.events.first()? else { return None };
@@ -120,6 +120,7 @@ impl Slice {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
+            | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Relist { .. }
             | Command::RaiseArchiveFormats { .. }
@@ -149,6 +150,21 @@ impl Slice {
     fn restrict_rows<T: Clone>(self, corpus: CorpusId, rows: &[(SegmentOrdinal, T)]) -> Vec<(SegmentOrdinal, T)> {
         rows.iter().filter_map(|(segment, row)| Some((self.position(corpus, *segment)?, row.clone()))).collect()
     }
+}
+
+fn without_comparisons(mut command: Command) -> Command {
+    let strip = |outcome: &mut AttemptResult| {
+        if let AttemptResult::Done(done) = outcome {
+            done.comparison = None;
+        }
+    };
+    if let Command::SettleCompact { outcome, .. } = &mut command {
+        strip(outcome);
+    }
+    if let Command::SettleAttempt { results, .. } | Command::SettleCompact { others: results, .. } = &mut command {
+        results.iter_mut().for_each(|result| strip(&mut result.outcome));
+    }
+    command
 }
 
 /// Returns a command that deletes the same hunts and ruleset versions from a slice as were deleted from the full state.

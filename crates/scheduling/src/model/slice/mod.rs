@@ -12,6 +12,8 @@
 //!
 //! Merges have the same restriction, because their sources belong to several slices. In a larger state, the check
 //! restarts after each merge, from the state that the merge produced.
+//!
+//! Chains also span slices. A slice ignores endings and comparisons, so step 2 skips the triage of tenants with chains.
 
 mod check;
 mod commands;
@@ -69,7 +71,7 @@ impl Slice {
         } else if let Command::GrantLeases { grants } = command {
             let targets = |work: &Work| if let Work::Scan { targets, .. } = work { targets.len() } else { 0 };
             grants.iter().map(|grant| targets(&grant.work)).sum()
-        } else if let Command::AppendSegments { segments, .. } = command {
+        } else if let Command::AppendSegments { segments, .. } | Command::AppendTracked { segments, .. } = command {
             segments.len()
         } else {
             0

@@ -29,7 +29,7 @@ const FIRST_IN_FORMAT_12: u64 = 150;
 const COMMANDS: usize = 150;
 
 /// The fields of [`State`] that belong to the cluster. All others are tenant state.
-const CLUSTER_FIELDS: [&str; 11] = [
+const CLUSTER_FIELDS: [&str; 12] = [
     "now",
     "last_node",
     "last_deleted_corpus",
@@ -41,6 +41,7 @@ const CLUSTER_FIELDS: [&str; 11] = [
     "audit_archive",
     "cell",
     "access",
+    "has_lifecycle",
 ];
 /// The fields that describe running jobs, of which a frozen tenant has none.
 const LEASE_FIELDS: [&str; 7] = [
@@ -78,6 +79,9 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_triage_events(),
             cell_with_verdicts(1),
             cell_with_verdicts(2),
+            into_cell(Scenario::with_chains()),
+            into_cell(Scenario::with_shortened_chains()),
+            into_cell(Scenario::with_partly_searched_report()),
         ])
         .enumerate()
     {
@@ -149,6 +153,11 @@ fn random_cell(seed: u64) -> Scenario {
         let events = scenario.state.apply(stamp, command);
         leader.on_event(&scenario.state, &events);
     }
+    scenario.accept(join("source"));
+    scenario
+}
+
+fn into_cell(mut scenario: Scenario) -> Scenario {
     scenario.accept(join("source"));
     scenario
 }

@@ -80,7 +80,7 @@ fn reused_files_move_once_every_member_reads_them() {
 
     let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
     target.accept(stage(&tenant, 2, manifest, chunks));
-    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableFormat14));
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableLifecycle));
 
     source.hand_over(&mut target, &tenant, 2);
     assert_eq!(target.hunt(corpus, rules, 1).reused_files, 6);

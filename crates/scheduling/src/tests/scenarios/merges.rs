@@ -89,7 +89,7 @@ impl Scenario {
         let reread: State = rmp_serde::from_slice(&rmp_serde::to_vec_named(&self.state).unwrap()).unwrap();
         assert_eq!(reread, self.state);
         let copy = self.state.export(&types::Tenant::default());
-        assert_eq!(copy.0.format, SCALE_FORMAT);
+        assert_eq!(copy.0.format, if self.state.has_lifecycle() { crate::LIFECYCLE_FORMAT } else { SCALE_FORMAT });
         let chunks = copy.to_chunks();
         let manifest = crate::StateManifest::new(1, true, &chunks);
         assert_eq!(TenantState::assemble(&manifest, |it| chunks.iter().find(|chunk| chunk.digest() == *it)), Ok(copy));

@@ -25,6 +25,7 @@ mod index;
 mod invalid_input;
 mod large_merges;
 mod leases;
+mod lifecycle;
 mod listings;
 mod live_slots;
 mod look_ups;

@@ -51,6 +51,20 @@ impl Scenario {
         (scenario, corpus)
     }
 
+    /// Activates a report that has searched one of two segments, and then finds matches in both.
+    pub(in crate::tests) fn with_partly_searched_report() -> Self {
+        let (mut scenario, corpus) = Self::with_report();
+        scenario.accept(Command::EnableLifecycle);
+        let identity_level = Some(scenario.state.corpus(corpus).unwrap().spec.identity_level());
+        let result = |matched| {
+            AttemptResult::Done(ScanDone { matched, findings: matched, identity_level, ..ScanDone::default() })
+        };
+        scenario.scan_first((corpus, REPORT), 0, &result(0));
+        scenario.activate_report("report");
+        (0..2).for_each(|_| scenario.search_next(&result(1)));
+        scenario
+    }
+
     /// Like [`Scenario::scan_next`], but checks that the reference model agrees.
     fn search_next(&mut self, outcome: &AttemptResult) {
         let job = self.grant_to("scanner").expect("a segment is pending");
@@ -183,6 +197,15 @@ fn full_rescan_does_not_silence_a_new_file_of_an_active_report() {
     scenario.accept(Command::Rescan { hunts: vec![(corpus, REPORT)], scope });
     (0..3).for_each(|_| scenario.search_next(&found(1, 1, &[])));
     assert!(scenario.entries().iter().any(|entry| entry.segment.0 == 2));
+}
+
+#[test]
+fn activation_skips_only_the_hashes_that_look_ups_covered() {
+    let entries = Scenario::with_partly_searched_report().entries();
+    let mut skips: Vec<_> =
+        entries.iter().map(|it| (it.segment.0, it.plan.as_ref().is_some_and(|plan| plan.skips_identities))).collect();
+    skips.sort_unstable();
+    assert_eq!(skips, [(0, true), (1, false)]);
 }
 
 #[test]

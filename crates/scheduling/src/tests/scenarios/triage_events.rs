@@ -130,8 +130,13 @@ fn replay_repeats_the_current_decisions_with_their_revisions_and_times() {
 #[test]
 fn replay_is_split_into_entries_of_at_most_10000_findings() {
     let (note, user, assignee) = Default::default();
-    let decision = Decision { state: Resolved, note, user, at: Timestamp(1), assignee };
-    let change = |findings| TriageChange { revision: 1, decision: decision.clone(), findings: vec![0; findings] };
+    let decision = Decision { state: Resolved, note, user, at: Timestamp(1), assignee, is_exact: false };
+    let change = |findings| TriageChange {
+        revision: 1,
+        decision: decision.clone(),
+        findings: vec![0; findings],
+        alerts: Vec::new(),
+    };
     let changes = [6_000, 4_000, 1, 10_000].map(change).into();
     let entries = TriageEntry::replay(changes, Timestamp(2), &"tickets".parse().unwrap());
     assert_eq!(entries.iter().map(TriageEntry::max_alerts).collect::<Vec<_>>(), [10_000, 1, 10_000]);

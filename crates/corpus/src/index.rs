@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
-use types::{Digest, FileOrdinal, SegmentOrdinal};
+use types::{Digest, FileOrdinal, SegmentOrdinal, lifecycle::Ended};
 
-use crate::{Ctime, FileEntry, ListingSummary, Manifest, ctimes};
+use crate::{Ctime, FileEntry, GlobFilter, ListingSummary, Manifest, ctimes, ended};
 
 /// An index of the files in a corpus's stored segments, excluding the files that are gone (deleted or changed).
 ///
@@ -238,27 +238,24 @@ impl Diff<'_> {
         self.by_key[first..].partition_point(|&row| self.index.key(row).starts_with(&prefix))
     }
 
-    /// Returns the stored files that were deleted or changed, sorted by segment and ordinal.
+    /// Returns the stored files that were deleted, changed or excluded by `patterns`, sorted by key.
     ///
     /// A file that the listing did not find counts as deleted, unless it is below an unreadable or unmounted directory.
     /// That is correct only for a complete listing, so the caller must supply the [`ListingSummary`] as proof of
     /// completion.
-    pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
+    pub fn finish(self, listed: &ListingSummary, patterns: &GlobFilter) -> Vec<Ended> {
         let unreadable: HashSet<&[u8]> = listed.unreadable.iter().chain(&listed.unmounted).map(Vec::as_slice).collect();
-        let mut gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>> = BTreeMap::new();
+        let mut gone = Vec::new();
         for (&row, &status) in self.by_key.iter().zip(&self.statuses) {
-            let is_gone = match status {
-                RowStatus::Seen => false,
-                RowStatus::Replaced => true,
-                RowStatus::Unseen => !ancestors(self.index.key(row)).any(|dir| unreadable.contains(dir)),
-            };
-            if is_gone {
-                let row = self.index.row(row);
-                gone.entry(row.segment).or_default().push(row.file);
+            let (key, row) = (self.index.key(row), self.index.row(row));
+            match status {
+                RowStatus::Seen => {}
+                RowStatus::Replaced => gone.push(ended::replaced(key, row.segment, row.file)),
+                RowStatus::Unseen if ancestors(key).any(|dir| unreadable.contains(dir)) => {}
+                RowStatus::Unseen => gone.push(ended::missing(key, row.segment, row.file, patterns)),
             }
         }
-        gone.values_mut().for_each(|files| files.sort_unstable());
-        gone.into_iter().collect()
+        gone
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! Source::list ──FileEntry──► Diff::classify ──new or changed──► Packer ──► Manifest ──► object storage
 //!      │                          │
-//!      └─ Listing::finish ──► Diff::finish ──► files that are gone, by segment
+//!      └─ Listing::finish ──► Diff::finish ──► files that are gone, and why
 //!
 //! Manifest ──FileEntry──► Source::open_file ──► File ──scan──► Source::is_unchanged
 //! ```
@@ -20,6 +20,7 @@
 pub mod atime;
 mod catalog;
 mod ctimes;
+pub mod ended;
 mod entry;
 mod error;
 mod frame;

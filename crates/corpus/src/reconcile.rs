@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use types::{FileOrdinal, SegmentOrdinal};
+use types::{SegmentOrdinal, lifecycle::Ended};
 
-use crate::{CatalogEntry, ListedFile, ListingSummary, TouchedFile, index::ancestors};
+use crate::{CatalogEntry, GlobFilter, ListedFile, ListingSummary, TouchedFile, ended, index::ancestors};
 
 /// The differences between stored and found files.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -15,27 +15,31 @@ pub struct Differences {
     pub new: Vec<ListedFile>,
     /// Files that have changed, each with its newest stored version. Sorted by key.
     pub changed: Vec<(ListedFile, CatalogEntry)>,
-    /// Stored files that were deleted, or that have a newer stored version.
-    pub gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>>,
+    /// Stored files that were deleted or excluded, or that have a newer stored version. Sorted by key.
+    pub gone: Vec<Ended>,
     /// The files in `kept` whose ctime has changed since their content was last verified.
     pub touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
 }
 
 /// Compares the stored files (`known`) with the listed files (`found`), in the same way as [`crate::Diff`]. Both lists
-/// must be sorted and cover the same key range.
-pub fn reconcile(known: Vec<CatalogEntry>, found: Vec<ListedFile>, summary: &ListingSummary) -> Differences {
+/// must be sorted and cover the same key range, and `found` must be filtered by `patterns`.
+pub fn reconcile(
+    known: Vec<CatalogEntry>,
+    found: Vec<ListedFile>,
+    summary: &ListingSummary,
+    patterns: &GlobFilter,
+) -> Differences {
     let unknown: HashSet<&[u8]> = summary.unreadable.iter().chain(&summary.unmounted).map(Vec::as_slice).collect();
     let mut differences = Differences { kept: Vec::with_capacity(known.len()), ..Differences::default() };
     let (mut known, mut versions) = (known.into_iter().peekable(), Vec::new());
     for file in found {
         while let Some(missing) = known.next_if(|stored| stored.key < file.entry.key) {
-            differences.add_missing(missing, &unknown);
+            differences.add_missing(missing, &unknown, patterns);
         }
         versions.extend(std::iter::from_fn(|| known.next_if(|stored| stored.key == file.entry.key)));
         differences.add_found(file, &mut versions);
     }
-    known.for_each(|missing| differences.add_missing(missing, &unknown));
-    differences.gone.values_mut().for_each(|files| files.sort_unstable());
+    known.for_each(|missing| differences.add_missing(missing, &unknown, patterns));
     differences
 }
 
@@ -58,22 +62,25 @@ impl Differences {
                 None => self.new.push(file),
             },
         }
-        for replaced in versions.drain(..) {
-            self.gone.entry(replaced.segment).or_default().push(replaced.file);
-        }
+        self.gone.extend(versions.drain(..).map(|old| ended::replaced(&old.key, old.segment, old.file)));
     }
 
-    fn add_missing(&mut self, missing: CatalogEntry, unknown: &HashSet<&[u8]>) {
+    fn add_missing(&mut self, missing: CatalogEntry, unknown: &HashSet<&[u8]>, patterns: &GlobFilter) {
         if ancestors(&missing.key).any(|dir| unknown.contains(dir)) {
             self.kept.push(missing);
         } else {
-            self.gone.entry(missing.segment).or_default().push(missing.file);
+            self.gone.push(ended::missing(&missing.key, missing.segment, missing.file, patterns));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use types::{
+        FileOrdinal,
+        lifecycle::{EndReason, key_hash},
+    };
+
     use super::*;
     use crate::{Ctime, FileEntry};
 
@@ -102,14 +109,23 @@ mod tests {
         let files = files.map(|(key, etag, ns)| found(key, etag, ns));
         let summary = ListingSummary { unreadable: vec![b"locked".to_vec()], ..ListingSummary::default() };
         let touched = TouchedFile { file: FileOrdinal(0), ctime: Ctime { ns: 9, is_mtime: false } };
+        let gone = |old: &CatalogEntry, reason| Ended {
+            segment: old.segment,
+            file: old.file,
+            key_hash: key_hash(&old.key),
+            reason,
+        };
         let expected = Differences {
             kept: [2, 3, 4, 6].map(|at| stored[at].clone()).into(),
             new: files[1..2].to_vec(),
             changed: vec![(files[0].clone(), stored[0].clone())],
-            gone: [(SegmentOrdinal(0), [0, 3].map(FileOrdinal).into()), (SegmentOrdinal(1), vec![FileOrdinal(1)])]
-                .into(),
+            gone: vec![
+                gone(&stored[1], EndReason::Deleted),
+                gone(&stored[5], EndReason::Replaced),
+                gone(&stored[7], EndReason::Excluded),
+            ],
             touched: [(SegmentOrdinal(1), vec![touched])].into(),
         };
-        assert_eq!(reconcile(stored, files.into(), &summary), expected);
+        assert_eq!(reconcile(stored, files.into(), &summary, &GlobFilter::new(&[], &["z".to_owned()])), expected);
     }
 }

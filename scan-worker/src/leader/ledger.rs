@@ -37,7 +37,7 @@ pub(super) struct Ledger {
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Settle { lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration },
-    Append { lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>, changes: Option<v1::FileChanges> },
+    Append { lease: LeaseId, message: v1::AppendSegments },
     SettleListing { lease: LeaseId, result: v1::settle_listing::Result, mounts: Vec<v1::Mount> },
     SettleJob { lease: LeaseId, result: v1::settle_job::Result },
     Hints { corpus_id: u32, changes: v1::Changes },
@@ -190,13 +190,9 @@ impl Ledger {
                     cost_ms,
                 })
             }
-            Request::Append { lease, segments, gone, changes } => Message::AppendSegments(v1::AppendSegments {
-                request: number,
-                lease: Some(lease.into()),
-                segments,
-                gone,
-                changes,
-            }),
+            Request::Append { lease, message } => {
+                Message::AppendSegments(v1::AppendSegments { request: number, lease: Some(lease.into()), ..message })
+            }
             Request::SettleListing { lease, result, mounts } => Message::SettleListing(v1::SettleListing {
                 request: number,
                 lease: Some(lease.into()),

@@ -141,14 +141,9 @@ impl Handle {
         self.request(Request::Settle { lease, results, cost }).await
     }
 
-    pub async fn append(
-        &self,
-        lease: LeaseId,
-        segments: Vec<v1::Segment>,
-        gone: Vec<v1::SegmentFiles>,
-        changes: Option<v1::FileChanges>,
-    ) -> RequestOutcome {
-        self.request(Request::Append { lease, segments, gone, changes }).await
+    /// Commits a listing's new segments and gone files. Sets the message's lease and request number.
+    pub async fn append(&self, lease: LeaseId, message: v1::AppendSegments) -> RequestOutcome {
+        self.request(Request::Append { lease, message }).await
     }
 
     pub async fn settle_listing(&self, lease: LeaseId, result: v1::settle_listing::Result) -> RequestOutcome {

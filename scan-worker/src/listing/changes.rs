@@ -8,9 +8,9 @@ use std::{
     sync::Mutex,
 };
 
-use corpus::Manifest;
+use corpus::{Manifest, ended};
 use protocol::v1;
-use types::{Digest, FileOrdinal, Lock as _, SegmentOrdinal};
+use types::{Digest, FileOrdinal, Lock as _, SegmentOrdinal, lifecycle::Ended};
 
 /// Maximum total length of the stored keys that one job reports, and of the unverified ones. Stored files beyond it are
 /// not backed off.
@@ -28,6 +28,12 @@ pub(super) enum Decision {
     Remove,
     /// The old version stays for now.
     Keep,
+}
+
+/// The old versions of the files in a new segment.
+pub(super) struct Replaced {
+    pub(super) positions: v1::Replacements,
+    pub(super) ended: Vec<Ended>,
 }
 
 /// The changed files of one listing or look-up.
@@ -100,16 +106,18 @@ impl Changes {
     }
 
     /// Returns the old versions of the files in a new segment, or `None` if all its files are new.
-    pub(super) fn replacements(&self, digest: &Digest, manifest: &Manifest) -> Option<v1::Replacements> {
+    pub(super) fn replacements(&self, digest: &Digest, manifest: &Manifest) -> Option<Replaced> {
         let unreported = self.unreported.locked();
         let mut found = v1::Replacements { manifest: digest.as_bytes().to_vec(), ..v1::Replacements::default() };
+        let mut ended = Vec::new();
         for (file, entry) in (0..).zip(&manifest.files) {
             let Some((segment, old)) = unreported.replaced.get(&entry.key) else { continue };
             found.files.push(file);
             found.old_segments.push(segment.0);
             found.old_files.push(old.0);
+            ended.push(ended::replaced(&entry.key, *segment, *old));
         }
-        (!found.files.is_empty()).then_some(found)
+        (!found.files.is_empty()).then_some(Replaced { positions: found, ended })
     }
 
     /// Returns the decisions since the last call, together with `replacements`. Returns `None` if there are neither.

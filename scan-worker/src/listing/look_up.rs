@@ -65,7 +65,7 @@ impl Lister {
         known.retain(|entry| settled.binary_search(&entry.key).is_ok());
         known.sort_unstable();
         known.dedup_by_key(|entry| (entry.segment, entry.file));
-        let differences = corpus::reconcile(known, found, &ListingSummary::default());
+        let differences = corpus::reconcile(known, found, &ListingSummary::default(), &job.corpus.patterns);
         let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope).without_large_segments();
         Box::pin(self.commit(job, &origin, &stored, differences, packer)).await?;
         Ok(Outcome::LookedUp)

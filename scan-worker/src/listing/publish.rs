@@ -3,24 +3,23 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use corpus::{CatalogEntry, Ctimes, Differences};
+use corpus::{CatalogEntry, Ctimes, Differences, ended};
 use protocol::v1;
 use store::keys;
 use tokio::task::spawn_blocking;
 use tracing::info;
-use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, lifecycle::Ended};
 
 use super::{
     Error, Job, Lister,
-    changes::Decision,
+    changes::{Decision, Replaced},
     known::Stored,
     packer::{NewSegment, SegmentPacker},
     segments,
 };
 use crate::{leader::RequestOutcome, origin::Origin};
 
-/// Maximum number of deleted or changed files to report in one message to the leader. A full message is a few hundred
-/// kilobytes.
+/// Maximum number of deleted or changed files to report in one message to the leader. A full message is under 2 MB.
 const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Number of manifests that are written concurrently and reported in one message. Each takes up to 1 MB of memory.
 pub(super) const SEGMENTS_PER_BATCH: usize = 32;
@@ -55,7 +54,7 @@ impl Lister {
             let decision = job.changes.decide(&file.entry.key, &file.entry.etag, (old.segment, old.file));
             match decision {
                 Decision::Keep => kept.push(old),
-                Decision::Replace | Decision::Remove => gone.entry(old.segment).or_default().push(old.file),
+                Decision::Replace | Decision::Remove => gone.push(ended::replaced(&old.key, old.segment, old.file)),
             }
             new.extend((decision == Decision::Replace).then_some(file));
         }
@@ -63,11 +62,8 @@ impl Lister {
         let rewritten = self.find_rewrites(job, origin, touched).await?;
         let verified: HashMap<_, _> =
             rewritten.verified.iter().map(|(segment, touched)| ((*segment, touched.file), touched.ctime.ns)).collect();
-        let mut replaced = HashSet::new();
-        for (segment, files) in rewritten.gone {
-            replaced.extend(files.iter().map(|file| (segment, *file)));
-            gone.entry(segment).or_default().extend(files);
-        }
+        let replaced: HashSet<_> = rewritten.gone.iter().map(|it| (it.segment, it.file)).collect();
+        gone.extend(rewritten.gone);
         kept.retain_mut(|file| {
             file.ctime_ns = verified.get(&(file.segment, file.file)).copied().or(file.ctime_ns);
             !replaced.contains(&(file.segment, file.file))
@@ -76,8 +72,7 @@ impl Lister {
 
         let files = new.len();
         self.store_files(job, packer.pack(new), stored.next, &mut kept).await?;
-        gone.values_mut().for_each(|files| files.sort_unstable());
-        let gone = job.report_gone(gone.into_iter().collect()).await?;
+        let gone = job.report_gone(gone, Vec::new()).await?;
         if files + gone > 0 {
             info!(lease = %job.lease, corpus = %job.corpus.key, files, gone, "listing found changes");
         }
@@ -164,26 +159,16 @@ impl Lister {
 }
 
 impl Job<'_> {
-    pub(super) async fn append(&self, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>) -> Result<(), Error> {
-        self.send(segments, gone, None).await
+    /// Appends new segments, and ends the entries that they replace. Both share a message, because a segment can be
+    /// scanned as soon as it is appended.
+    pub(super) async fn append_new(&self, segments: Vec<v1::Segment>, replaced: Vec<Replaced>) -> Result<(), Error> {
+        let ended = replaced.iter().flat_map(|it| &it.ended).copied().map(Into::into).collect();
+        let changes = self.changes.take_report(replaced.into_iter().map(|it| it.positions).collect());
+        self.send(v1::AppendSegments { segments, ended, changes, ..Default::default() }).await
     }
 
-    /// Appends new segments, and names the files that they replace.
-    pub(super) async fn append_new(
-        &self,
-        segments: Vec<v1::Segment>,
-        replacements: Vec<v1::Replacements>,
-    ) -> Result<(), Error> {
-        self.send(segments, Vec::new(), self.changes.take_report(replacements)).await
-    }
-
-    async fn send(
-        &self,
-        segments: Vec<v1::Segment>,
-        gone: Vec<v1::SegmentFiles>,
-        changes: Option<v1::FileChanges>,
-    ) -> Result<(), Error> {
-        match self.session.append(self.lease, segments, gone, changes).await {
+    async fn send(&self, message: v1::AppendSegments) -> Result<(), Error> {
+        match self.session.append(self.lease, v1::AppendSegments { is_tracked: true, ..message }).await {
             RequestOutcome::Accepted => Ok(()),
             RequestOutcome::Rejected(reason) => Err(Error::Rejected(reason)),
             RequestOutcome::SessionEnded => Err(Error::Dropped),
@@ -191,32 +176,38 @@ impl Job<'_> {
     }
 
     /// Reports files as gone, and returns their number. Also reports the changes that the job postponed.
-    pub(super) async fn report_gone(&self, gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Result<usize, Error> {
-        let count = gone.iter().map(|(_, files)| files.len()).sum();
-        for gone in chunks(gone) {
-            self.append(Vec::new(), gone).await?;
+    ///
+    /// The files of `lost` manifests get no reason, because they may be unchanged.
+    pub(super) async fn report_gone(
+        &self,
+        mut ended: Vec<Ended>,
+        lost: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    ) -> Result<usize, Error> {
+        ended.sort_unstable_by_key(|it| (it.segment, it.file));
+        for chunk in ended.chunks(GONE_FILES_PER_APPEND) {
+            self.send(ended_message(chunk)).await?;
+        }
+        for chunk in lost.chunks(GONE_FILES_PER_APPEND / MAX_SEGMENT_FILES) {
+            let gone = chunk.iter().map(|(segment, files)| segment_files(*segment, files.iter().copied())).collect();
+            self.send(v1::AppendSegments { gone, ..Default::default() }).await?;
         }
         if let Some(changes) = self.changes.take_report(Vec::new()) {
-            self.send(Vec::new(), Vec::new(), Some(changes)).await?;
+            self.send(v1::AppendSegments { changes: Some(changes), ..Default::default() }).await?;
         }
-        Ok(count)
+        Ok(ended.len() + lost.iter().map(|(_, files)| files.len()).sum::<usize>())
     }
 }
 
-/// Splits the list of deleted or changed files into messages of bounded size.
-fn chunks(gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Vec<Vec<v1::SegmentFiles>> {
-    let mut chunks: Vec<Vec<v1::SegmentFiles>> = Vec::new();
-    let mut files_in_last = GONE_FILES_PER_APPEND;
-    for (ordinal, files) in gone {
-        if files_in_last + files.len() > GONE_FILES_PER_APPEND {
-            chunks.push(Vec::new());
-            files_in_last = 0;
-        }
-        files_in_last += files.len();
-        let files = files.into_iter().map(|file| file.0).collect();
-        if let Some(chunk) = chunks.last_mut() {
-            chunk.push(v1::SegmentFiles { ordinal: ordinal.0, files });
-        }
+/// Builds the message that reports entries as gone. They must be sorted by position.
+fn ended_message(ended: &[Ended]) -> v1::AppendSegments {
+    let segments = ended.chunk_by(|a, b| a.segment == b.segment);
+    v1::AppendSegments {
+        gone: segments.map(|files| segment_files(files[0].segment, files.iter().map(|it| it.file))).collect(),
+        ended: ended.iter().copied().map(Into::into).collect(),
+        ..Default::default()
     }
-    chunks
+}
+
+fn segment_files(segment: SegmentOrdinal, files: impl Iterator<Item = FileOrdinal>) -> v1::SegmentFiles {
+    v1::SegmentFiles { ordinal: segment.0, files: files.map(|file| file.0).collect() }
 }

@@ -47,10 +47,10 @@ impl Lister {
             None if !job.confirm_only => Box::pin(self.repair_lost(job, &stored, &mut known)).await?,
             None | Some(_) => Vec::new(),
         };
-        let differences = corpus::reconcile(known, files, &summary);
+        let differences = corpus::reconcile(known, files, &summary, &job.corpus.patterns);
         let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope);
         let committed = Box::pin(self.commit(job, &origin, &stored, differences, packer)).await?;
-        job.report_gone(lost).await?;
+        job.report_gone(Vec::new(), lost).await?;
         if let Some(unmounted) = unmounted {
             return Err(unmounted.into());
         }

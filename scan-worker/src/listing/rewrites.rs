@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile};
+use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile, ended};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
-use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, SegmentOrdinal, lifecycle::Ended};
 
 use super::{
     Error, Job, LIST_SEGMENTS_TIMEOUT, Lister,
@@ -40,8 +40,8 @@ const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
 pub(super) struct Rewritten {
     /// Files to store in new segments.
     pub(super) files: Vec<ListedFile>,
-    /// The positions of the rewritten files in their old segments.
-    pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    /// The entries of the rewritten files in their old segments.
+    pub(super) gone: Vec<Ended>,
     /// Files that have a new change time, but whose content is unchanged since their scan.
     pub(super) verified: Vec<(SegmentOrdinal, TouchedFile)>,
     /// Files that could not be read for the comparison. The next listing tries again.
@@ -162,14 +162,14 @@ impl Check<'_> {
             suspects.retain(|touched| stored.get(touched.file).is_some());
         }
 
-        let (mut gone, mut unverified) = (Vec::new(), Vec::new());
+        let mut unverified = Vec::new();
         for (touched, entry, content) in self.compare(status, suspects, &stored).await? {
             match content {
                 Content::Same => same.push(touched),
                 Content::Different => {
                     let version = format!("{}@{}", entry.etag, touched.ctime.ns);
                     if self.changes.decide(&entry.key, &version, (segment, touched.file)) == Decision::Replace {
-                        gone.push(touched.file);
+                        rewritten.gone.push(ended::replaced(&entry.key, segment, touched.file));
                         rewritten.files.push(ListedFile { entry, ctime: Some(touched.ctime) });
                     }
                 }
@@ -180,10 +180,6 @@ impl Check<'_> {
         }
         if !unverified.is_empty() {
             self.changes.record_unverified(segment, unverified);
-        }
-        if !gone.is_empty() {
-            gone.sort_unstable();
-            rewritten.gone.push((segment, gone));
         }
 
         let mut ctimes = stored.clone();

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use corpus::{Change, GlobFilter, ManifestScope, TouchedFile};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use types::{FileOrdinal, Mount, SegmentOrdinal, Skipped};
+use types::{Mount, SegmentOrdinal, Skipped, lifecycle::Ended};
 
 use super::{
     changes::{Changes, Decision},
@@ -26,7 +26,7 @@ pub(super) enum WalkEnd {
 /// Results that are available only at the end of a walk.
 #[derive(Debug)]
 pub(super) struct Walked {
-    pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    pub(super) gone: Vec<Ended>,
     pub(super) skipped: Skipped,
     pub(super) touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     /// The mounts found during the walk, or an error if a directory that used to have files seems to be unmounted. That
@@ -112,5 +112,5 @@ pub(super) fn walk(
         None => Ok(listed.mounts.clone()),
     };
     let (touched, skipped) = (diff.take_touched(), listed.skipped);
-    Ok(WalkEnd::Complete(Walked { gone: diff.finish(&listed), skipped, touched, mounts }))
+    Ok(WalkEnd::Complete(Walked { gone: diff.finish(&listed, &patterns), skipped, touched, mounts }))
 }

@@ -21,6 +21,7 @@ use types::{Digest, SegmentDescriptor, SegmentOrdinal, Skipped};
 
 use super::{
     Error, Job, Lister, Outcome,
+    changes::Replaced,
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
     publish::SEGMENTS_PER_BATCH,
@@ -101,11 +102,9 @@ impl Lister {
         let packer = SegmentPacker::after_live(index.next, index.manifests.len(), corpus.scope);
         self.publish_segments(job, queue(packer.pack(rewritten.files)), &stored, &mut summary).await?;
         gone.extend(rewritten.gone);
-        if !confirm_only && mounts.is_ok() {
-            // Mark all files of lost manifests as gone. Those that still exist were just stored in new segments.
-            gone.extend(index.lost_files());
-        }
-        let gone = job.report_gone(gone).await?;
+        // Mark all files of lost manifests as gone. Those that still exist were just stored in new segments.
+        let lost = if !confirm_only && mounts.is_ok() { index.lost_files() } else { Vec::new() };
+        let gone = job.report_gone(gone, lost).await?;
         index.mounts = mounts?;
 
         let skipped = Skipped { unreadable: skipped.unreadable + rewritten.unreadable, ..skipped };
@@ -148,7 +147,7 @@ impl Lister {
         job: &Job<'_>,
         NewSegment { manifest, ctimes }: NewSegment,
         stored: Arc<HashSet<Digest>>,
-    ) -> Result<(SegmentDescriptor, Option<v1::Replacements>), Error> {
+    ) -> Result<(SegmentDescriptor, Option<Replaced>), Error> {
         let (manifest, descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
         let replacements = job.changes.replacements(&descriptor.manifest, &manifest);
         drop(manifest);

@@ -1,5 +1,8 @@
-use corpus::{Change, Ctime, FileEntry, FileIndex, ListingSummary, Manifest, TouchedFile};
-use types::{FileOrdinal, SegmentOrdinal};
+use corpus::{Change, Ctime, FileEntry, FileIndex, GlobFilter, ListingSummary, Manifest, TouchedFile};
+use types::{
+    FileOrdinal, SegmentOrdinal,
+    lifecycle::{EndReason, Ended, key_hash},
+};
 
 fn entry(key: &str, etag: &str) -> FileEntry {
     FileEntry { key: key.as_bytes().to_vec(), size: 1, etag: etag.to_owned() }
@@ -26,9 +29,24 @@ fn unreadable(dirs: &[&str]) -> ListingSummary {
 fn compare(index: &FileIndex, files: &[(&str, &str)], summary: &ListingSummary) -> (Vec<Change>, Vec<(u32, Vec<u32>)>) {
     let mut diff = index.diff();
     let changes = files.iter().map(|(key, etag)| diff.classify(&entry(key, etag))).collect();
-    let plain =
-        |(segment, files): (SegmentOrdinal, Vec<FileOrdinal>)| (segment.0, files.iter().map(|file| file.0).collect());
-    (changes, diff.finish(summary).into_iter().map(plain).collect())
+    let mut gone = diff.finish(summary, &GlobFilter::default());
+    gone.sort_by_key(|it| (it.segment, it.file));
+    let plain = |files: &[Ended]| (files[0].segment.0, files.iter().map(|it| it.file.0).collect());
+    (changes, gone.chunk_by(|a, b| a.segment == b.segment).map(plain).collect())
+}
+
+#[test]
+fn gone_files_have_their_key_and_reason() {
+    let index = index_of(&[&[("a", "1"), ("b", "1"), ("c", "1")]]);
+    let mut diff = index.diff();
+    diff.classify(&entry("a", "2"));
+    let gone = diff.finish(&ListingSummary::default(), &GlobFilter::new(&[], &["c".to_owned()]));
+    let expected = [
+        (key_hash(b"a"), EndReason::Replaced),
+        (key_hash(b"b"), EndReason::Deleted),
+        (key_hash(b"c"), EndReason::Excluded),
+    ];
+    assert_eq!(gone.iter().map(|it| (it.key_hash, it.reason)).collect::<Vec<_>>(), expected);
 }
 
 #[test]

@@ -41,6 +41,8 @@ fn finding(segment: u32, file: u32, key: &str) -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

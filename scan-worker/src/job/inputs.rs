@@ -451,6 +451,7 @@ mod tests {
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,
+            lifecycle: Default::default(),
         }
     }
 

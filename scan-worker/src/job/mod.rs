@@ -3,7 +3,7 @@
 //! ```text
 //!  prepare: manifest, hashes, identities, rules and prior findings
 //!     └──► scan: passes ──► content index and stored hashes ──► cached results ──► pool ──► results and lookups
-//!             └──► merge with prior findings ──► output to object storage ──► verdicts
+//!             └──► merge with prior findings ──► compare with earlier versions ──► output to object storage ──► verdicts
 //! ```
 //!
 //! Files are hashed and looked up before the scan only if a rule uses the enrichment variables.
@@ -24,6 +24,7 @@ pub mod false_negatives;
 mod identities;
 pub(crate) mod index;
 mod inputs;
+mod lifecycle;
 pub mod lookups;
 mod lost;
 pub mod merge;

@@ -14,6 +14,7 @@ use super::{
     identities::{Identified, IdentityUpdate},
     index::{IndexPlan, report_written},
     inputs::CONCURRENT_TARGETS,
+    lifecycle::{Baseline, ComparedSegment},
     merge::Merged,
     prepare::PreparedTarget,
     scan::ScannedSegment,
@@ -41,15 +42,21 @@ impl Runner {
         Unwritten { mut scanned, index, hashes, identities }: Unwritten,
     ) -> Vec<(Target, Verdict)> {
         let signatures = index.take_signatures(&mut scanned);
+        let segment = &ComparedSegment::new(&scanned);
+        let baselines: Vec<_> = prepared.iter().map(Baseline::new).collect();
         let merged = scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared);
         let index = &index;
-        let writes = merged.into_iter().enumerate().map(|(position, (target, merged))| async move {
-            let verdict = match merged {
-                Ok(merged) => self.write_output(job, &target, index.report(position, merged)).await,
-                Err(verdict) => verdict,
-            };
-            (target, verdict)
-        });
+        let writes =
+            merged.into_iter().zip(baselines).enumerate().map(|(position, ((target, merged), baseline))| async move {
+                let verdict = match merged {
+                    Ok(merged) => {
+                        let merged = index.report(position, merged);
+                        Box::pin(self.compare_and_write(job, &target, segment, baseline, merged)).await
+                    }
+                    Err(verdict) => verdict,
+                };
+                (target, verdict)
+            });
         let writes: Vec<_> = writes.collect();
         let writes_hashes = hashes.as_ref().is_some_and(has_any_hash);
         let (hashes_written, identified, is_indexed, mut verdicts) = tokio::join!(
@@ -84,15 +91,32 @@ impl Runner {
         put.map_err(|error| transient_failure(job, "failed to write the segment's hashes", &error))
     }
 
+    /// Relates one ruleset's findings to those of their files' earlier entries, and then writes them.
+    async fn compare_and_write(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        segment: &ComparedSegment,
+        baseline: Option<Baseline>,
+        mut merged: Merged,
+    ) -> Verdict {
+        if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut merged.rows)).await {
+            return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
+        }
+        if let Some(baseline) = baseline
+            && let Err(error) = Box::pin(self.compare_versions(job, target, segment, &baseline, &mut merged)).await
+        {
+            return error.verdict(job);
+        }
+        self.write_output(job, target, merged).await
+    }
+
     /// Writes one ruleset's findings and rule failures unless they are unchanged, and returns the verdict to report to
     /// the leader.
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
-        let Merged { mut rows, rule_failures, done } = merged;
+        let Merged { rows, rule_failures, done } = merged;
         if done.unchanged {
             return Verdict::Done(done);
-        }
-        if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut rows)).await {
-            return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
         }
         let (failures, findings) =
             tokio::join!(self.put_rule_failures(job, target, &rule_failures), self.put_findings(job, target, rows));

@@ -43,7 +43,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Gives the new findings of `target` the ID and `first_found` that they have in the job's predecessors.
+    /// Gives the new findings of `target` the ID and `first_found` that they have in the job's predecessors. Tracked
+    /// segments are left to [`super::lifecycle`].
     pub(super) async fn inherit_findings(
         &self,
         job: &ScanJob,
@@ -54,7 +55,7 @@ impl Runner {
         let reads: Vec<_> =
             job.predecessor_findings.iter().filter(is_own).map(|key| self.inputs.findings(key)).collect();
         // Only the segment's first findings inherit. Later scans carry them over, and may follow further moves.
-        if reads.is_empty() || rows.is_empty() || target.prior.is_some() {
+        if reads.is_empty() || rows.is_empty() || target.prior.is_some() || target.lifecycle.is_tracked {
             return Ok(());
         }
         let contents: HashSet<Digest> = rows.iter().map(|row| row.sha256).collect();

@@ -85,6 +85,20 @@ pub struct Target {
     pub is_partial: bool,
     /// As `is_partial`, for the scan that wrote the `prior` findings.
     pub was_partial: bool,
+    pub lifecycle: LifecycleFlags,
+}
+
+/// Controls how a scan's findings are compared with those of their files' earlier versions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LifecycleFlags {
+    /// Whether the leader accepts comparisons.
+    pub compares: bool,
+    /// Whether the hunt has ended entries that a file may continue.
+    pub has_endings: bool,
+    /// Whether the listing that stored the segment also reported the entries that it replaces.
+    pub is_tracked: bool,
+    /// Whether the segment is scanned because its files are new.
+    pub is_fresh: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -189,6 +203,10 @@ impl Target {
             from_before_enabling,
             is_partial,
             was_partial,
+            compares,
+            has_endings,
+            is_tracked,
+            is_fresh,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -207,6 +225,7 @@ impl Target {
             archives: archives.unwrap_or_default().try_into()?,
             is_partial,
             was_partial,
+            lifecycle: LifecycleFlags { compares, has_endings, is_tracked, is_fresh },
             disabled: rules::Disabled {
                 from: disabled_before.into_iter().collect(),
                 to: disabled.into_iter().collect(),

@@ -47,6 +47,9 @@ pub(crate) struct State {
     /// The segments that a job is reading.
     pub(crate) being_read: Vec<u32>,
     pub(crate) changes: Vec<v1::FileChanges>,
+    pub(crate) appends: Vec<v1::AppendSegments>,
+    /// The response to `FindEarlier`. `None` rejects the call.
+    pub(crate) earlier: Option<v1::FindEarlierResponse>,
     pub(crate) repeats: usize,
     pub(crate) segments: Vec<v1::Segment>,
     pub(crate) gone: Vec<v1::SegmentFiles>,
@@ -167,6 +170,7 @@ impl State {
                 self.respond(request);
             }
             from_worker::Message::AppendSegments(append) => {
+                self.appends.push(append.clone());
                 for mut segment in append.segments {
                     segment.ordinal = u32::try_from(self.segments.len()).unwrap();
                     self.segments.push(segment);
@@ -280,6 +284,13 @@ impl scan_server::Scan for FakeLeader {
             ..Default::default()
         };
         Ok(Response::new(Box::pin(futures::stream::iter([Ok(page)]))))
+    }
+
+    async fn find_earlier(
+        &self,
+        _: Request<v1::FindEarlierRequest>,
+    ) -> Result<Response<v1::FindEarlierResponse>, Status> {
+        self.state().earlier.clone().map(Response::new).ok_or_else(|| Status::failed_precondition("the lease is lost"))
     }
 
     async fn watch_hunts(&self, _: Request<v1::WatchHuntsRequest>) -> Result<Response<Self::WatchHuntsStream>, Status> {

@@ -265,7 +265,7 @@ pub(crate) fn corpus_key() -> CorpusKey {
     CorpusKey { tenant: Tenant::default(), name: "c".parse().unwrap() }
 }
 
-fn ruleset_key(id: u32) -> RulesetKey {
+pub(crate) fn ruleset_key(id: u32) -> RulesetKey {
     RulesetKey { tenant: Tenant::default(), name: format!("r{id}").parse().unwrap() }
 }
 

@@ -18,6 +18,7 @@ mod hash_hunts;
 mod health;
 mod identities;
 mod indexed_archives;
+mod lifecycle;
 mod listings;
 mod look_up;
 mod processes;

@@ -21,7 +21,7 @@ use crate::{
     pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
 use incomplete::Incomplete;
-pub(super) use moves::inherit;
+pub(super) use moves::{inherit, rebased, separate_ids, set_id_namespace};
 use prior::{Rescan, is_reusable};
 
 /// Context shared by all findings of a segment.
@@ -194,8 +194,12 @@ pub fn merge(
         incomplete.add_archives(archives);
     }
     let rescan = Rescan { segment, target, parts, excepted: &excepted, incomplete: &incomplete };
+    let members = target.lifecycle.compares.then(|| members_beside(&rows, &prior));
     let has_same_rows = rescan.carry_over(prior, &mut rows);
-    moves::separate_ids(&mut rows);
+    separate_ids(&mut rows);
+    if let Some(members) = members {
+        findings::mark_twins(&mut rows, &members);
+    }
     let matched: BTreeSet<_> =
         rows.iter().map(|row| row.file).filter(|file| !excepted.contains_key(&FileOrdinal(*file))).collect();
     let (failures, unscanned) = incomplete.finish(segment, &matched, excepted);
@@ -208,6 +212,12 @@ pub fn merge(
         ..unscanned
     };
     Ok(Merged { rows, rule_failures: failures, done })
+}
+
+/// Returns the `prior` findings in archive members that may share an ID with one of the `new` ones.
+fn members_beside(new: &[Finding], prior: &[Finding]) -> Vec<Finding> {
+    let matched: BTreeSet<_> = new.iter().filter(|row| row.member.is_some()).map(|row| (row.file, &row.rule)).collect();
+    prior.iter().filter(|row| row.member.is_some() && matched.contains(&(row.file, &row.rule))).cloned().collect()
 }
 
 fn are_same_failures(first: &[RuleFailureRecord], second: &[RuleFailureRecord]) -> bool {
@@ -279,6 +289,8 @@ fn row(
         enrichment: enrichment.to_vec(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

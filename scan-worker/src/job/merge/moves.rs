@@ -58,14 +58,15 @@ pub(super) fn predecessors<'p>(
 /// Gives a segment's first findings the ID and `first_found` that they have among the `earlier` ones of other segments.
 /// Findings are paired by path, content, namespace and rule.
 pub(in crate::job) fn inherit(rows: &mut [Finding], earlier: Vec<Finding>) {
-    let mut positions: BTreeMap<FindingId, Vec<usize>> = BTreeMap::new();
+    let key = |row: &Finding| (row.shared_id(), row.member.as_ref().map(|member| member.sha256));
+    let mut positions: BTreeMap<(FindingId, Option<Digest>), Vec<usize>> = BTreeMap::new();
     for (position, row) in rows.iter().enumerate() {
-        positions.entry(row.id()).or_default().push(position);
+        positions.entry(key(row)).or_default().push(position);
     }
     for mut old in earlier {
         // New findings have the ID of their own namespace.
         let id_namespace = old.id_namespace.take();
-        for position in positions.get(&old.id()).into_iter().flatten() {
+        for position in positions.get(&key(&old)).into_iter().flatten() {
             let row = &mut rows[*position];
             if old.first_found <= row.first_found {
                 (row.first_found, row.id_namespace) = (old.first_found, id_namespace.clone());
@@ -77,15 +78,27 @@ pub(in crate::job) fn inherit(rows: &mut [Finding], earlier: Vec<Finding>) {
 
 /// Gives a moved finding the ID of its own namespace if another finding has the inherited ID, which happens when a rule
 /// of the same name is added to the old namespace.
-pub(super) fn separate_ids(rows: &mut [Finding]) {
-    let mut has_changed = rows.iter().any(|row| row.id_namespace.is_some());
+pub(in crate::job) fn separate_ids(rows: &mut [Finding]) {
+    let is_moved = |row: &Finding| row.base_namespace() != row.namespace;
+    let mut has_changed = rows.iter().any(is_moved);
     // The finding's own ID can in turn be one that another finding has inherited.
     while has_changed {
-        let taken: BTreeSet<_> = rows.iter().filter(|row| row.id_namespace.is_none()).map(Finding::id).collect();
+        let taken: BTreeSet<_> = rows.iter().filter(|row| !is_moved(row)).map(Finding::shared_id).collect();
         has_changed = false;
-        for row in rows.iter_mut().filter(|row| row.id_namespace.is_some() && taken.contains(&row.id())) {
-            row.id_namespace = None;
-            has_changed = true;
+        for row in rows.iter_mut().filter(|row| is_moved(row) && taken.contains(&row.shared_id())) {
+            let own = rebased(row, &row.namespace);
+            set_id_namespace(row, &own);
+            has_changed |= !is_moved(row);
         }
     }
+}
+
+/// Returns `namespace`, followed by the mark that `row` has if it is in one of several members with the same name.
+pub(in crate::job) fn rebased(row: &Finding, namespace: &str) -> String {
+    [namespace, &row.namespace_in_id()[row.base_namespace().len()..]].concat()
+}
+
+/// Makes `namespace` the one that the finding's ID is computed from.
+pub(in crate::job) fn set_id_namespace(row: &mut Finding, namespace: &str) {
+    row.id_namespace = (namespace != row.namespace).then(|| namespace.to_owned());
 }

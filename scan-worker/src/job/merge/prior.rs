@@ -11,7 +11,7 @@ use types::{Digest, Exception, FileOrdinal};
 use super::{
     SegmentContext,
     incomplete::Incomplete,
-    moves::{identity, predecessors},
+    moves::{identity, predecessors, set_id_namespace},
 };
 use crate::{
     job::request::Target,
@@ -38,11 +38,11 @@ impl Rescan<'_> {
     pub(super) fn carry_over(&self, mut prior: Vec<Finding>, new: &mut Vec<Finding>) -> bool {
         let mut repeats_replaced = new.is_empty();
         if !new.is_empty() && !prior.is_empty() {
-            let predecessors = predecessors(&prior, new, |row| self.segment.follows_moves && !self.has_rule(row));
+            let predecessors =
+                predecessors(&prior, new, |row| self.segment.follows_moves && !self.parts.has_rule_of(row));
             for (row, earlier) in new.iter_mut().zip(&predecessors) {
                 let Some(earlier) = earlier else { continue };
-                let in_id = earlier.namespace_in_id();
-                row.id_namespace = (in_id != row.namespace).then(|| in_id.to_owned());
+                set_id_namespace(row, earlier.namespace_in_id());
                 row.first_found = earlier.first_found;
             }
             let replaced: BTreeSet<_> = predecessors.into_iter().flatten().map(identity).collect();
@@ -72,13 +72,6 @@ impl Rescan<'_> {
         new.len() == old.len() && new.into_iter().zip(old).all(is_same)
     }
 
-    /// Returns whether the new version has the finding's rule in the same namespace, changed or not.
-    fn has_rule(&self, row: &Finding) -> bool {
-        self.parts.delta.reused_units.binary_search(&row.unit).is_ok()
-            || self.current_unit(row).is_some()
-            || self.parts.delta.disabled_rules.get(&row.rule).is_some_and(|it| it.contains(&row.namespace))
-    }
-
     /// Returns whether the new version has the finding's rule but does not run it. The rule may have changed or moved.
     fn is_disabled(&self, row: &Finding) -> bool {
         self.target.disables(row) && self.parts.delta.disabled_rules.contains_key(&row.rule)
@@ -102,6 +95,19 @@ impl Rescan<'_> {
             Some(_) => is_reused || self.target.kept.contains_key(&file) || self.current_unit(row).is_some(),
             None => is_reused || (self.incomplete.may_hide(row) && self.current_unit(row) == Some(row.unit)),
         }
+    }
+}
+
+impl TargetRules {
+    /// Returns whether the new version has the finding's rule in the same namespace, changed or not.
+    pub(in crate::job) fn has_rule_of(&self, row: &Finding) -> bool {
+        self.delta.reused_units.binary_search(&row.unit).is_ok() || self.has_rule(&row.namespace, &row.rule)
+    }
+
+    /// Returns whether a rule is among the loaded or the disabled ones.
+    pub(in crate::job) fn has_rule(&self, namespace: &str, rule: &str) -> bool {
+        self.loaded().any(|part| part.owners.get(namespace, rule).is_some())
+            || self.delta.disabled_rules.get(rule).is_some_and(|it| it.contains(namespace))
     }
 }
 

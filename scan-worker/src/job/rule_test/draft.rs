@@ -46,6 +46,7 @@ impl Draft {
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,
+            lifecycle: Default::default(),
         };
         Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
     }

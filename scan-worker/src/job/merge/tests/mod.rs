@@ -49,6 +49,7 @@ fn target(excepted: &[u32]) -> Target {
         disabled: rules::Disabled::default(),
         is_partial: false,
         was_partial: false,
+        lifecycle: Default::default(),
     }
 }
 

@@ -1,0 +1,157 @@
+//! Loads the inputs of a comparison from the leader and the object storage.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use findings::Finding;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::v1::{self, scan_client::ScanClient};
+use types::{
+    Digest,
+    lifecycle::{Ending, key_hash},
+};
+
+use super::{
+    Error,
+    draft::{Answers, History, Questions, Version},
+};
+use crate::job::{InputError, Runner, ScanJob, Target};
+
+/// Timeout for `FindEarlier`, which the leader serves from memory.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum number of IDs, of hashes and of rules in one request.
+const MAX_PER_REQUEST: usize = 50_000;
+/// Number of findings objects that are read concurrently. Each is held in memory.
+const CONCURRENT_READS: usize = 8;
+
+/// The findings of some entries, by segment and file.
+type RowsByEntry = BTreeMap<(u32, u32), Vec<Finding>>;
+
+impl Runner {
+    /// Loads the earlier versions of the files in `keys`, and the recorded namespaces of the rules in `rows`. Omits
+    /// the versions that are not scanned yet, or whose findings are lost.
+    pub(super) async fn load_history(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        keys: &BTreeMap<u32, &[u8]>,
+        rows: &[Finding],
+    ) -> Result<History, Error> {
+        let rules: BTreeSet<_> = rows.iter().map(|row| &row.rule).collect();
+        let rules = rules.into_iter().take(MAX_PER_REQUEST).cloned().collect();
+        let key_hashes: BTreeSet<_> = keys.values().copied().map(key_hash).collect();
+        let request = v1::FindEarlierRequest { key_hashes: Vec::from_iter(key_hashes), rules, ..Default::default() };
+        let response = self.find_earlier(job, target, request).await?;
+        let endings = response.endings.into_iter().map(Ending::try_from).collect::<Result<Vec<_>, _>>()?;
+        let endings = endings_before(job, keys, endings);
+        let mut stored = self.read_entries(&endings, response.objects.into_iter().collect()).await?;
+
+        let mut history = History::default();
+        for (successor, ending) in endings {
+            let Some(rows) = stored.remove(&(ending.segment.0, ending.file.0)) else { continue };
+            // Different keys can have the same hash.
+            if rows.iter().all(|row| row.key == keys[&successor]) {
+                history.versions.push(Version::new(ending, successor, rows));
+            }
+        }
+        for v1::RuleRef { rule, namespace } in response.rules {
+            history.namespaces.entry(rule).or_default().insert(namespace);
+        }
+        Ok(history)
+    }
+
+    /// Reads the findings of ended entries, with one request per segment. `objects` holds the segments' storage keys.
+    async fn read_entries(
+        &self,
+        endings: &[(u32, Ending)],
+        objects: BTreeMap<u32, String>,
+    ) -> Result<RowsByEntry, InputError> {
+        let mut wanted: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
+        for (_, ending) in endings {
+            wanted.entry(ending.segment.0).or_default().push(ending.file.0);
+        }
+        let mut reads = Vec::new();
+        for (segment, key) in objects {
+            reads.extend(wanted.remove(&segment).map(|files| self.read_entries_of(segment, key, files)));
+        }
+        let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
+        let mut entries = RowsByEntry::new();
+        while let Some(read) = reads.try_next().await? {
+            entries.extend(read);
+        }
+        Ok(entries)
+    }
+
+    /// Reads the findings of some `files` of one segment. An empty `key` means that the segment has none.
+    async fn read_entries_of(&self, segment: u32, key: String, files: Vec<u32>) -> Result<RowsByEntry, InputError> {
+        let rows = if key.is_empty() { Some(Vec::new()) } else { self.inputs.findings(&key).await? };
+        let Some(rows) = rows else { return Ok(RowsByEntry::new()) };
+        let mut entries: RowsByEntry = files.into_iter().map(|file| ((segment, file), Vec::new())).collect();
+        for row in rows {
+            if let Some(entry) = entries.get_mut(&(segment, row.file)) {
+                entry.push(row);
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Looks up IDs in the tenant's triage, and hashes in its suppressions. Sends no request if there are neither.
+    pub(super) async fn load_answers(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        questions: Questions,
+    ) -> Result<Answers, Error> {
+        let (mut ids, mut hashes) = (questions.ids.into_iter(), questions.hashes.into_iter());
+        let mut answers = Answers::default();
+        while ids.len() + hashes.len() > 0 {
+            let request = v1::FindEarlierRequest {
+                ids: ids.by_ref().take(MAX_PER_REQUEST).flat_map(u128::to_be_bytes).collect(),
+                hashes: hashes.by_ref().take(MAX_PER_REQUEST).flat_map(|hash| *hash.as_bytes()).collect(),
+                ..Default::default()
+            };
+            let response = self.find_earlier(job, target, request).await?;
+            answers.known.extend(split::<16>(&response.known).map(u128::from_be_bytes));
+            answers.false_positives.extend(split::<16>(&response.false_positives).map(u128::from_be_bytes));
+            answers.suppressed.extend(split::<32>(&response.suppressed).map(Digest::from_bytes));
+        }
+        Ok(answers)
+    }
+
+    async fn find_earlier(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        request: v1::FindEarlierRequest,
+    ) -> Result<v1::FindEarlierResponse, Error> {
+        let request = &v1::FindEarlierRequest { lease: Some(job.lease.into()), ruleset_id: target.id.0, ..request };
+        let find = |channel: protocol::Channel| async move {
+            let mut client = ScanClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
+            client.find_earlier(request.clone()).await.map(tonic::Response::into_inner)
+        };
+        Ok(self.leader.call(REQUEST_TIMEOUT, find).await?)
+    }
+}
+
+/// Returns the files in `keys`, each with the `endings` that precede it, newest first.
+fn endings_before(job: &ScanJob, keys: &BTreeMap<u32, &[u8]>, endings: Vec<Ending>) -> Vec<(u32, Ending)> {
+    let mut by_key: BTreeMap<u64, Vec<Ending>> = BTreeMap::new();
+    for ending in endings {
+        by_key.entry(ending.key_hash).or_default().push(ending);
+    }
+    let mut found = Vec::new();
+    for (file, key) in keys {
+        let Some(endings) = by_key.get(&key_hash(key)) else { continue };
+        // The scanned entry may have ended during the job.
+        let own = endings.iter().position(|it| (it.segment, it.file.0) == (job.ordinal, *file));
+        found.extend(endings.iter().skip(own.map_or(0, |own| own + 1)).map(|ending| (*file, *ending)));
+    }
+    found
+}
+
+/// Splits concatenated values of `N` bytes.
+fn split<const N: usize>(bytes: &[u8]) -> impl Iterator<Item = [u8; N]> {
+    bytes.as_chunks::<N>().0.iter().copied()
+}

@@ -1,0 +1,154 @@
+//! Compares a scan's findings with those of their files' earlier versions.
+//!
+//! ```text
+//!  leader: endings of the keys ──► storage: their findings ──► pair ──► leader: triage and policy ──► comparison
+//! ```
+//!
+//! The comparison states only facts. The state machine decides which findings continue, reopen and alert.
+
+mod draft;
+mod earlier;
+mod ids;
+mod pair;
+mod report;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    sync::{Arc, Mutex},
+};
+
+use corpus::{Hashes, Manifest};
+use findings::{Finding, FindingId};
+use protocol::{
+    ConvertError,
+    v1::{self, ruleset_result::Verdict},
+};
+use types::{FileOrdinal, Lock as _, lifecycle::Comparison};
+
+use super::{
+    InputError, Runner, ScanJob, Target, merge::Merged, prepare::PreparedTarget, scan::ScannedSegment,
+    verdict::transient_failure,
+};
+use crate::pool::TargetRules;
+use draft::{Draft, Scan};
+
+/// Maximum number of steps in the comparisons of one job. Further findings start new items.
+const MAX_STEPS: usize = 40_000;
+/// Maximum number of returned findings in one job. At 18 bytes each, they fit in a command of 24 MiB beside the steps.
+const MAX_RETURNED: usize = 1_000_000;
+
+/// A failure to compare findings.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("failed to query the leader")]
+    Leader(#[from] protocol::client::Error),
+    #[error("the leader's response is invalid")]
+    Invalid(#[from] ConvertError),
+    #[error("failed to read the earlier findings")]
+    Read(#[from] InputError),
+    #[error("more than {MAX_RETURNED} known findings returned in one segment; narrow or disable the noisiest rules")]
+    TooManyReturned,
+}
+
+impl Error {
+    /// Returns the verdict to report for the ruleset.
+    pub(super) fn verdict(&self, job: &ScanJob) -> Verdict {
+        match self {
+            Self::Leader(_) | Self::Invalid(_) | Self::Read(_) => {
+                transient_failure(job, "failed to compare files with their earlier versions", self)
+            }
+            Self::TooManyReturned => Verdict::Failed(self.to_string()),
+        }
+    }
+}
+
+/// The inputs and limits that the comparisons of one job share.
+pub(super) struct ComparedSegment {
+    manifest: Arc<Manifest>,
+    hashes: Hashes,
+    budget: Mutex<Budget>,
+}
+
+/// The room that is left in the job's result.
+struct Budget {
+    steps: usize,
+    returned: usize,
+}
+
+impl ComparedSegment {
+    pub(super) fn new(scanned: &ScannedSegment) -> Self {
+        let budget = Mutex::new(Budget { steps: MAX_STEPS, returned: MAX_RETURNED });
+        Self { manifest: Arc::clone(&scanned.files.manifest), hashes: scanned.hashes.clone(), budget }
+    }
+
+    /// Returns the keys of the files to compare, by ordinal. `changed` holds the files with new findings.
+    fn keys(&self, job: &ScanJob, target: &Target, changed: &BTreeSet<u32>) -> BTreeMap<u32, &[u8]> {
+        if !target.lifecycle.has_endings {
+            return BTreeMap::new();
+        }
+        let is_first = target.from.is_none() && target.prior.is_none();
+        // The findings that a gone file keeps may be older than the endings of its key.
+        let is_read = |file: FileOrdinal| (is_first || target.excepted.contains(&file)) && !job.gone.contains(&file);
+        let keys = (0_u32..).zip(self.manifest.files.iter().map(|entry| entry.key.as_slice()));
+        keys.filter(|(file, _)| changed.contains(file) || is_read(FileOrdinal(*file))).collect()
+    }
+}
+
+/// One ruleset's rules, and its findings in the segment before the scan.
+pub(super) struct Baseline {
+    rules: TargetRules,
+    /// The file and the ID of each finding. A merged segment can have one ID in several entries.
+    prior: HashSet<(u32, FindingId)>,
+}
+
+impl Baseline {
+    /// Returns `None` if the leader accepts no comparison.
+    pub(super) fn new(prepared: &PreparedTarget) -> Option<Self> {
+        prepared.target.lifecycle.compares.then(|| Self {
+            rules: prepared.parts.clone(),
+            prior: prepared.prior.rows.iter().map(|row| (row.file, row.id())).collect(),
+        })
+    }
+
+    /// Returns the positions of the `rows` that the scan added.
+    fn new_rows(&self, rows: &[Finding]) -> BTreeSet<usize> {
+        let is_new = |row: &Finding| self.prior.is_empty() || !self.prior.contains(&(row.file, row.id()));
+        (0..rows.len()).filter(|at| is_new(&rows[*at])).collect()
+    }
+}
+
+impl Runner {
+    /// Adds the comparison to a result, and gives its new findings the IDs and times that they inherit.
+    pub(super) async fn compare_versions(
+        &self,
+        job: &ScanJob,
+        target: &Target,
+        segment: &ComparedSegment,
+        baseline: &Baseline,
+        merged: &mut Merged,
+    ) -> Result<(), Error> {
+        let Merged { rows, done, rule_failures: _ } = merged;
+        let new = if done.unchanged { BTreeSet::new() } else { baseline.new_rows(rows) };
+        let changed = new.iter().map(|at| rows[*at].file).collect();
+        let keys = segment.keys(job, target, &changed);
+        if keys.is_empty() && (done.unchanged || rows.is_empty()) {
+            return Ok(());
+        }
+        let history = self.load_history(job, target, &keys, rows).await?;
+        let incomplete = done.excepted.iter().chain(&done.partly_scanned).map(|it| it.file).collect();
+        let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete };
+        let draft = Draft::new(scan, rows, new, history);
+        let answers = self.load_answers(job, target, draft.questions()).await?;
+
+        let mut budget = segment.budget.locked();
+        let comparison = draft.finish(&answers, &mut budget.steps);
+        budget.returned = budget.returned.checked_sub(comparison.returned.len()).ok_or(Error::TooManyReturned)?;
+        if comparison != Comparison::default() {
+            done.comparison = Some(v1::LifecycleComparison::from(comparison));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Completes a comparison: how each new finding relates to its predecessor, and what becomes of each earlier version.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use findings::Finding;
+use types::{
+    FileOrdinal,
+    lifecycle::{Change, Comparison, Fate, Step},
+};
+
+use super::draft::{Answers, Draft, Version, changed_hashes};
+
+/// The outcome for a finding of an earlier version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Paired,
+    Dissolved,
+    /// The scan shows that the rule no longer matches.
+    RuledOut,
+    Unknown,
+}
+
+impl Draft<'_> {
+    /// Returns the comparison, and subtracts its steps from `steps_left`.
+    pub(super) fn finish(mut self, answers: &Answers, steps_left: &mut usize) -> Comparison {
+        self.adopt_ids(answers);
+        self.dissolve_trusted(answers);
+        let mut comparison = Comparison { rules: self.unrecorded_rules(), ..Comparison::default() };
+        let mut unchanged = BTreeSet::new();
+        for (id, copies) in self.rows_to_report() {
+            match copies.iter().find_map(|at| self.step(*at, id)) {
+                Some(step) if step.change == Change::SameContent && !step.has_returned => {
+                    copies.iter().for_each(|at| self.rows[*at].first_found = step.earlier_found);
+                    unchanged.insert(id);
+                }
+                Some(step) if *steps_left > 0 => {
+                    *steps_left -= 1;
+                    comparison.steps.push(step);
+                }
+                step => {
+                    for at in &copies {
+                        self.partners[*at].iter_mut().for_each(|partner| partner.is_dissolved = true);
+                    }
+                    let may_return = step.is_some() || self.scan.may_have_returned(self.rows[copies[0]].file);
+                    comparison.returned.extend((may_return && answers.known.contains(&id)).then_some(id));
+                }
+            }
+        }
+        Comparison { unchanged: bitmap(self.rows, &unchanged), fates: self.fates(), ..comparison }
+    }
+
+    /// Separates findings in trusted content from those in other content. Otherwise, restoring a trusted file would
+    /// hide the finding in the tampered one.
+    fn dissolve_trusted(&mut self, answers: &Answers) {
+        for (row, partners) in self.rows.iter().zip(&mut self.partners) {
+            for partner in partners.iter_mut().filter(|it| it.change != Change::SameContent) {
+                let mut hashes = changed_hashes(partner.finding(&self.history), row);
+                partner.is_dissolved = answers.false_positives.contains(&u128::from(row.id()))
+                    || hashes.any(|hash| answers.suppressed.contains(&hash));
+            }
+        }
+    }
+
+    /// Returns the positions of the new findings that have a partner or may have returned, by ID.
+    fn rows_to_report(&self) -> BTreeMap<u128, Vec<usize>> {
+        let mut positions: BTreeMap<u128, Vec<usize>> = BTreeMap::new();
+        for &at in &self.new {
+            if !self.partners[at].is_empty() || self.scan.may_have_returned(self.rows[at].file) {
+                positions.entry(u128::from(self.rows[at].id())).or_default().push(at);
+            }
+        }
+        positions
+    }
+
+    /// Returns the step from a finding's predecessor, which is its newest remaining partner.
+    fn step(&self, at: usize, id: u128) -> Option<Step> {
+        let partner = self.partners[at].iter().find(|it| !it.is_dissolved)?;
+        let old = partner.finding(&self.history);
+        let earlier = u128::from(old.id());
+        let has_lost_id = partner.change == Change::SameContent && earlier != id;
+        Some(Step {
+            id,
+            earlier,
+            earlier_found: old.first_found,
+            change: if has_lost_id { Change::Other } else { partner.change },
+            has_returned: self.history.versions[partner.version].ending.is_interrupted,
+        })
+    }
+
+    fn fates(&self) -> Vec<(u64, Fate)> {
+        let versions = &self.history.versions;
+        let mut outcomes: Vec<_> = versions.iter().map(|version| self.outcomes_if_unpaired(version)).collect();
+        for partner in self.partners.iter().flatten() {
+            outcomes[partner.version][partner.row] =
+                if partner.is_dissolved { Outcome::Dissolved } else { Outcome::Paired };
+        }
+        let versions = versions.iter().zip(outcomes);
+        versions.filter_map(|(it, outcomes)| Some((it.ending.sequence, self.fate(it, &outcomes)?))).collect()
+    }
+
+    fn outcomes_if_unpaired(&self, version: &Version) -> Vec<Outcome> {
+        let is_ruled_out = |old: &Finding| self.scan.would_find(version.successor, old);
+        version.rows.iter().map(|old| if is_ruled_out(old) { Outcome::RuledOut } else { Outcome::Unknown }).collect()
+    }
+
+    /// Returns `None` if the version's ending stays as it is.
+    fn fate(&self, version: &Version, outcomes: &[Outcome]) -> Option<Fate> {
+        let sha256 = self.scan.hashes.get(FileOrdinal(version.successor));
+        let is_equal = version.rows.iter().all(|old| Some(old.sha256) == sha256);
+        if outcomes.is_empty() {
+            Some(Fate::Empty)
+        } else if is_equal && outcomes.iter().all(|it| matches!(it, Outcome::Paired | Outcome::RuledOut)) {
+            Some(Fate::Touched)
+        } else if outcomes.iter().all(|it| *it == Outcome::Paired) {
+            Some(Fate::Carried)
+        } else {
+            let has_stopped = outcomes.iter().any(|it| matches!(it, Outcome::RuledOut | Outcome::Dissolved));
+            (!is_equal && has_stopped && !version.ending.is_interrupted).then_some(Fate::Interrupted)
+        }
+    }
+}
+
+/// Encodes `selected` as in [`Comparison::unchanged`].
+fn bitmap(rows: &[Finding], selected: &BTreeSet<u128>) -> Vec<u8> {
+    if selected.is_empty() {
+        return Vec::new();
+    }
+    let ids: BTreeSet<_> = rows.iter().map(|row| u128::from(row.id())).collect();
+    let mut bits = vec![0_u8; ids.len().div_ceil(8)];
+    for (offset, id) in ids.iter().enumerate() {
+        bits[offset / 8] |= u8::from(selected.contains(id)) << (offset % 8);
+    }
+    bits
+}

@@ -1,0 +1,232 @@
+//! Tests the comparison of one file with its earlier versions.
+
+use findings::Match;
+use types::{
+    Digest, Member, RulesetKey, RulesetSource, SegmentOrdinal, Tenant, Timestamp,
+    lifecycle::{Change, Ending, Fate, Step},
+};
+
+use super::{
+    draft::{Answers, History, Version},
+    *,
+};
+use crate::pool::AnalyzedRules;
+
+const THEN: Option<Timestamp> = Some(Timestamp(5));
+const NOW: Option<Timestamp> = Some(Timestamp(9));
+
+/// Returns a finding of the rule `r`.
+fn row(namespace: &str, content: &str) -> Finding {
+    Finding {
+        tenant: "default".to_owned(),
+        ruleset: "rules".to_owned(),
+        version: 1,
+        corpus: "files".to_owned(),
+        segment: 0,
+        file: 0,
+        key: b"file".to_vec(),
+        path: b"/file".to_vec(),
+        size: 1,
+        sha256: Digest::of(content.as_bytes()),
+        member: None,
+        namespace: namespace.to_owned(),
+        id_namespace: None,
+        rule: "r".to_owned(),
+        tags: Vec::new(),
+        metadata: "[]".to_owned(),
+        unit: Digest::of(b"unit"),
+        engine: "libyara".to_owned(),
+        engine_version: "4".to_owned(),
+        matches: vec![Match { pattern: "$a".to_owned(), offset: 0, length: 1, data: vec![1], xor_key: None }],
+        matches_truncated: false,
+        found_in: 1,
+        first_found: NOW,
+        enrichment: Vec::new(),
+        severity_override: None,
+        host: None,
+        lifecycle: None,
+        gone_reason: None,
+    }
+}
+
+/// Returns the findings in members that all have one name.
+fn members(archive: &str, contents: &[&str]) -> Vec<Finding> {
+    let mut rows = Vec::new();
+    for content in contents {
+        let (path, sha256) = (vec!["name".to_owned()], Digest::of(content.as_bytes()));
+        let member = Some(Member { path, size: 1, sha256, inner_archives: Vec::new() });
+        rows.push(Finding { member, ..row("a", archive) });
+    }
+    let owner = [rows[0].clone()];
+    findings::mark_twins(&mut rows, &owner);
+    rows
+}
+
+fn id(namespace: &str, content: &str) -> u128 {
+    row(namespace, content).id().into()
+}
+
+/// The first scan of a file with the content "new". The namespaces `a` and `b` have the rule, and `former` had it.
+struct Case {
+    target: Target,
+    history: History,
+    answers: Answers,
+    incomplete: BTreeSet<u32>,
+    steps_left: usize,
+}
+
+impl Case {
+    /// Takes the findings of the earlier versions, newest first. Their endings are numbered 9, 8 and so on.
+    fn after(versions: Vec<Vec<Finding>>) -> Self {
+        let key = RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() };
+        let (ruleset, to) = (Some((&key).into()), Some(v1::VersionRef { number: 1, digest: vec![0; 32] }));
+        let target = v1::ScanTarget { ruleset, to, is_tracked: true, is_fresh: true, ..Default::default() };
+        let mut history = History::default();
+        history.namespaces.insert("r".to_owned(), ["a", "b", "former"].map(String::from).into());
+        for (sequence, mut rows) in (0..10).rev().zip(versions) {
+            rows.iter_mut().for_each(|row| row.first_found = THEN);
+            let (segment, file) = (SegmentOrdinal(0), FileOrdinal(0));
+            let ending = Ending { sequence, key_hash: 0, segment, file, is_interrupted: false };
+            history.versions.push(Version::new(ending, 0, rows));
+        }
+        let target = Target::from_wire(target).unwrap();
+        Self { target, history, answers: Answers::default(), incomplete: BTreeSet::new(), steps_left: 9 }
+    }
+
+    fn compare(mut self, rows: &mut [Finding]) -> Comparison {
+        let source =
+            |name: &str| RulesetSource { namespace: name.to_owned(), text: "rule r { condition: true }".to_owned() };
+        let program = rules::program(&rules::split(vec![source("a"), source("b")]), None);
+        let delta = Arc::new(AnalyzedRules::new(String::new(), None, self.target.to.digest, program));
+        let (rules, mut hashes) = (TargetRules { delta, full: None }, Hashes::unknown(1));
+        hashes.set(FileOrdinal(0), Digest::of(b"new"));
+        let scan = Scan { target: &self.target, rules: &rules, hashes: &hashes, incomplete: self.incomplete };
+        let new = (0..rows.len()).collect();
+        let draft = Draft::new(scan, rows, new, self.history);
+        let questions = draft.questions();
+        let answers = Answers {
+            known: &self.answers.known & &questions.ids,
+            false_positives: &self.answers.false_positives & &questions.ids,
+            suppressed: &self.answers.suppressed & &questions.hashes,
+        };
+        draft.finish(&answers, &mut self.steps_left)
+    }
+}
+
+fn only(fate: Fate) -> Comparison {
+    Comparison { fates: vec![(9, fate)], ..Comparison::default() }
+}
+
+fn step_from(content: &str, change: Change, has_returned: bool) -> Vec<Step> {
+    vec![Step { id: id("a", "new"), earlier: id("a", content), earlier_found: THEN, change, has_returned }]
+}
+
+#[test]
+fn touched_file_keeps_its_id_and_time_after_a_move() {
+    let mut rows = [row("a", "new"), Finding { rule: "added".to_owned(), ..row("a", "new") }];
+    let comparison = Case::after(vec![vec![row("former", "new")]]).compare(&mut rows);
+    assert_eq!((u128::from(rows[0].id()), rows[0].first_found, rows[1].first_found), (id("former", "new"), THEN, NOW));
+    let unchanged = vec![if rows[0].id() < rows[1].id() { 0b01 } else { 0b10 }];
+    let rules = vec![("added".to_owned(), "a".to_owned())];
+    assert_eq!(comparison, Comparison { unchanged, rules, ..only(Fate::Touched) });
+}
+
+#[test]
+fn predecessor_is_in_the_newest_version_that_matched() {
+    let case = Case::after(vec![vec![], vec![row("a", "old")], vec![row("a", "older")]]);
+    let steps = step_from("old", Change::SameMatches, false);
+    let fates = vec![(9, Fate::Empty), (8, Fate::Carried), (7, Fate::Carried)];
+    assert_eq!(case.compare(&mut [row("a", "new")]), Comparison { steps, fates, ..Comparison::default() });
+}
+
+#[test]
+fn equal_content_after_an_interruption_has_returned() {
+    let (mut case, mut rows) = (Case::after(vec![vec![row("a", "new")]]), [row("a", "new")]);
+    case.history.versions[0].ending.is_interrupted = true;
+    let steps = step_from("new", Change::SameContent, true);
+    assert_eq!(case.compare(&mut rows), Comparison { steps, ..only(Fate::Touched) });
+    assert_eq!(rows[0].first_found, NOW);
+}
+
+#[test]
+fn only_a_complete_scan_rules_a_finding_out() {
+    for (content, fate) in [("new", Fate::Touched), ("old", Fate::Interrupted)] {
+        let case = || Case::after(vec![vec![row("former", content)]]);
+        assert_eq!(case().compare(&mut []), only(fate));
+        let (mut failed, mut withheld, mut disabled) = (case(), case(), case());
+        failed.incomplete.insert(0);
+        withheld.target.is_partial = true;
+        disabled.target.disabled.to =
+            std::iter::once(v1::RuleRef { rule: "r".to_owned(), namespace: String::new() }).collect();
+        for case in [failed, withheld, disabled] {
+            assert_eq!(case.compare(&mut []), Comparison::default());
+        }
+    }
+}
+
+#[test]
+fn another_rule_with_the_same_name_continues_nothing() {
+    assert_eq!(Case::after(vec![vec![row("b", "old")]]).compare(&mut [row("a", "new")]), only(Fate::Interrupted));
+}
+
+#[test]
+fn trusted_content_is_not_paired_with_other_content() {
+    let mut cases = [(); 3].map(|()| Case::after(vec![vec![row("a", "old")]]));
+    cases[0].answers.false_positives.insert(id("a", "new"));
+    cases[1].answers.suppressed.insert(Digest::of(b"new"));
+    cases[2].answers.suppressed.insert(Digest::of(b"old"));
+    for case in cases {
+        assert_eq!(case.compare(&mut [row("a", "new")]), only(Fate::Interrupted));
+    }
+}
+
+#[test]
+fn known_finding_returns_only_in_a_new_tracked_file() {
+    for (is_tracked, is_fresh, count) in [(true, true, 1), (true, false, 0), (false, true, 0)] {
+        let mut case = Case::after(Vec::new());
+        (case.target.lifecycle.is_tracked, case.target.lifecycle.is_fresh) = (is_tracked, is_fresh);
+        case.answers.known.insert(id("a", "new"));
+        assert_eq!(case.compare(&mut [row("a", "new"), row("b", "new")]).returned, vec![id("a", "new"); count]);
+    }
+}
+
+#[test]
+fn former_id_is_adopted_only_after_an_unambiguous_move() {
+    let adopted = |known: &[&str], matched: &[&str]| -> Vec<String> {
+        let mut case = Case::after(Vec::new());
+        case.answers.known.extend(known.iter().map(|namespace| id(namespace, "new")));
+        let mut rows: Vec<_> = matched.iter().map(|namespace| row(namespace, "new")).collect();
+        case.compare(&mut rows);
+        rows.iter().map(|row| row.namespace_in_id().to_owned()).collect()
+    };
+    assert_eq!(adopted(&["former"], &["a"]), ["former"]);
+    assert_eq!(adopted(&["former", "a"], &["a"]), ["a"]);
+    assert_eq!(adopted(&["b"], &["a"]), ["a"]);
+    assert_eq!(adopted(&["former"], &["a", "b"]), ["a", "b"]);
+}
+
+#[test]
+fn step_limit_hides_neither_the_old_finding_nor_a_return() {
+    let mut case = Case { steps_left: 0, ..Case::after(vec![vec![row("a", "old")]]) };
+    case.answers.known.insert(id("a", "new"));
+    let expected = Comparison { returned: vec![id("a", "new")], ..only(Fate::Interrupted) };
+    assert_eq!(case.compare(&mut [row("a", "new")]), expected);
+}
+
+#[test]
+fn same_name_members_pair_by_content_or_by_elimination() {
+    let partners = |contents: &[&str]| {
+        let new = members("new", contents);
+        pair::partners(&members("old", &["x", "y"]), &Vec::from_iter(&new), |_| false)
+    };
+    assert_eq!(partners(&["y", "z", "y"]), [Some(1), Some(0), Some(1)]);
+    assert_eq!(partners(&["y", "z", "w"]), [Some(1), None, None]);
+}
+
+#[test]
+fn member_keeps_its_id_when_another_with_its_name_starts_to_match() {
+    let (old, mut rows) = (members("new", &["y"]), members("new", &["x", "y"]));
+    Case::after(vec![old.clone()]).compare(&mut rows);
+    assert_eq!(rows[1].id(), old[0].id());
+    assert_ne!(rows[0].id(), old[0].id());
+}

@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 
-use findings::Finding;
 use formats::AlertId;
 use scheduling::Destination;
 use types::Timestamp;
@@ -28,10 +27,6 @@ pub(crate) struct Previous {
 }
 
 impl Previous {
-    pub(crate) fn of(finding: &Finding) -> Self {
-        Self { id: finding.id().into(), first_found: finding.first_found }
-    }
-
     fn is_newer_than(self, time: Timestamp) -> bool {
         self.first_found.is_some_and(|found| found > time)
     }
@@ -72,7 +67,12 @@ impl Alerted {
             Content::Alert(candidate) => candidate.previous,
             Content::Triage { .. } | Content::Lost { .. } => None,
         });
-        previous.map(|previous| (previous.id, has_alerted(previous))).collect()
+        // The versions of an item share an alert ID. A version that is itself still queued proves no delivery.
+        let mut outcomes = Outcomes::new();
+        for previous in previous {
+            *outcomes.entry(previous.id).or_insert(true) &= has_alerted(previous);
+        }
+        outcomes
     }
 
     /// Predicts whether a pending item will be skipped as a repeat, for a destination that was added at `created_at`.
@@ -80,7 +80,7 @@ impl Alerted {
     pub(crate) fn expects_repeat(&self, item: &Item, created_at: Timestamp) -> bool {
         let Content::Alert(candidate) = &item.content else { return false };
         let has_alerted = |it: Previous| self.get(it.id).unwrap_or_else(|| it.is_newer_than(created_at));
-        candidate.previous.is_some_and(|previous| candidate.is_repeat(has_alerted(previous)))
+        candidate.previous.is_some_and(has_alerted)
     }
 
     fn get(&self, id: AlertId) -> Option<bool> {

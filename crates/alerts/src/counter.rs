@@ -93,7 +93,7 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
             |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor_in(shared.lane);
         let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination, shared.lane));
         let plan = ReadPlan::new(&shared.key, &destination.spec, outbox, count.next, &matcher)?;
-        Some((plan.with_predecessors(state, context.host.replacements()), count, destination.created_at))
+        Some((plan.with_history(state), count, destination.created_at))
     });
     let Some((plan, mut count, created_at)) = next else { return Ok(false) };
     count.next = plan.end;

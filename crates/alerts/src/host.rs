@@ -8,8 +8,6 @@ use scheduling::{Progress, State, VerdictCommand};
 use tokio::sync::watch;
 use types::{CorpusId, DestinationKey, Tenant, Timestamp};
 
-use crate::Replacements;
-
 /// The interface through which the alert [`Engine`](crate::Engine) accesses the cluster member that it runs on.
 pub trait Host: Send + Sync {
     /// Calls `read` once with this member's copy of the replicated state. No Raft log entry can be applied during the
@@ -18,9 +16,6 @@ pub trait Host: Send + Sync {
 
     /// Returns a receiver that is notified when the state changes.
     fn watch_state(&self) -> watch::Receiver<u64>;
-
-    /// Returns the earlier versions of the changed files that this member saw as the leader.
-    fn replacements(&self) -> &Replacements;
 
     /// Reads the tenant's findings with these IDs from storage. Omits those that no object has.
     fn find_findings(&self, tenant: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>>;

@@ -20,7 +20,6 @@ mod notices;
 mod policy;
 mod queue;
 mod reader;
-mod replacements;
 mod response;
 mod round;
 mod sender;
@@ -32,6 +31,5 @@ mod verdicts;
 
 pub use engine::{Engine, TestError, TestOutcome};
 pub use host::Host;
-pub use replacements::Replacements;
 use service::task::blocking;
 pub use status::{Failure, GONE_MESSAGE, Status};

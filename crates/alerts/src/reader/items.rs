@@ -6,7 +6,7 @@
 //! To ensure this, findings are numbered in ID order before any filtering, and unscanned files are numbered after the
 //! highest offset that a finding could have.
 
-use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
+use std::{os::unix::ffi::OsStringExt as _, sync::Arc};
 
 use corpus::Manifest;
 use findings::{Finding, FindingId};
@@ -15,7 +15,10 @@ use outbound::Url;
 use scheduling::{Cursor, HuntKey, OutboxEntry};
 use types::AlertFilter;
 
-use super::ReadPlan;
+use super::{
+    ReadPlan,
+    selection::{Selected, Selection},
+};
 use crate::alerted::Previous;
 
 /// An alert that is due, with its position in the outbox.
@@ -44,27 +47,10 @@ pub(crate) struct Candidate {
     pub(crate) alert: Arc<Alert>,
     pub(crate) hunt: Arc<HuntKey>,
     pub(crate) id: AlertId,
-    /// The finding with the same matches in the file's previous version, unless it is suppressed. For an unscanned file
-    /// that may come from a lost manifest, it is an earlier alert with the same ID.
+    /// The finding's own ID, which differs from `id` if it continues or reopens an item. `None` for an unscanned file.
+    pub(crate) finding_id: Option<FindingId>,
+    /// An earlier alert with the same ID. If the destination has received it, this one is skipped.
     pub(crate) previous: Option<Previous>,
-}
-
-impl Candidate {
-    /// Returns the alert's finding, or `None` if the alert is about an unscanned file.
-    pub(crate) fn finding(&self) -> Option<&Finding> {
-        let Subject::Finding { finding, .. } = &self.alert.subject else { return None };
-        Some(finding)
-    }
-
-    /// Returns whether no alert is due, because the previous finding has alerted or is the same finding.
-    ///
-    /// The same finding with a later first-found time counts as another one. A new leader would take that time as proof
-    /// of an alert, and skip the alert for the file's next change.
-    pub(crate) fn is_repeat(&self, previous_has_alerted: bool) -> bool {
-        let Some(previous) = self.previous else { return false };
-        let keeps_time = self.finding().is_some_and(|finding| finding.first_found <= previous.first_found);
-        previous_has_alerted || (self.id == previous.id && keeps_time)
-    }
 }
 
 impl Item {
@@ -82,12 +68,12 @@ impl Item {
     }
 }
 
-/// Returns the alerts for an entry's findings, starting at the outbox position `from`. Omits findings that are in
-/// `known` or do not match `filter`.
+/// Returns the alerts for an entry's findings, starting at the outbox position `from`. Omits findings that
+/// `selection` or `filter` excludes.
 pub(super) fn of_findings(
     entry: &OutboxEntry,
     findings: Vec<Finding>,
-    known: &HashSet<FindingId>,
+    selection: &Selection,
     filter: &AlertFilter,
     from: Cursor,
 ) -> Vec<Item> {
@@ -107,11 +93,15 @@ pub(super) fn of_findings(
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
     (0..first_unscanned(entry))
         .zip(findings)
-        .filter(|(offset, (id, finding))| *offset >= from.offset && !known.contains(id) && is_selected(finding))
-        .map(|(offset, (id, finding))| {
+        .filter(|(offset, _)| *offset >= from.offset)
+        .filter_map(|(offset, (id, mut finding))| {
+            let Selected { lifecycle, previous } =
+                selection.select(entry, offset, id, &finding).filter(|_| is_selected(&finding))?;
+            finding.lifecycle = lifecycle;
+            let (id, finding_id) = (AlertId::from(lifecycle.map_or(id, |it| it.alert_id)), Some(id));
             let alert = Arc::new(Alert { at: entry.at, subject: Subject::Finding { finding, discovery } });
-            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), id: id.into(), previous: None };
-            Item { position: Cursor { offset, ..from }, content: Content::Alert(candidate) }
+            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), id, finding_id, previous };
+            Some(Item { position: Cursor { offset, ..from }, content: Content::Alert(candidate) })
         })
         .collect()
 }
@@ -146,7 +136,10 @@ pub(super) fn of_unscanned(
         };
         let alert = Arc::new(Alert { at: entry.at, subject: Subject::Unscanned { file, discovery } });
         let id = alert.id(plan.tenant.0.as_str());
-        Item { position, content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, previous: None }) }
+        // Only a lost manifest had the names of its files, so their earlier alerts are known only by ID.
+        let previous = plan.relisted.contains_key(&entry.sequence).then_some(Previous { id, first_found: None });
+        let candidate = Candidate { alert, hunt: Arc::clone(&hunt), id, finding_id: None, previous };
+        Item { position, content: Content::Alert(candidate) }
     });
     items.collect()
 }

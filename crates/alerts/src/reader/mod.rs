@@ -3,7 +3,7 @@
 mod decoder;
 mod items;
 mod plan;
-mod repeats;
+mod selection;
 mod triage;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -21,11 +21,12 @@ use store::{Store, keys};
 use tokio::sync::Semaphore;
 use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
-use crate::{Host, replacements::Predecessors};
+use crate::Host;
 use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item, root_path};
 pub(crate) use objects::ReadError;
 pub(crate) use plan::ReadPlan;
+use selection::Selection;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum total [`weight`] of the objects that one `Reader` reads concurrently, across all destinations: 64 small
@@ -72,23 +73,15 @@ impl Reader {
 
     async fn read_entry(&self, plan: &ReadPlan, entry: &Arc<OutboxEntry>) -> Result<Vec<Item>, ReadError> {
         let from = plan.from.max(Cursor::at(entry.sequence));
-        let predecessors = plan.predecessors.get(&entry.sequence);
         let mut items = Vec::new();
         if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
             items = self.read_findings(plan, entry, object, from).await?;
-            if let Some(predecessors) = predecessors {
-                self.mark_repeats(plan, entry, predecessors, &mut items).await?;
-            }
         }
         if plan.unscanned && !entry.unscanned.is_empty() {
             let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
             let _permit = self.budget.acquire().await;
             let manifest = self.fetch(&key, move |bytes| decode_manifest(&digest, &bytes)).await?;
-            let mut unscanned = items::of_unscanned(plan, entry, manifest.as_ref(), &key, from);
-            if predecessors.is_some_and(Predecessors::has_lost_manifest) {
-                repeats::mark_relisted(&mut unscanned);
-            }
-            items.append(&mut unscanned);
+            items.extend(items::of_unscanned(plan, entry, manifest.as_ref(), &key, from));
         }
         Ok(items)
     }
@@ -100,6 +93,7 @@ impl Reader {
         object: FindingsObject,
         from: Cursor,
     ) -> Result<Vec<Item>, ReadError> {
+        let relisted = Box::pin(self.read_relisted_ids(plan, entry)).await?;
         let weight = entry.objects().map(weight).sum::<u32>().min(MAX_CONCURRENT_WEIGHT);
         let _permit = self.budget.acquire_many(weight).await;
         let key = findings_key(plan, entry, entry.segment, &object);
@@ -108,22 +102,38 @@ impl Reader {
             previous.push(Box::pin(self.read_ids(findings_key(plan, entry, entry.segment, object))));
         }
         let (known, bytes) = try_join(try_join_all(previous), Box::pin(self.get(&key))).await?;
-        let known: HashSet<_> = known.into_iter().flatten().collect();
-        let (shared, filter, known) = (Arc::clone(entry), Arc::clone(&plan.filter), Arc::new(known));
+        let known: HashSet<_> = known.into_iter().chain(relisted).flatten().collect();
+        let selection = Arc::new(plan.replay_of(entry).unwrap_or(Selection::Result { known }));
+        let (shared, filter) = (Arc::clone(entry), Arc::clone(&plan.filter));
         let (matcher, hosts) = (Arc::clone(&plan.matcher), Arc::clone(&plan.hosts));
         let select = move |bytes| {
-            let mut findings = decode_findings(bytes)?;
+            // Separating same-name members here would shift the offsets that an older leader has stored.
+            let mut findings = findings::decode_stored(bytes).map_err(decode_error)?;
             findings.iter_mut().for_each(|finding| matcher.override_severity(finding));
             findings.iter_mut().for_each(|finding| hosts.set_host(finding));
-            Ok(items::of_findings(&shared, findings, &known, &filter, from))
+            Ok(items::of_findings(&shared, findings, &selection, &filter, from))
         };
         let items = self.decode(&key, bytes, select).await?;
         Ok(items.unwrap_or_else(|| vec![Item::lost(from, u64::from(object.findings - from.offset), &key)]))
     }
 
+    /// Returns the IDs of the findings of each lost manifest whose files the entry's segment may hold.
+    async fn read_relisted_ids(&self, plan: &ReadPlan, entry: &OutboxEntry) -> Result<Vec<Vec<FindingId>>, ReadError> {
+        let mut reads = Vec::new();
+        for (segment, object) in plan.relisted.get(&entry.sequence).into_iter().flatten() {
+            let (key, weight) = (findings_key(plan, entry, *segment, object), weight(object));
+            reads.push(Box::pin(async move {
+                let _permit = self.budget.acquire_many(weight).await;
+                self.read_ids(key).await
+            }));
+        }
+        try_join_all(reads).await
+    }
+
     /// Returns the IDs of the findings in a previous result.
     async fn read_ids(&self, key: String) -> Result<Vec<FindingId>, ReadError> {
-        let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
+        let ids =
+            |bytes| Ok(findings::decode(bytes).map_err(decode_error)?.iter().map(Finding::id).collect::<Vec<_>>());
         // If a previous result is lost, treat its findings as new. Duplicate alerts are better than missed ones.
         Ok(self.fetch(&key, ids).await?.unwrap_or_default())
     }
@@ -182,11 +192,11 @@ fn findings_key(plan: &ReadPlan, entry: &OutboxEntry, segment: SegmentOrdinal, o
     keys::findings(&ruleset, object.version, &corpus, segment, object.lease)
 }
 
-fn decode_findings(bytes: Bytes) -> Result<Vec<Finding>, DecodeError> {
-    findings::decode(bytes).map_err(|error| match error {
+fn decode_error(error: findings::Error) -> DecodeError {
+    match error {
         findings::Error::Format { .. } => DecodeError::Unsupported(error.to_string()),
         _ => DecodeError::Corrupt,
-    })
+    }
 }
 
 fn decode_manifest(digest: &types::Digest, bytes: &[u8]) -> Result<Manifest, DecodeError> {

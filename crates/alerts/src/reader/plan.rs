@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use findings::{HostPatterns, Matcher};
-use scheduling::{Cursor, Outbox, OutboxEntry, Queued, State, TriageEntry};
-use types::{AlertFilter, CorpusKey, DestinationKey, DestinationSpec, RulesetKey, Tenant, Timestamp};
-
-use crate::{
-    policy::Policy,
-    replacements::{Predecessors, Replacements},
+use scheduling::{Corpus, Coverage, Cursor, FindingsObject, Outbox, OutboxEntry, Queued, State, TriageEntry};
+use types::{
+    AlertFilter, CorpusKey, DestinationKey, DestinationSpec, FileOrdinal, RulesetKey, SegmentOrdinal, Tenant, Timestamp,
 };
+
+use super::selection::Selection;
+use crate::policy::Policy;
 
 /// Maximum number of outbox entries in one read plan. A plan also stops growing once its entries could produce
 /// `MAX_ALERTS` alerts.
@@ -34,8 +34,10 @@ pub(crate) struct ReadPlan {
     pub(super) entries: Vec<Arc<OutboxEntry>>,
     /// The triage entries with their sequence numbers.
     pub(super) triage: Vec<(u64, Arc<TriageEntry>)>,
-    /// The earlier versions of the changed files in each entry, by sequence number.
-    pub(super) predecessors: BTreeMap<u64, Predecessors>,
+    /// The entries that may hold the files of lost manifests, by sequence number, with the lost segments' findings.
+    pub(super) relisted: BTreeMap<u64, Vec<(SegmentOrdinal, FindingsObject)>>,
+    /// A snapshot of the state, if any entry is a replay.
+    state: Option<Arc<State>>,
 }
 
 impl ReadPlan {
@@ -75,7 +77,8 @@ impl ReadPlan {
             end,
             entries,
             triage,
-            predecessors: BTreeMap::new(),
+            relisted: BTreeMap::new(),
+            state: None,
         })
     }
 
@@ -91,14 +94,35 @@ impl ReadPlan {
         Self { hosts, ..self }
     }
 
-    /// Looks up the earlier versions of changed files. Replays are exempt, because they resend every finding.
-    pub(crate) fn with_predecessors(mut self, state: &State, replacements: &Replacements) -> Self {
+    /// Adds the parts of the state that relate the entries' findings to earlier and later ones.
+    pub(crate) fn with_history(self, state: &State) -> Self {
         let find = |entry: &Arc<OutboxEntry>| {
-            let corpus = state.corpus_id(&CorpusKey { tenant: self.tenant.clone(), name: entry.corpus.clone() })?;
-            let ruleset = state.ruleset_id(&RulesetKey { tenant: self.tenant.clone(), name: entry.ruleset.clone() })?;
-            Some((entry.sequence, replacements.find(state, (corpus, ruleset), entry)?))
+            let (corpus, coverage) = self.hunt_of(state, entry)?;
+            let lost = corpus.predecessors.lost_before(entry.segment);
+            let objects: Vec<_> = lost.iter().filter_map(|it| Some((*it, *coverage.findings_of(*it)?))).collect();
+            lost.iter().any(|it| corpus.segment(*it).is_some()).then_some((entry.sequence, objects))
         };
-        self.predecessors = self.entries.iter().filter(|entry| entry.replay_for.is_none()).filter_map(find).collect();
-        self
+        // Later results of a segment are compared with its own earlier ones.
+        let relisted = self.entries.iter().filter(|it| it.live && it.replay_for.is_none()).filter_map(find).collect();
+        let has_replays = self.entries.iter().any(|entry| entry.replay_for.is_some());
+        Self { relisted, state: has_replays.then(|| Arc::new(state.clone())), ..self }
+    }
+
+    /// Returns the selection for `entry` if it is a replay.
+    pub(super) fn replay_of(&self, entry: &OutboxEntry) -> Option<Selection> {
+        let state = self.state.clone().filter(|_| entry.replay_for.is_some())?;
+        let carried = self.hunt_of(&state, entry).map(|(corpus, coverage)| {
+            let mut files = coverage.carried_of(entry.segment);
+            // The replay does not include the successor of a file that changed after it was requested.
+            files.retain(|file| corpus.gone_at(entry.segment, FileOrdinal(*file)).is_some_and(|at| at <= entry.at));
+            files
+        });
+        Some(Selection::Replay { state, tenant: self.tenant.clone(), carried: carried.unwrap_or_default() })
+    }
+
+    fn hunt_of<'s>(&self, state: &'s State, entry: &OutboxEntry) -> Option<(&'s Corpus, &'s Coverage)> {
+        let corpus = state.corpus_id(&CorpusKey { tenant: self.tenant.clone(), name: entry.corpus.clone() })?;
+        let ruleset = state.ruleset_id(&RulesetKey { tenant: self.tenant.clone(), name: entry.ruleset.clone() })?;
+        Some((state.corpus(corpus)?, state.coverage(corpus, ruleset)?))
     }
 }

@@ -4,16 +4,16 @@
 //! are numbered before any filtering.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
-use findings::{Finding, FindingId};
+use findings::{Finding, FindingId, Lifecycle};
 use formats::{Alert, Subject};
 use scheduling::{Cursor, TriageChange, TriageEntry, TriageState};
 use types::{AlertFilter, Tenant};
 
-use super::{Content, Item, ReadError, ReadPlan};
+use super::{Content, Item, ReadError, ReadPlan, selection::lifecycle_of};
 use crate::{Host, blocking};
 
 /// Maximum number of changes in one request that a chat destination receives one by one.
@@ -22,17 +22,32 @@ const MAX_CHAT_CHANGES: usize = 10;
 /// Returns the events of the plan's triage entries, in order.
 pub(super) async fn read(host: &dyn Host, plan: ReadPlan) -> Result<Vec<Item>, ReadError> {
     let changes = plan.triage.iter().flat_map(|(_, entry)| &entry.changes);
-    let ids = changes.flat_map(|change| change.findings.iter().copied()).collect();
+    let ids: BTreeSet<u128> = changes.flat_map(|change| change.findings.iter().copied()).collect();
+    let lifecycles = lifecycles(host, &plan.tenant, &ids);
     let failed = |reason| ReadError { key: "the triaged findings".to_owned(), reason };
     let found = host.find_findings(plan.tenant.clone(), ids).await.map_err(failed)?;
     let hidden = hidden_rulesets(host, &plan.tenant);
     let convert = move || {
         let selected = |finding: Finding| select(&plan, finding).filter(|finding| !hidden.contains(&finding.ruleset));
-        let found: HashMap<_, _> = found.into_iter().map(|finding| (finding.id(), selected(finding))).collect();
+        let by_id = |finding: Finding| {
+            let id = finding.id();
+            (id, selected(Finding { lifecycle: lifecycles.get(&id).copied(), ..finding }))
+        };
+        let found: HashMap<_, _> = found.into_iter().map(by_id).collect();
         let items = plan.triage.iter().flat_map(|(sequence, entry)| of_entry(&plan, *sequence, entry, &found));
         items.filter(|item| item.position >= plan.from).collect()
     };
     Ok(blocking(convert).await)
+}
+
+/// Returns the life cycles of those of `ids` that have a chain.
+fn lifecycles(host: &dyn Host, tenant: &Tenant, ids: &BTreeSet<u128>) -> HashMap<FindingId, Lifecycle> {
+    let mut found = HashMap::new();
+    host.with_state(&mut |state| {
+        let ids = ids.iter().copied().map(FindingId::from);
+        found.extend(ids.filter_map(|id| Some((id, lifecycle_of(state, tenant, id)?))));
+    });
+    found
 }
 
 /// Returns the names of the tenant's reports that have never been active, and so must send nothing.
@@ -77,9 +92,12 @@ fn of_entry(
     let others = if plan.summarizes && selected.len() > MAX_CHAT_CHANGES { selected.len() - 1 } else { 0 };
     selected.truncate(selected.len() - others);
     let others = others as u64;
+    // A receiver knows an item by the ID of its alert.
+    let alert_ids: HashMap<u128, u128> = entry.changes.iter().flat_map(|change| &change.alerts).copied().collect();
     let items = selected.into_iter().map(|((change, id), offset)| {
         let finding = found.get(&id).cloned().flatten();
         let has_note = finding.is_some() || !has_filter;
+        let id = alert_ids.get(&u128::from(id)).copied().map_or(id, FindingId::from);
         let alert = Arc::new(event(change, id, finding, others, has_note));
         Item { position: Cursor { sequence, offset }, content: Content::Triage { alert, others } }
     });
@@ -87,7 +105,7 @@ fn of_entry(
 }
 
 fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>, others: u64, has_note: bool) -> Alert {
-    let scheduling::Decision { state, note, user, at, assignee } = change.decision.clone();
+    let scheduling::Decision { state, note, user, at, assignee, is_exact: _ } = change.decision.clone();
     let state = match state {
         TriageState::New => formats::TriageState::New,
         TriageState::InProgress => formats::TriageState::InProgress,

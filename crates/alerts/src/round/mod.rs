@@ -155,8 +155,8 @@ impl Round {
         };
         let previous = candidate.previous.and_then(|it| pass.outcomes.get(&it.id).or(self.previous.get(&it.id)));
         let previous_has_alerted = previous.copied().unwrap_or_default();
-        let (verdict, has_alerted) = if candidate.is_repeat(previous_has_alerted) {
-            (Verdict::Repeat, previous_has_alerted)
+        let (verdict, has_alerted) = if previous_has_alerted {
+            (Verdict::Repeat, true)
         } else if self.silenced[index] {
             (Verdict::HoldBack, false)
         } else {

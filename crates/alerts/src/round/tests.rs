@@ -39,7 +39,8 @@ impl Delivery {
         for _ in 0..count {
             let alert = Arc::new(Alert::finding(Timestamp(minute * MINUTE), finding(rule), discovery));
             let id = alert.id("default");
-            let content = Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, previous: None });
+            let content =
+                Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), id, finding_id: None, previous: None });
             self.queue.push(Item { position: Cursor::at(self.next_sequence), content });
             self.next_sequence += 1;
         }
@@ -122,6 +123,8 @@ fn finding(rule: &str) -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

@@ -178,7 +178,7 @@ impl<'a> Sender<'a> {
             if plan.last_triage_at().is_some_and(|at| self.has_alerts_before(at, state, destination)) {
                 return None;
             }
-            Some(plan.with_hosts(state).with_predecessors(state, self.context.host.replacements()))
+            Some(plan.with_hosts(state).with_history(state))
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());
@@ -214,8 +214,7 @@ impl<'a> Sender<'a> {
         let triage = state.triage(tenant);
         let is_false_positive = |item: &Item| {
             let Content::Alert(candidate) = &item.content else { return false };
-            let id = u128::from_be_bytes(*candidate.id.as_bytes());
-            let decision = candidate.finding().and(triage).and_then(|it| it.get(id));
+            let decision = triage.and_then(|it| it.get(candidate.finding_id?.into()));
             decision.is_some_and(|decision| decision.state == TriageState::FalsePositive)
         };
         let items = self.queue.window().iter().zip(suppressed);

@@ -1,23 +1,29 @@
 //! Tests that a changed file is exempt from a new alert only if its previous version has alerted.
 
 use findings::Finding;
-use scheduling::PolicyChange;
+use scheduling::{Command, PolicyChange, SetTriage, TriageState};
 use testkit::{asynchronous::eventually, receiver::Receiver};
-use types::{AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget, Timestamp};
+use types::{
+    AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget, Tenant, Timestamp,
+    lifecycle::Change,
+};
 
 use crate::{
     cluster::{Cluster, PATH, sorted},
     policy::{change, override_rule, suppress, target},
 };
 
-/// Commits the next versions of the file in segment 0, with the same match. Returns their finding IDs.
-async fn change_twice(cluster: &Cluster) -> Vec<String> {
-    let mut ids = Vec::new();
+/// Commits the next versions of the file in segment 0, with the same match.
+async fn change_twice(cluster: &Cluster) {
     for segment in [1, 2] {
-        cluster.replace(segment);
-        ids.extend(cluster.scan(segment, &["a"], &[]).await.ids);
+        cluster.scan_next_version(segment, Change::SameMatches, false).await;
     }
-    ids
+}
+
+fn triage(cluster: &Cluster, id: &str, state: TriageState) {
+    let (findings, user) = (vec![u128::from_str_radix(id, 16).unwrap()], "ada".to_owned());
+    let set = SetTriage { tenant: Tenant::default(), findings, state, note: String::new(), user };
+    cluster.member.apply(Command::UpdateTriage(set.into()));
 }
 
 fn first_version() -> SuppressionTarget {
@@ -30,12 +36,12 @@ async fn file_alerts_once_after_its_suppression_ends() {
         let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
         cluster.add("hook", &receiver);
         suppress(&cluster, suppression.clone(), None);
-        cluster.scan(0, &["a"], &[]).await;
+        let first = cluster.scan(0, &["a"], &[]).await;
         cluster.receipt("hook", [0, 0, 1, 0]).await;
         change(&cluster, PolicyChange::Unsuppress { id: suppression.id() });
-        let ids = change_twice(&cluster).await;
+        change_twice(&cluster).await;
         cluster.receipt("hook", [1, 0, 1, 0]).await;
-        assert_eq!(receiver.ids(), ids[..1]);
+        assert_eq!(receiver.ids(), first.ids);
     }
 }
 
@@ -47,9 +53,9 @@ async fn file_alerts_once_after_its_severity_is_raised() {
     let first = cluster.scan(0, &["a", "high_b"], &[]).await;
     cluster.receipt("hook", [1, 0, 0, 0]).await;
     override_rule(&cluster, "a", false, Some(Severity::High));
-    let ids = change_twice(&cluster).await;
+    change_twice(&cluster).await;
     cluster.receipt("hook", [2, 0, 0, 0]).await;
-    assert_eq!(receiver.ids(), sorted(&[&first.ids[1..], &ids[..1]]));
+    assert_eq!(receiver.ids(), sorted(&[&first.ids]));
 }
 
 #[tokio::test]
@@ -59,11 +65,11 @@ async fn file_alerts_only_the_destination_that_missed_it() {
     cluster.add("early", &early);
     let first = cluster.scan(0, &["a"], &[]).await;
     cluster.add("late", &late);
-    let ids = change_twice(&cluster).await;
+    change_twice(&cluster).await;
     for name in ["early", "late"] {
         cluster.receipt(name, [1, 0, 0, 0]).await;
     }
-    assert_eq!((early.ids(), late.ids()), (first.ids, ids[..1].to_vec()));
+    assert_eq!((early.ids(), late.ids()), (first.ids.clone(), first.ids));
 }
 
 #[tokio::test]
@@ -95,34 +101,73 @@ async fn new_leader_repeats_nothing_for_a_destination_that_got_every_alert() {
     assert_eq!(receiver.ids(), sorted(&[&first.ids, &last.ids]));
 }
 
-/// Starts a destination after a file's first scan, and then touches the file. The second finding has the time `again`.
-async fn touch_older_file(receiver: &Receiver, again: Timestamp) -> (Cluster, Vec<String>) {
+/// Starts a cluster with one finding that is older than any destination, and returns its ID.
+async fn start_with_old_finding() -> (Cluster, Vec<String>) {
     let cluster = Cluster::start(3).await;
-    let found_at = |time| move |row: Finding| Finding { sha256: Digest::of(b"same"), first_found: Some(time), ..row };
-    let first = cluster.scan_with(0, &["a"], &[], found_at(Timestamp(1))).await;
-    cluster.add("hook", receiver);
-    cluster.replace(1);
-    cluster.scan_with(1, &["a"], &[], found_at(again)).await;
+    let first = cluster.scan_with(0, &["a"], &[], |row| Finding { first_found: Some(Timestamp(1)), ..row }).await;
     (cluster, first.ids)
 }
 
 #[tokio::test]
 async fn new_leader_alerts_for_the_change_of_a_touched_file_that_never_alerted() {
-    let receiver = Receiver::start();
-    let (mut cluster, _) = touch_older_file(&receiver, Timestamp(1)).await;
+    let ((mut cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    cluster.add("hook", &receiver);
+    cluster.scan_next_version(1, Change::SameContent, false).await;
     cluster.restart().await;
-    cluster.replace(2);
-    let changed = cluster.scan(2, &["a"], &[]).await;
+    let changed = cluster.scan_next_version(2, Change::SameMatches, false).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), ids);
+    assert_eq!(receiver.alerts(PATH)[0]["data"]["version_id"], changed.ids[0]);
+}
+
+#[tokio::test]
+async fn queued_version_does_not_prove_that_its_item_has_alerted() {
+    let ((mut cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    cluster.stop().await;
+    cluster.add("hook", &receiver);
+    let added_at = findings::now();
+    eventually("the destination is older than new findings", async || (findings::now() > added_at).then_some(())).await;
+    change_twice(&cluster).await;
+    cluster.restart().await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), ids);
+}
+
+#[tokio::test]
+async fn other_content_alerts_after_a_false_positive() {
+    let ((cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    triage(&cluster, &ids[0], TriageState::FalsePositive);
+    cluster.add("hook", &receiver);
+    let changed = cluster.scan_next_version(1, Change::SameMatches, false).await;
     cluster.receipt("hook", [1, 0, 0, 0]).await;
     assert_eq!(receiver.ids(), changed.ids);
 }
 
 #[tokio::test]
-async fn touched_file_that_never_alerted_does_so_if_its_finding_lost_its_time() {
-    let receiver = Receiver::start();
-    let (cluster, ids) = touch_older_file(&receiver, findings::now().plus_ms(60_000)).await;
+async fn reopening_has_its_own_id_in_alerts_and_triage_events() {
+    let ((cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    triage(&cluster, &ids[0], TriageState::Resolved);
+    cluster.put("hook", DestinationSpec { triage: true, ..cluster.spec(AlertFormat::Json, &receiver) }, true);
+    cluster.scan_next_version(1, Change::SameContent, true).await;
     cluster.receipt("hook", [1, 0, 0, 0]).await;
-    assert_eq!(receiver.ids(), ids);
+    let reopening = receiver.ids().remove(0);
+    assert_ne!(reopening, ids[0]);
+    triage(&cluster, &ids[0], TriageState::InProgress);
+    cluster.receipt("hook", [2, 0, 0, 0]).await;
+    let alerts = receiver.alerts(PATH);
+    assert_eq!(alerts[0]["data"]["transition"], "reopened");
+    assert_eq!(alerts[1]["data"]["finding_id"], reopening);
+}
+
+#[tokio::test]
+async fn finding_of_a_lost_manifest_does_not_alert_again() {
+    let ((cluster, _), receiver) = (start_with_old_finding().await, Receiver::start());
+    cluster.add("hook", &receiver);
+    cluster.relist(0).await;
+    let sha256 = Digest::of(&0_u32.to_le_bytes());
+    let relisted = cluster.scan_with(3, &["a", "b"], &[], |row| Finding { sha256, ..row }).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), relisted.ids[1..]);
 }
 
 #[tokio::test]

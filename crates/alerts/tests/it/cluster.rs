@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use types::{
     AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
     FileOrdinal, LeaseId, RulesetKey, SegmentOrdinal, Skipped, Tenant,
+    lifecycle::{Change, Comparison, Step},
 };
 
 use crate::host::Member;
@@ -183,12 +184,19 @@ impl Cluster {
         self.list(1).await;
     }
 
-    /// Records that the first file of `segment` is a changed version of the first file of the segment before it.
-    pub(crate) fn replace(&self, segment: u32) {
-        let state = self.member.state.lock().unwrap();
-        let manifest = state.corpus(self.corpus).unwrap().segment(SegmentOrdinal(segment)).unwrap().manifest;
-        let files = [(FileOrdinal(0), (SegmentOrdinal(segment - 1), FileOrdinal(0)))].into();
-        self.member.replacements.record(&state, self.corpus, manifest, files);
+    /// Commits a result in which the rule `a` matches the next version of the file that it matched last.
+    pub(crate) async fn scan_next_version(&self, segment: u32, change: Change, has_returned: bool) -> Scanned {
+        self.member.apply(Command::EnableLifecycle);
+        let old = self.member.findings.lock().unwrap().iter().rfind(|row| row.rule == "a").unwrap().clone();
+        let is_same = change == Change::SameContent;
+        let edit = |row: Finding| if is_same { Finding { segment, ..old.clone() } } else { row };
+        let id = u128::from(edit(finding(1, segment, 0, "a")).id());
+        let step = Step { id, earlier: old.id().into(), earlier_found: old.first_found, change, has_returned };
+        let comparison = match is_same && !has_returned {
+            true => Comparison { unchanged: vec![1], ..Comparison::default() },
+            false => Comparison { steps: vec![step], ..Comparison::default() },
+        };
+        self.commit_scan(segment, &["a"], &[], edit, Some(Box::new(comparison))).await
     }
 
     /// Commits a result in which `rules[n]` matches file `n`, and the `timed_out` files have no result.
@@ -204,6 +212,17 @@ impl Cluster {
         timed_out: &[u32],
         edit: impl Fn(Finding) -> Finding,
     ) -> Scanned {
+        self.commit_scan(segment, rules, timed_out, edit, None).await
+    }
+
+    async fn commit_scan(
+        &self,
+        segment: u32,
+        rules: &[&str],
+        timed_out: &[u32],
+        edit: impl Fn(Finding) -> Finding,
+        comparison: Option<Box<Comparison>>,
+    ) -> Scanned {
         let (segment, target) = (SegmentOrdinal(segment), self.target(SegmentOrdinal(segment)));
         let lease = self.lease(Work::Scan { corpus: self.corpus, segment, targets: vec![target] });
         let rows: Vec<_> =
@@ -213,8 +232,13 @@ impl Cluster {
         self.member.findings.lock().unwrap().extend_from_slice(&rows);
         let count = u32::try_from(rows.len()).unwrap();
         let excepted = timed_out.iter().map(|file| (FileOrdinal(*file), Exception::TimedOut)).collect();
-        let outcome =
-            AttemptResult::Done(ScanDone { matched: count, findings: count, excepted, ..ScanDone::default() });
+        let outcome = AttemptResult::Done(ScanDone {
+            matched: count,
+            findings: count,
+            excepted,
+            comparison,
+            ..ScanDone::default()
+        });
         let results = vec![RulesetResult { ruleset: target.ruleset, to: target.to, outcome }];
         self.member.apply(Command::SettleAttempt { lease, results });
         Scanned { ids: rows.iter().map(|row| row.id().to_string()).collect(), object }
@@ -265,6 +289,8 @@ fn finding(version: u32, segment: u32, file: u32, rule: &str) -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

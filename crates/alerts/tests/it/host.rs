@@ -24,7 +24,6 @@ pub(crate) struct Member {
     pub(crate) lacks_quorum: AtomicBool,
     /// Makes `mark_gone` fail, as a member of an older release does.
     pub(crate) has_old_peer: AtomicBool,
-    pub(crate) replacements: alerts::Replacements,
     /// The findings in storage.
     pub(crate) findings: Mutex<Vec<Finding>>,
 }
@@ -50,10 +49,6 @@ impl Member {
 impl Host for Member {
     fn with_state(&self, read: &mut dyn FnMut(&State)) {
         read(&self.state.lock().unwrap());
-    }
-
-    fn replacements(&self) -> &alerts::Replacements {
-        &self.replacements
     }
 
     fn find_findings(&self, _: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>> {

@@ -1,0 +1,99 @@
+//! Selects the findings of an outbox entry that are due, and the IDs under which they alert.
+//!
+//! The state machine has already compared the versions of changed files. This module only applies its plan.
+
+use std::{collections::HashSet, sync::Arc};
+
+use findings::{Chains, Finding, FindingId, Lifecycle};
+use scheduling::{OutboxEntry, State};
+use types::{
+    Tenant,
+    lifecycle::{AlertPlan, Due, IDENTITY_NAMESPACE, Notify},
+};
+
+use crate::alerted::Previous;
+
+/// The rule that selects an entry's findings.
+pub(super) enum Selection {
+    /// A scan result. `known` has the findings of earlier results.
+    Result { known: HashSet<FindingId> },
+    /// A replay. `carried` has the files whose findings all have later versions, sorted.
+    Replay { state: Arc<State>, tenant: Tenant, carried: Vec<u32> },
+}
+
+/// A finding that is due. By default it alerts under its own ID.
+#[derive(Default)]
+pub(super) struct Selected {
+    pub(super) lifecycle: Option<Lifecycle>,
+    pub(super) previous: Option<Previous>,
+}
+
+impl Selection {
+    /// Returns how the finding with this `offset` and `id` alerts, or `None` if it does not.
+    pub(super) fn select(
+        &self,
+        entry: &OutboxEntry,
+        offset: u32,
+        id: FindingId,
+        finding: &Finding,
+    ) -> Option<Selected> {
+        match self {
+            Self::Result { known } => {
+                let plan = entry.plan.as_deref();
+                if let Some(due) = plan.and_then(|plan| find_due(plan, id)) {
+                    return Some(Selected::of(due));
+                }
+                let is_skipped =
+                    known.contains(&id) || plan.is_some_and(|plan| skips(plan, offset, &finding.namespace));
+                (!is_skipped).then(Selected::default)
+            }
+            Self::Replay { state, tenant, carried } => {
+                let is_carried = carried.binary_search(&finding.file).is_ok();
+                (!is_carried).then(|| Selected { lifecycle: lifecycle_of(state, tenant, id), previous: None })
+            }
+        }
+    }
+}
+
+impl Selected {
+    fn of(due: &Due) -> Self {
+        let [item_id, alert_id, latest_id] = [due.item, due.alert, due.finding].map(FindingId::from);
+        let previous = match due.notify {
+            Notify::IfUndelivered => Some(Previous { id: alert_id.into(), first_found: due.earlier_found }),
+            Notify::Again | Notify::New => None,
+        };
+        Self { lifecycle: Some(Lifecycle { item_id, alert_id, latest_id, transition: due.transition }), previous }
+    }
+}
+
+/// Returns a finding's place in its chain, or `None` if it has no chain.
+pub(super) fn lifecycle_of(state: &State, tenant: &Tenant, id: FindingId) -> Option<Lifecycle> {
+    let chain = state.chain(tenant, id.into())?.clone();
+    let mut chains = Chains::default();
+    chains.apply(true, vec![chain]);
+    Some(chains.lifecycle(id))
+}
+
+fn find_due(plan: &AlertPlan, id: FindingId) -> Option<&Due> {
+    plan.due.get(plan.due.binary_search_by_key(&u128::from(id), |due| due.finding).ok()?)
+}
+
+/// Returns whether a finding's file was only touched, or its report has already shown it.
+fn skips(plan: &AlertPlan, offset: u32, namespace: &str) -> bool {
+    let is_unchanged = plan.unchanged.get(offset as usize / 8).is_some_and(|bits| *bits & (1 << (offset % 8)) != 0);
+    is_unchanged || (plan.skips_identities && namespace == IDENTITY_NAMESPACE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_skips_only_unchanged_offsets_and_shown_identities() {
+        let mut plan = AlertPlan { unchanged: vec![0b1, 0b10], ..AlertPlan::default() };
+        let skipped: Vec<u32> = (0..24).filter(|offset| skips(&plan, *offset, IDENTITY_NAMESPACE)).collect();
+        assert_eq!(skipped, [0, 9]);
+        plan.skips_identities = true;
+        assert_eq!([IDENTITY_NAMESPACE, "other"].map(|namespace| skips(&plan, 1, namespace)), [true, false]);
+    }
+}

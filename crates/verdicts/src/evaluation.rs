@@ -1,7 +1,7 @@
 //! Reads a segment's findings, and decides which of them block their files.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashSet},
     sync::Arc,
 };
 
@@ -116,18 +116,13 @@ pub async fn files_with_failed_rules(
 }
 
 fn assess(findings: Vec<Finding>, matcher: &Matcher, triage: Option<&Triage>) -> Vec<Assessed> {
-    let ids: Vec<_> = findings.iter().map(|it| u128::from_be_bytes(*it.id().as_bytes())).collect();
-    // Members with the same name share an ID. If their contents differ, the analyst may have seen only one of them.
-    let mut contents = HashMap::new();
-    for (id, finding) in ids.iter().zip(&findings) {
-        if triage.and_then(|it| it.get(*id)).is_some_and(|it| it.state == TriageState::FalsePositive) {
-            let hash = finding.member.as_ref().map(|member| member.sha256);
-            let (first, is_unique) = contents.entry(*id).or_insert((hash, true));
-            *is_unique &= *first == hash;
-        }
-    }
+    let ids: Vec<_> = findings.iter().map(|it| u128::from(it.id())).collect();
+    // Members with the same name used to share an ID, so an older decision may have been about any one of them.
+    let marked = findings.iter().filter(|it| it.base_namespace() != it.namespace_in_id());
+    let twins: HashSet<_> = marked.flat_map(|it| [it.id(), it.shared_id()]).map(u128::from).collect();
     let assess = |(id, finding): (u128, Finding)| {
-        let is_false_positive = contents.get(&id).is_some_and(|(_, is_unique)| *is_unique);
+        let decision = triage.and_then(|it| it.get(id)).filter(|it| it.is_exact || !twins.contains(&id));
+        let is_false_positive = decision.is_some_and(|it| it.state == TriageState::FalsePositive);
         let is_blocking = !is_false_positive && matcher.verdict(&finding).suppression.is_none();
         Assessed { id, file: finding.file, ruleset: finding.ruleset, rule: finding.rule, is_blocking }
     };

@@ -128,8 +128,7 @@ impl Node {
         let pins = Arc::new(Pins::new(replica.clone(), proposer.clone(), storage.store.clone()));
         let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
         let keyring = Keyring::new(config.keyring.clone());
-        let replacements = handle.replacements.clone();
-        let alerts = Alerts::new(replica.clone(), proposer.clone(), replacements, &storage, keyring.clone(), config);
+        let alerts = Alerts::new(replica.clone(), proposer.clone(), &storage, keyring.clone(), config);
         let on_demand = Arc::new(Dispatcher::new(config.external_autoscaler, config.worker_start_timeout));
         let artifacts = Arc::new(Artifacts::new(
             replica.clone(),

@@ -47,12 +47,18 @@ const PUSHES: [&str; 5] = [
 /// Both tests and pushes upload a ruleset, but they have separate limits. A test can run for a minute, and must not
 /// block pushes.
 const RULE_TEST: &str = "/dragnet.v1.Rules/Test";
+/// The call with which a scan asks for earlier findings. Its 50,000 IDs and 50,000 hashes alone take 2.4 MB.
+const FIND_EARLIER: &str = "/dragnet.v1.Scan/FindEarlier";
+const MAX_FIND_EARLIER_BYTES: usize = 16 << 20;
+/// Maximum number of such calls larger than `UNMETERED_BYTES`. This bounds their total size at 256 MiB.
+const MAX_LARGE_FIND_EARLIER: usize = 16;
 
 /// The memory budget for the request bodies of one server.
 pub(crate) struct Limits {
     large_requests: Semaphore,
     pushes: Semaphore,
     large_rule_tests: Semaphore,
+    large_find_earlier: Semaphore,
 }
 
 impl Limits {
@@ -61,6 +67,7 @@ impl Limits {
             large_requests: Semaphore::new(MAX_LARGE_REQUESTS),
             pushes: Semaphore::new(MAX_PUSHES),
             large_rule_tests: Semaphore::new(MAX_PUSHES),
+            large_find_earlier: Semaphore::new(MAX_LARGE_FIND_EARLIER),
         }
     }
 
@@ -75,6 +82,7 @@ impl Limits {
             return Ok((request, None));
         }
         let (is_push, is_rule_test) = (PUSHES.contains(&path), path == RULE_TEST);
+        let is_find_earlier = path == FIND_EARLIER;
         let (head, body) = request.into_parts();
         let (body, permit) = if is_push {
             let permit = acquire(&self.pushes).await?;
@@ -84,6 +92,8 @@ impl Limits {
             (read.await?, Some(permit))
         } else if is_rule_test {
             with_timeout(PUSH_TIMEOUT, read_metered(body, MAX_PUSH_BYTES, &self.large_rule_tests)).await?
+        } else if is_find_earlier {
+            with_timeout(REQUEST_TIMEOUT, read_metered(body, MAX_FIND_EARLIER_BYTES, &self.large_find_earlier)).await?
         } else {
             with_timeout(REQUEST_TIMEOUT, self.read_ordinary(body)).await?
         };

@@ -146,6 +146,7 @@ macro_rules! cluster_wide {
 
 cluster_wide!(
     StatusRequest,
+    FindEarlierRequest,
     AllocateNodeRequest,
     AddMemberRequest,
     PromoteMemberRequest,

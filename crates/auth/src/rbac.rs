@@ -141,6 +141,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     cluster_scoped("Tenancies/MergePrefilterMisses", &[Admin]),
     cluster_scoped("Tenancies/VerifyImport", &[Admin]),
     cluster_scoped("Worker/Work", &[Worker]),
+    cluster_scoped("Scan/FindEarlier", &[Worker]),
     cluster_scoped("Raft/Append", &[Member]),
     cluster_scoped("Raft/StreamAppend", &[Member]),
     cluster_scoped("Raft/Vote", &[Member]),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use ::alerts::{Engine, Host, Replacements, Status, TestError, TestOutcome};
+use ::alerts::{Engine, Host, Status, TestError, TestOutcome};
 use findings::Finding;
 use futures::future::BoxFuture;
 use outbound::Keyring;
@@ -23,13 +23,12 @@ impl Alerts {
     pub(crate) fn new(
         replica: Arc<Replica>,
         proposer: Arc<Proposer>,
-        replacements: Arc<Replacements>,
         storage: &Storage,
         keyring: Keyring,
         config: &Config,
     ) -> Self {
         let locator = Arc::new(Locator::new(Arc::clone(&replica), storage.store.clone()));
-        let host = Arc::new(RaftHost { replica, proposer, replacements, locator: Arc::clone(&locator) });
+        let host = Arc::new(RaftHost { replica, proposer, locator: Arc::clone(&locator) });
         let engine = Engine::new(host, storage.store.clone(), keyring, config.web_url.clone(), config.proxy.clone());
         Self { engine, locator }
     }
@@ -73,7 +72,6 @@ impl Alerts {
 struct RaftHost {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
-    replacements: Arc<Replacements>,
     locator: Arc<Locator>,
 }
 
@@ -84,10 +82,6 @@ impl Host for RaftHost {
 
     fn watch_state(&self) -> watch::Receiver<u64> {
         self.replica.view.watch_applied()
-    }
-
-    fn replacements(&self) -> &Replacements {
-        &self.replacements
     }
 
     fn find_findings(&self, tenant: Tenant, ids: BTreeSet<u128>) -> BoxFuture<'_, Result<Vec<Finding>, String>> {

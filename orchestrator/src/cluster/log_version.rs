@@ -15,8 +15,8 @@ use std::{
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
 use scheduling::{
-    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, REUSED_FILES_FORMAT,
-    SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, LIFECYCLE_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT,
+    REUSED_FILES_FORMAT, SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
 };
 use tokio::time::timeout;
 use tonic::Status;
@@ -89,6 +89,7 @@ fn downgrade_to(format: u32, settle: &mut v1::Settle) {
             result.verdict = Some(v1::ruleset_result::Verdict::Hindered(reason.to_owned()));
             continue;
         }
+        done.comparison = done.comparison.take().filter(|_| format >= LIFECYCLE_FORMAT);
         done.partly_scanned.retain(|_| format >= PARTLY_SCANNED_FORMAT);
         if format < REUSED_FILES_FORMAT {
             done.reused_files = 0;
@@ -294,9 +295,14 @@ mod tests {
     }
 
     #[test]
-    fn reused_files_are_logged_only_when_all_members_support_them() {
-        let settle = |reused_files| {
-            let verdict = Some(v1::ruleset_result::Verdict::Done(v1::ScanDone { reused_files, ..Default::default() }));
+    fn reused_files_and_comparisons_are_logged_only_when_all_members_support_them() {
+        let settle = |reused_files: u32| {
+            let comparison = (reused_files > 0).then(Default::default);
+            let verdict = Some(v1::ruleset_result::Verdict::Done(v1::ScanDone {
+                reused_files,
+                comparison,
+                ..Default::default()
+            }));
             v1::Settle { results: vec![v1::RulesetResult { verdict, ..Default::default() }], ..Default::default() }
         };
         for (format, expected) in [(14, 5), (13, 0)] {

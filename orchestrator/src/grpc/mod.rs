@@ -11,6 +11,7 @@ mod cluster;
 mod corpora;
 mod coverage;
 mod discovery;
+mod earlier;
 mod feeds;
 mod files;
 mod findings;

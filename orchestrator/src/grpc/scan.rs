@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
-    catch_up::Behind, corpora::Change, findings, findings_list, gate, redact::Redactor, replaced_findings, ruleset,
-    segments, views,
+    catch_up::Behind, corpora::Change, earlier, findings, findings_list, gate, redact::Redactor, replaced_findings,
+    ruleset, segments, views,
 };
 use crate::{
     artifacts, audit,
@@ -111,6 +111,16 @@ impl scan_server::Scan for Service {
         let followed = if caller.role() == Some(Role::Worker) { "" } else { &request.tenant };
         let (_, state) = gate::read_snapshot(&self.0, followed).await?;
         Ok(Response::new(stream::iter(segments::list(&state, request)?.into_iter().map(Ok)).boxed()))
+    }
+
+    async fn find_earlier(
+        &self,
+        request: Request<v1::FindEarlierRequest>,
+    ) -> Result<Response<v1::FindEarlierResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        self.0.replica.ensure_leader().await?;
+        let now = self.0.replica.view.time();
+        self.0.replica.view.read(|state| earlier::find(state, caller.tenant(), &request, now)).map(Response::new)
     }
 
     async fn put_ruleset(

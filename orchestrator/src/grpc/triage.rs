@@ -1,6 +1,6 @@
 //! The `Triage` service: sets and reads the triage decisions for findings.
 
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use types::{Digest, Tenant};
+use types::{Digest, Tenant, lifecycle::Chain};
 
 use super::{approvals::parse_tenant, gate, kept_findings};
 use crate::{
@@ -40,6 +40,51 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
+impl Service {
+    /// Returns the findings whose triage a command for `ids` can change. An ID may name an alert or an earlier version.
+    fn affected(&self, tenant: &Tenant, ids: &[u128]) -> Vec<u128> {
+        self.0.replica.view.read(|state| {
+            let named = ids.iter().filter_map(|id| Some(state.chain(tenant, *id)?.resolve(*id)));
+            ids.iter().map(|id| state.triage_owner(tenant, *id)).chain(named).collect()
+        })
+    }
+}
+
+/// A client's position in a tenant's decisions and chains.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Revisions {
+    decisions: u64,
+    chains: u64,
+}
+
+impl Revisions {
+    /// Returns the oldest position whose later changes are all known, and the latest position.
+    fn bounds(state: &State, tenant: &Tenant) -> [Self; 2] {
+        let decisions = state.triage(tenant).map_or((0, 0), |it| (it.oldest_revision(), it.revision()));
+        let chains = state.chain_revisions(tenant);
+        [Self { decisions: decisions.0, chains: chains.0 }, Self { decisions: decisions.1, chains: chains.1 }]
+    }
+
+    fn is_between(self, oldest: Self, latest: Self) -> bool {
+        (oldest.decisions..=latest.decisions).contains(&self.decisions)
+            && (oldest.chains..=latest.chains).contains(&self.chains)
+    }
+
+    /// Formats a cursor. Without chains, a leader of release 0.5 accepts it too.
+    fn to_cursor(self, history: &str) -> String {
+        match self {
+            Self { decisions, chains: 0 } => format!("{history}-{decisions}"),
+            Self { decisions, chains } => format!("{history}-{decisions}-{chains}"),
+        }
+    }
+
+    fn parse(cursor: &str, history: &str) -> Option<Self> {
+        let numbers = cursor.strip_prefix(history)?.strip_prefix('-')?;
+        let (decisions, chains) = numbers.split_once('-').unwrap_or((numbers, "0"));
+        Some(Self { decisions: decisions.parse().ok()?, chains: chains.parse().ok()? })
+    }
+}
+
 #[tonic::async_trait]
 impl triage_server::Triage for Service {
     type ReadTriageStream = BoxStream<'static, Result<v1::ReadTriageResponse, Status>>;
@@ -54,12 +99,12 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/SetTriage", &command.tenant, &command.findings);
-        self.0.alerts.locator.add_hints(&tenant, &findings, &hints);
+        self.0.alerts.locator.add_hints(&tenant, &self.affected(&tenant, &findings), &hints);
         // Only the newer command is sure to keep the history of notes.
         let is_upgraded = self.0.log_versions.is_readable(ASSIGNEES_FORMAT).await;
         let command = if is_upgraded { Command::UpdateTriage(command.into()) } else { Command::SetTriage(command) };
         self.0.proposer.propose(command, Some(action)).await?;
-        self.0.pins.pin_now(&tenant, &findings, &hints).await;
+        self.0.pins.pin_now(&tenant, &self.affected(&tenant, &findings), &hints).await;
         Ok(Response::new(v1::SetTriageResponse {}))
     }
 
@@ -73,9 +118,9 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/UpdateTriage", &command.tenant, &command.findings);
-        self.0.alerts.locator.add_hints(&tenant, &findings, &hints);
+        self.0.alerts.locator.add_hints(&tenant, &self.affected(&tenant, &findings), &hints);
         self.0.proposer.propose(Command::UpdateTriage(command), Some(action)).await?;
-        self.0.pins.pin_now(&tenant, &findings, &hints).await;
+        self.0.pins.pin_now(&tenant, &self.affected(&tenant, &findings), &hints).await;
         Ok(Response::new(v1::SetTriageResponse {}))
     }
 
@@ -86,8 +131,11 @@ impl triage_server::Triage for Service {
         let (_, v1::GetTriageHistoryRequest { tenant, finding }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let finding = u128::from_be_bytes(finding.try_into().map_err(|_| invalid_id())?);
-        let decisions = state.triage(&parse_tenant(&tenant)?).map(|triage| history(triage, finding));
-        Ok(Response::new(v1::GetTriageHistoryResponse { decisions: decisions.unwrap_or_default() }))
+        let tenant = parse_tenant(&tenant)?;
+        let (chain, owner) = (state.chain(&tenant, finding), state.triage_owner(&tenant, finding));
+        let decisions = state.triage(&tenant).map(|triage| history(triage, owner, chain.map_or(owner, Chain::head)));
+        let chain = chain.cloned().map(v1::LifecycleChain::from);
+        Ok(Response::new(v1::GetTriageHistoryResponse { decisions: decisions.unwrap_or_default(), chain }))
     }
 
     async fn read_triage(
@@ -98,24 +146,23 @@ impl triage_server::Triage for Service {
         let (index, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
         let history = history_id(&self.0.replica.identity.cluster_id, index, &state, &tenant);
-        let (oldest, latest) = state.triage(&tenant).map_or((0, 0), |it| (it.oldest_revision(), it.revision()));
-        let known = known.strip_prefix(&history).and_then(|rest| rest.strip_prefix('-')?.parse().ok());
-        let known = known.filter(|revision| (oldest..=latest).contains(revision));
-        let (cursor, is_full) = (format!("{history}-{latest}"), known.is_none());
+        let [oldest, latest] = Revisions::bounds(&state, &tenant);
+        let known = Revisions::parse(&known, &history).filter(|known| known.is_between(oldest, latest));
+        let (cursor, is_full) = (latest.to_cursor(&history), known.is_none());
         let kept_checksum = kept_findings::checksum(&state, &tenant);
         let header = v1::ReadTriageResponse { cursor, is_full, is_last: true, kept_checksum, ..Default::default() };
-        let after = known.unwrap_or(0);
+        let after = known.unwrap_or_default();
         if after == latest {
             return Ok(Response::new(stream::iter([Ok(header)]).boxed()));
         }
         let busy = |_| Status::resource_exhausted("too many clients are reading triage states; try again");
         let permit = READ_PERMITS.try_acquire().map_err(busy)?;
-        let read = move || (state.triage(&tenant).map(|triage| messages(triage, after, &header)), permit);
+        let read = move || (messages(&state, &tenant, after, &header), permit);
         let (messages, permit) = blocking(read).await?;
         let (sender, receiver) = mpsc::channel(1);
         let send = timeout(STREAM_TIMEOUT, async move {
             let _permit = permit;
-            for message in messages.into_iter().flatten() {
+            for message in messages {
                 sender.send(Ok(message)).await.ok()?;
             }
             Some(())
@@ -157,7 +204,7 @@ fn parse_state(value: i32) -> Result<TriageState, ConvertError> {
     }
 }
 
-fn parse_findings(ids: &[u8]) -> Result<Vec<u128>, Status> {
+pub(super) fn parse_findings(ids: &[u8]) -> Result<Vec<u128>, Status> {
     let (findings, []) = ids.as_chunks() else { return Err(invalid_id()) };
     Ok(findings.iter().copied().map(u128::from_be_bytes).collect())
 }
@@ -174,10 +221,16 @@ fn audit_action(caller: &Caller, call: &str, tenant: &Tenant, findings: &[u128])
     AuditAction { tenant: Some(tenant.clone()), ..caller.audit_action(call).about_cluster(about) }
 }
 
-/// Returns the decisions about a finding, newest first. A finding that was reset and has no earlier notes has none,
-/// like one that was never triaged.
-fn history(triage: &Triage, finding: u128) -> Vec<v1::TriageDecision> {
-    let decisions: Vec<_> = triage.get(finding).into_iter().chain(triage.history(finding)).collect();
+/// Returns the decisions about a finding and the `head` of its chain, newest first. A finding that was reset and has no
+/// earlier notes has none, like one that was never triaged.
+fn history(triage: &Triage, finding: u128, head: u128) -> Vec<v1::TriageDecision> {
+    let mut decisions: Vec<_> = triage.get(head).into_iter().chain(triage.history(head)).collect();
+    if finding != head {
+        let own = triage.get(finding).into_iter().chain(triage.history(finding));
+        let own: Vec<_> = own.filter(|decision| !decisions.contains(decision)).collect();
+        decisions.extend(own);
+        decisions.sort_by_key(|decision| Reverse(decision.at));
+    }
     if decisions.iter().all(|it| it.state == TriageState::New && it.note.is_empty() && it.assignee.is_empty()) {
         return Vec::new();
     }
@@ -195,21 +248,36 @@ fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> S
     Digest::of(format!("{cluster_id} {restored_at} {tenant} {epoch} {started_at}").as_bytes()).short()
 }
 
-/// Splits the triage changes after `revision` into response messages. Always returns at least one message.
-fn messages(triage: &Triage, revision: u64, header: &v1::ReadTriageResponse) -> Vec<v1::ReadTriageResponse> {
-    let changes = triage.changes_after(revision);
-    let earlier = triage.history_of_all(changes.iter().flat_map(|(_, findings)| findings).copied());
-    let all = changes.into_iter().map(|it| (it, true)).chain(earlier.into_iter().map(|it| (it, false)));
+/// Splits the changes after a position into response messages. Always returns at least one message.
+fn messages(
+    state: &State,
+    tenant: &Tenant,
+    after: Revisions,
+    header: &v1::ReadTriageResponse,
+) -> Vec<v1::ReadTriageResponse> {
     let (mut messages, mut message, mut bytes) = (Vec::new(), header.clone(), 0);
-    for ((decision, findings), is_current) in all {
-        bytes += 32 + decision.note.len() + decision.user.len() + decision.assignee.len() + findings.len() * 16;
-        let list = if is_current { &mut message.decisions } else { &mut message.earlier };
-        list.push(to_wire(decision, &findings));
+    let mut split_if_full = |message: &mut v1::ReadTriageResponse, added: usize| {
+        bytes += added;
         if bytes >= MESSAGE_BYTES {
-            let full = std::mem::replace(&mut message, header.clone());
+            let full = std::mem::replace(message, header.clone());
             messages.push(v1::ReadTriageResponse { is_last: false, ..full });
             bytes = 0;
         }
+    };
+    if let Some(triage) = state.triage(tenant) {
+        let changes = triage.changes_after(after.decisions);
+        let earlier = triage.history_of_all(changes.iter().flat_map(|(_, findings)| findings).copied());
+        let all = changes.into_iter().map(|it| (it, true)).chain(earlier.into_iter().map(|it| (it, false)));
+        for ((decision, findings), is_current) in all {
+            let list = if is_current { &mut message.decisions } else { &mut message.earlier };
+            list.push(to_wire(decision, &findings));
+            let text = decision.note.len() + decision.user.len() + decision.assignee.len();
+            split_if_full(&mut message, 32 + text + findings.len() * 16);
+        }
+    }
+    for chain in state.chains_after(tenant, after.chains) {
+        message.chains.push(chain.clone().into());
+        split_if_full(&mut message, 8 + chain.links.len() * 48);
     }
     messages.push(message);
     messages
@@ -229,5 +297,6 @@ fn to_wire(decision: &Decision, findings: &[u128]) -> v1::TriageDecision {
         at_ms: decision.at.0,
         findings: findings.iter().flat_map(|finding| finding.to_be_bytes()).collect(),
         assignee: decision.assignee.clone(),
+        is_exact: decision.is_exact,
     }
 }

@@ -13,7 +13,7 @@ use scheduling::{
 use tonic::Status;
 use types::{
     ARCHIVE_FORMATS_VERSION, CorpusId, CorpusSelection, RuleFailures, RulesetId, RulesetVersion, SegmentOrdinal,
-    SessionId, Tenant, Timestamp,
+    SessionId, Tenant, Timestamp, lifecycle::EndReason,
 };
 
 use super::gate::is_listed;
@@ -477,6 +477,12 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
     let coverage = state.coverage(corpus_id, ruleset_id)?;
     let object = coverage.findings_of(segment)?;
+    let gone: Vec<_> = corpus.gone_of(segment).map(|file| file.0).collect();
+    let reasons = corpus.gone_of(segment).map(|file| corpus.end_reason(segment, file).map_or(0, EndReason::to_byte));
+    let gone_reasons = Some(reasons.collect::<Vec<u8>>()).filter(|all| all.iter().any(|reason| *reason != 0));
+    // A successor can be scanned before its listing reports the old file as gone.
+    let mut carried = coverage.carried_of(segment);
+    carried.retain(|file| gone.binary_search(file).is_ok());
     Some(v1::FindingsObject {
         ruleset: Some((&ruleset.key).into()),
         corpus: Some((&corpus.key).into()),
@@ -488,7 +494,9 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
         lease: Some(object.lease.into()),
         findings: object.findings,
         storage_url: storage_url.to_owned(),
-        gone: corpus.gone_of(segment).map(|file| file.0).collect(),
+        gone,
+        gone_reasons: gone_reasons.unwrap_or_default(),
+        carried,
         ..Default::default()
     })
 }

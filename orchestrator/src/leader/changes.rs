@@ -1,14 +1,11 @@
 //! Handles workers' reports of changed files.
 
-use std::sync::Arc;
-
-use ::alerts::Replacements;
 use protocol::v1;
 use scheduling::{Command, State, Work};
 use store::keys;
-use types::{CorpusId, Digest, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
+use types::{CorpusId, Digest, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
 
-use super::{rescan_backoff::RescanBackoff, unverified::Unverified};
+use super::{replaced::ReplacedSegments, rescan_backoff::RescanBackoff, unverified::Unverified};
 
 /// Maximum number of lost manifests to record for one corpus, which takes about 400 kB of state. The files of further
 /// ones repeat their alerts.
@@ -18,18 +15,14 @@ const MAX_LOST_MANIFESTS: usize = 16_384;
 const MAX_EARLIER_OBJECTS: usize = 256;
 
 /// The leader's memory of changed files.
+#[derive(Default)]
 pub(super) struct ChangedFiles {
     pub(super) backoff: RescanBackoff,
     pub(super) unverified: Unverified,
-    /// Shared with alert delivery.
-    replacements: Arc<Replacements>,
+    replaced: ReplacedSegments,
 }
 
 impl ChangedFiles {
-    pub(super) fn new(replacements: Arc<Replacements>) -> Self {
-        Self { backoff: RescanBackoff::default(), unverified: Unverified::default(), replacements }
-    }
-
     /// Takes the report from a message and records it. Ignores it unless `from` runs a listing or look-up under the
     /// message's lease.
     ///
@@ -62,7 +55,7 @@ impl ChangedFiles {
     }
 
     /// Adds the findings of earlier versions of a segment's files to its first scan. A file that was only touched
-    /// inherits their IDs and first-found times.
+    /// inherits their IDs and first-found times. A worker that compares versions ignores them in a tracked segment.
     pub(super) fn add_earlier_findings(&self, state: &State, lease: LeaseId, job: &mut v1::ScanJob) {
         if let Some(earlier) = self.earlier_findings(state, lease).filter(|it| !it.is_empty()) {
             job.predecessors.get_or_insert_default().findings_keys.extend(earlier);
@@ -77,7 +70,7 @@ impl ChangedFiles {
         let mut earlier = Vec::new();
         for target in targets.iter().filter(|target| target.from.is_none()) {
             let ruleset = state.ruleset(target.ruleset)?;
-            let objects = self.replacements.earlier_findings(state, (*id, target.ruleset), manifest);
+            let objects = self.replaced.findings(state, (*id, target.ruleset), manifest);
             for (old, object) in objects.into_iter().take(MAX_EARLIER_OBJECTS) {
                 earlier.push(keys::findings(&ruleset.key, object.version, &corpus.key, old, object.lease));
             }
@@ -85,12 +78,11 @@ impl ChangedFiles {
         Some(earlier)
     }
 
-    fn record_replacements(&self, state: &State, corpus: CorpusId, replacements: Vec<v1::Replacements>) {
-        for v1::Replacements { manifest, files, old_segments, old_files } in replacements {
+    fn record_replacements(&mut self, state: &State, corpus: CorpusId, replacements: Vec<v1::Replacements>) {
+        for v1::Replacements { manifest, old_segments, .. } in replacements {
             let Ok(manifest) = manifest.try_into().map(Digest::from_bytes) else { continue };
-            let old = old_segments.into_iter().map(SegmentOrdinal).zip(old_files.into_iter().map(FileOrdinal));
-            let files = files.into_iter().map(FileOrdinal).zip(old).take(MAX_SEGMENT_FILES).collect();
-            self.replacements.record(state, corpus, manifest, files);
+            let old = old_segments.into_iter().take(MAX_SEGMENT_FILES).map(SegmentOrdinal).collect();
+            self.replaced.record(state, corpus, manifest, &old);
         }
     }
 }

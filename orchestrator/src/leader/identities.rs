@@ -41,6 +41,10 @@ impl IdentityWriters {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.workers.is_empty()
+    }
+
     pub(super) fn on_event(&mut self, state: &State, event: &Event) {
         if let Event::SessionEnded { session } = event {
             self.workers.remove(session);

@@ -164,6 +164,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
     let from = target.from.and_then(|from| version_ref(ruleset, from));
     let (disabled_before, disabled) = coverage.skipped_rules(ruleset, segment, target);
     let (from, from_before_enabling) = if disabled_before.is_subset(&disabled) { (from, None) } else { (None, from) };
+    let flags = state.lifecycle_flags(corpus, target.ruleset, segment);
     Some(v1::ScanTarget {
         ruleset_id: target.ruleset.0,
         ruleset: Some((&ruleset.key).into()),
@@ -180,6 +181,10 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         excepted: repeated.iter().map(|file| file.0).collect(),
         archives: coverage.archives_of(segment).cloned().map(Into::into),
         kept: coverage.excepted_of(segment).filter(|(file, _)| !repeated.contains(file)).map(Into::into).collect(),
+        compares: flags.compares,
+        has_endings: flags.has_endings,
+        is_tracked: flags.is_tracked,
+        is_fresh: flags.is_fresh,
     })
 }
 

@@ -28,6 +28,7 @@ pub(crate) mod on_demand;
 pub(crate) mod orders;
 mod planning;
 mod proposal;
+mod replaced;
 mod rescan_backoff;
 mod sessions;
 mod state;
@@ -40,7 +41,6 @@ mod work_stealing;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use ::alerts::Replacements;
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::{AsyncRuntime as _, WatchReceiver};
 use protocol::v1;
@@ -138,8 +138,6 @@ pub(crate) enum Input {
 #[derive(Clone, Debug)]
 pub struct Handle {
     inputs: mpsc::Sender<Input>,
-    /// The earlier versions of changed files, which the driver records for alert delivery.
-    pub(crate) replacements: Arc<Replacements>,
 }
 
 impl Handle {
@@ -214,7 +212,6 @@ pub struct Driver {
     startup_term: Option<Term>,
     format: Arc<NegotiatedVersion>,
     metrics: Arc<Metrics>,
-    replacements: Arc<Replacements>,
 }
 
 impl Driver {
@@ -228,7 +225,6 @@ impl Driver {
         metrics: Arc<Metrics>,
     ) -> (Self, Handle) {
         let (sender, inputs) = mpsc::channel(INPUT_QUEUE);
-        let replacements = Arc::<Replacements>::default();
         let driver = Self {
             raft,
             view,
@@ -241,9 +237,8 @@ impl Driver {
             startup_term,
             format,
             metrics,
-            replacements: Arc::clone(&replacements),
         };
-        (driver, Handle { inputs: sender, replacements })
+        (driver, Handle { inputs: sender })
     }
 
     /// Runs until `stop` is cancelled. On exit, dropping the leader state closes all worker streams.
@@ -322,14 +317,8 @@ impl Driver {
         }
         self.metrics.sessions.clear();
         let leader_state = |term| {
-            LeaderState::new(
-                term,
-                &self.view,
-                Arc::clone(&self.format),
-                Arc::clone(&self.metrics),
-                Arc::clone(&self.replacements),
-            )
-            .configured(&self.config)
+            LeaderState::new(term, &self.view, Arc::clone(&self.format), Arc::clone(&self.metrics))
+                .configured(&self.config)
         };
         self.leader_state = term.map(leader_state);
     }

@@ -1,7 +1,10 @@
 //! Chooses the job assignments (grants) for the next Raft log entry. Each planned job stays reserved until its grant is
 //! applied.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use protocol::v1;
 use scheduling::{
@@ -9,7 +12,10 @@ use scheduling::{
     FORMATS_RESCAN_FORMAT, Grant, IndexResult, ListingResult, Planner, Rechecks, RescanScope, Reservations,
     SCALE_FORMAT, State, Work, WorkerDatasets,
 };
-use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, RulesetId, SessionId, Tenant, Timestamp, Unpacker};
+use types::{
+    ARCHIVE_FORMATS_VERSION, CorpusId, Exception, LeaseId, RulesetId, SessionId, Tenant, Timestamp, Unpacker,
+    lifecycle::{EndReason, Ended},
+};
 
 use super::{LookUps, archives, identities::IdentityWriters, job, listing, sessions::Sessions};
 use crate::cluster::log_version::NegotiatedVersion;
@@ -28,6 +34,7 @@ pub(super) struct Planning {
     format: Arc<NegotiatedVersion>,
     /// Whether the planner should run again, because it may now be able to assign more jobs.
     replan: bool,
+    is_lifecycle_proposed: bool,
     /// Whether all rulesets are known to skip their disabled rules. Only an imported or resumed tenant can change that.
     skips_disabled_rules: bool,
     /// The rulesets whose scans have started since the last check for disabled rules.
@@ -49,6 +56,7 @@ impl Planning {
             format,
             in_live_slots: Vec::new(),
             replan: true,
+            is_lifecycle_proposed: false,
             skips_disabled_rules: false,
             scanned: BTreeSet::new(),
             advance_look_ups: None,
@@ -144,6 +152,18 @@ impl Planning {
     /// Returns the command that lets jobs write identities, if it is due. Put it before the grants of [`Self::plan`].
     pub(super) fn enable_identities(&mut self, state: &State) -> Option<Command> {
         self.identities.enable_format(state, &self.format)
+    }
+
+    /// Returns the command that makes jobs compare the versions of files, once every member can read it and a worker
+    /// that writes identities is connected. Returns it at most once. Put it before the grants of [`Self::plan`].
+    pub(super) fn enable_lifecycle(&mut self, state: &State) -> Option<Command> {
+        let command = Command::EnableLifecycle;
+        let is_due = !state.has_lifecycle()
+            && !self.is_lifecycle_proposed
+            && !self.identities.is_empty()
+            && self.is_readable(state, &command);
+        self.is_lifecycle_proposed |= is_due;
+        is_due.then_some(command)
     }
 
     /// Removes the parts of the index `job` under `lease` that its worker cannot add, or names the merge that the job
@@ -339,12 +359,29 @@ impl Planning {
         }
         self.identities.discard_outdated_level(state, &mut command);
         self.planner.observe(state, lease, &command);
-        if let Command::AppendSegments { gone, .. } = &mut command {
+        if let Command::AppendSegments { gone, .. } | Command::AppendTracked { gone, .. } = &mut command {
             self.rechecks.defer_recent(state, lease, gone);
+        }
+        if let Command::AppendTracked { ended, .. } = &mut command {
+            self.defer_endings(state, lease, ended);
         }
         archives::keep_reasons(state, &mut command);
         archives::limit_texts(state, &mut command);
         self.compact(state, lease, listing::downgrade(state, &self.format, command))
+    }
+
+    /// Removes the endings of the files that [`Rechecks::defer_recent`] leaves to the next listing, because they may
+    /// only have been unreachable. A replaced file was reached, and its successor needs the ending.
+    fn defer_endings(&self, state: &State, lease: LeaseId, ended: &mut Vec<Ended>) {
+        let mut by_segment = BTreeMap::<_, Vec<_>>::new();
+        for it in ended.iter() {
+            by_segment.entry(it.segment).or_default().push(it.file);
+        }
+        let mut gone = Vec::from_iter(by_segment);
+        self.rechecks.defer_recent(state, lease, &mut gone);
+        let gone: BTreeSet<_> =
+            gone.into_iter().flat_map(|(segment, files)| files.into_iter().map(move |file| (segment, file))).collect();
+        ended.retain(|it| it.reason == EndReason::Replaced || gone.contains(&(it.segment, it.file)));
     }
 
     /// Converts a job result to the most compact form that every member can read.
@@ -469,6 +506,17 @@ mod tests {
         assert_eq!([1, 2].map(enables), [false, false]);
         format.set(scheduling::LIVE_LANE_FORMAT);
         assert_eq!([1, 2].map(enables), [false, true]);
+    }
+
+    #[test]
+    fn lifecycle_is_enabled_once_when_every_member_reads_it() {
+        let (state, format) = (state_with(&[]), Arc::<NegotiatedVersion>::default());
+        let mut planning = Planning::new(&state, Arc::clone(&format));
+        planning.attach(SESSION, None, None, v1::Capabilities { identities: true, ..Default::default() });
+        for (supported, expected) in [(13, None), (14, Some(Command::EnableLifecycle)), (14, None)] {
+            format.set(supported);
+            assert_eq!(planning.enable_lifecycle(&state), expected);
+        }
     }
 
     #[test]

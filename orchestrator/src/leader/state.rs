@@ -57,17 +57,11 @@ pub(crate) struct LeaderState {
 
 impl LeaderState {
     /// Creates the state for a new term. `view` must include all entries of previous leaders.
-    pub(crate) fn new(
-        term: Term,
-        view: &StateView,
-        format: Arc<NegotiatedVersion>,
-        metrics: Arc<Metrics>,
-        replacements: Arc<::alerts::Replacements>,
-    ) -> Self {
+    pub(crate) fn new(term: Term, view: &StateView, format: Arc<NegotiatedVersion>, metrics: Arc<Metrics>) -> Self {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
         let (work_stealing, stalled_moves, queue) = Default::default();
-        let (events, changed) = (view.read(Events::new), ChangedFiles::new(replacements));
+        let (events, changed) = (view.read(Events::new), ChangedFiles::default());
         Self { term, sessions, planning, events, changed, work_stealing, stalled_moves, queue, metrics }
     }
 
@@ -261,6 +255,7 @@ impl LeaderState {
                 if let worker_message::Message::AppendSegments(append) = &mut message {
                     let now = view.time();
                     let lost = view.read(|state| {
+                        append.is_tracked &= state.has_lifecycle();
                         let lost = self.changed.record(state, from.session, append, now);
                         lost.filter(|command| self.planning.is_readable(state, command))
                     });
@@ -417,6 +412,9 @@ impl LeaderState {
         }
         let at = view.time();
         if let Some(command) = view.read(|state| self.planning.enable_identities(state)) {
+            batch.push(command, Origin::Driver);
+        }
+        if let Some(command) = view.read(|state| self.planning.enable_lifecycle(state)) {
             batch.push(command, Origin::Driver);
         }
         if let Some(command) = view.read(|state| self.planning.enable_large_merges(state)) {

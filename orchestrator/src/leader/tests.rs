@@ -32,7 +32,7 @@ fn leader_without_a_fresh_quorum_expires_no_session() {
     };
 
     Runtime::new(1).block_on(async move {
-        let mut leader_state = LeaderState::new(term(), &view, Arc::default(), Arc::default(), Arc::default());
+        let mut leader_state = LeaderState::new(term(), &view, Arc::default(), Arc::default());
         Runtime::sleep(session_ttl * 2).await;
         leader_state.tick(&config, false);
         assert!(leader_state.next_proposal(&view).is_none());

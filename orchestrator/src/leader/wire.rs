@@ -8,7 +8,10 @@ use scheduling::{
     AttemptResult, BucketReads, Command, CompactionCommand, Event, IndexReport, IndexResult, ListingResult, Reasons,
     RulesetResult, ScanDone,
 };
-use types::{FileOrdinal, IdentityLevel, LeaseId, RuleFailures, SegmentOrdinal};
+use types::{
+    FileOrdinal, IdentityLevel, LeaseId, RuleFailures, SegmentOrdinal,
+    lifecycle::{Comparison, Ended},
+};
 
 const MAX_REASON_CHARS: usize = 1_000;
 
@@ -118,6 +121,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 rule_failures: done.gaps.map(rule_failures).unwrap_or_default(),
                 archives: done.archives.map(TryFrom::try_from).transpose()?,
                 identity_level: done.identity_level.map(IdentityLevel),
+                comparison: done.comparison.map(Comparison::try_from).transpose()?.map(Box::new),
             })
         }
         v1::ruleset_result::Verdict::Failed(reason) => AttemptResult::Failed { reason: truncate(reason) },
@@ -133,6 +137,10 @@ fn append_command(append: v1::AppendSegments) -> Result<(LeaseId, Command), Conv
         .gone
         .into_iter()
         .map(|gone| (SegmentOrdinal(gone.ordinal), gone.files.into_iter().map(FileOrdinal).collect()));
+    if append.is_tracked {
+        let ended = append.ended.into_iter().map(Ended::try_from).collect::<Result<_, _>>()?;
+        return Ok((lease, Command::AppendTracked { lease, segments, gone: gone.collect(), ended }));
+    }
     Ok((lease, Command::AppendSegments { lease, segments, gone: gone.collect() }))
 }
 

@@ -195,7 +195,7 @@ async fn webhook_is_answered_after_its_look_up_which_avoids_running_ranges() {
         let (lease, Job::LookUp(look_up)) = worker.next_job().await else { panic!() };
         assert_eq!((look_up.keys, &look_up.ranges[0].start[..]), (vec![b"z".to_vec()], &b"m"[..]));
         let segment = v1::Segment { ordinal: 0, manifest: vec![1; 32], files: 1, bytes: 1 };
-        let append = v1::AppendSegments { request: 2, lease, segments: vec![segment], gone: Vec::new(), changes: None };
+        let append = v1::AppendSegments { request: 2, lease, segments: vec![segment], ..Default::default() };
         worker.send(Message::AppendSegments(append)).await;
         let ranges = vec![v1::KeyRange { pending: false, ..job.ranges[0].clone() }];
         worker.settle(range_lease, Listed::Ranges(v1::RangesListed { ranges })).await;

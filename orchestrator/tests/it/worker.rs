@@ -217,7 +217,7 @@ impl JobHolder {
     /// Completes its listing job, which found `segments`.
     pub(crate) async fn complete_listing(mut self, segments: Vec<v1::Segment>) {
         let (lease, result) = (Some(self.lease), Some(v1::settle_listing::Result::Done(v1::Skipped::default())));
-        let append = v1::AppendSegments { request: 1, lease, segments, gone: Vec::new(), changes: None };
+        let append = v1::AppendSegments { request: 1, lease, segments, ..Default::default() };
         let settle = v1::SettleListing { request: 2, lease, result, ..Default::default() };
         send(&self.to_leader, worker_message::Message::AppendSegments(append)).await;
         send(&self.to_leader, worker_message::Message::SettleListing(settle)).await;
@@ -321,8 +321,7 @@ fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, wor
                 request: *request,
                 lease: Some(lease),
                 segments: segments.collect(),
-                gone: Vec::new(),
-                changes: None,
+                ..Default::default()
             };
             let first = (
                 *request,

@@ -94,6 +94,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::SettleAttempt { .. }
         | Command::SettleCompact { .. }
         | Command::AppendSegments { .. }
+        | Command::AppendTracked { .. }
         | Command::SettleListing { .. }
         | Command::Repair { .. }
         | Command::ReplaceManifests { .. }
@@ -112,6 +113,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableRecovery
         | Command::EnableFormat13
         | Command::EnableFormat14
+        | Command::EnableLifecycle
         | Command::SkipDisabledRules { .. }
         | Command::Rewind { .. } // described by the leader
         | Command::Relist { .. }

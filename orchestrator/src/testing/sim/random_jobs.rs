@@ -106,7 +106,7 @@ impl Shared {
             lease,
             segments,
             gone: gone.unwrap_or_default(),
-            changes: None,
+            ..Default::default()
         };
         let result = match context.rng.below(15) {
             _ if !is_mounted => v1::settle_listing::Result::Failed("the volume is not mounted".to_owned()),

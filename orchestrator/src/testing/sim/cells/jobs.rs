@@ -86,8 +86,7 @@ impl Jobs {
             segments.push(v1::Segment { ordinal: 0, manifest, files: FILES_PER_SEGMENT, bytes: 1 << 10 });
         }
         let lease = Some(context.lease.into());
-        let append =
-            v1::AppendSegments { request: context.next_request(), lease, segments, gone: Vec::new(), changes: None };
+        let append = v1::AppendSegments { request: context.next_request(), lease, segments, ..Default::default() };
         let result = Some(v1::settle_listing::Result::Done(v1::Skipped::default()));
         let settle = v1::SettleListing { request: context.next_request(), lease, result, ask: 1, mounts: Vec::new() };
         vec![Message::AppendSegments(append), Message::SettleListing(settle)]

@@ -1,0 +1,160 @@
+//! Answers a scan's request for the earlier versions of its files and findings. It reads only the state; the worker reads
+//! and compares the findings.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use protocol::{ConvertError, v1};
+use scheduling::{Rejection, Ruleset, State, TriageState, Work};
+use store::keys;
+use tonic::Status;
+use types::{CorpusId, Digest, LeaseId, RulesetId, SegmentOrdinal, SuppressionTarget, Tenant, Timestamp};
+
+use super::triage::parse_findings;
+
+/// Maximum length of each list in a request. It bounds how long the state is locked.
+const MAX_ITEMS: usize = 50_000;
+
+/// Answers the request of a worker that is restricted to the tenant `scope`, if any.
+pub(super) fn find(
+    state: &State,
+    scope: Option<&Tenant>,
+    request: &v1::FindEarlierRequest,
+    now: Timestamp,
+) -> Result<v1::FindEarlierResponse, Status> {
+    let lease = request.lease.map(LeaseId::from).ok_or_else(ConvertError::missing("lease"))?;
+    let ids = parse_findings(&request.ids)?;
+    let (hashes, []) = request.hashes.as_chunks::<32>() else {
+        return Err(Status::invalid_argument("a hash must be 32 bytes long"));
+    };
+    if ids.len().max(hashes.len()).max(request.key_hashes.len()).max(request.rules.len()) > MAX_ITEMS {
+        return Err(Status::invalid_argument(format!("a list has more than {MAX_ITEMS} items; use several calls")));
+    }
+    // Another tenant's lease is indistinguishable from one that has ended.
+    let not_live = || Status::failed_precondition(Rejection::LeaseNotLive.to_string());
+    let id = RulesetId(request.ruleset_id);
+    let (corpus, _) = state.lease(lease).and_then(|it| scanned_by(&it.work, id)).ok_or_else(not_live)?;
+    let ruleset = state.ruleset(id).filter(|it| scope.is_none_or(|own| *own == it.key.tenant)).ok_or_else(not_live)?;
+    let tenant = &ruleset.key.tenant;
+
+    let mut response = endings(state, corpus, id, &request.key_hashes).ok_or_else(not_live)?;
+    response.rules = namespaces(ruleset, &request.rules);
+    let triage = state.triage(tenant);
+    for id in ids {
+        let decision = triage.and_then(|it| it.get(id));
+        if decision.is_some() || state.chain(tenant, id).is_some() {
+            response.known.extend(id.to_be_bytes());
+        }
+        if decision.is_some_and(|it| it.state == TriageState::FalsePositive) {
+            response.false_positives.extend(id.to_be_bytes());
+        }
+    }
+    let suppressed = hashes.iter().filter(|hash| is_suppressed(state, tenant, Digest::from_bytes(**hash), now));
+    response.suppressed = suppressed.flatten().copied().collect();
+    Ok(response)
+}
+
+/// Returns the segment that `work` scans with `ruleset`, if it does.
+fn scanned_by(work: &Work, ruleset: RulesetId) -> Option<(CorpusId, SegmentOrdinal)> {
+    let Work::Scan { corpus, segment, targets } = work else { return None };
+    targets.iter().any(|target| target.ruleset == ruleset).then_some((*corpus, *segment))
+}
+
+/// Returns a response with the endings of some keys, and the findings objects of their segments.
+fn endings(state: &State, corpus: CorpusId, ruleset: RulesetId, key_hashes: &[u64]) -> Option<v1::FindEarlierResponse> {
+    let (corpus_key, ruleset_key) = (&state.corpus(corpus)?.key, &state.ruleset(ruleset)?.key);
+    let coverage = state.coverage(corpus, ruleset)?;
+    let key_hashes: BTreeSet<u64> = key_hashes.iter().copied().collect();
+    let mut endings: Vec<_> = key_hashes.into_iter().flat_map(|hash| coverage.endings(hash)).collect();
+    endings.sort_unstable_by_key(|ending| Reverse(ending.sequence));
+    let segments: BTreeSet<_> = endings.iter().map(|ending| ending.segment).collect();
+    let is_leased = |segment| state.leases().any(|(_, it)| scanned_by(&it.work, ruleset) == Some((corpus, segment)));
+    let objects = segments.into_iter().filter_map(|segment| match coverage.findings_of(segment) {
+        Some(it) => Some((segment.0, keys::findings(ruleset_key, it.version, corpus_key, segment, it.lease))),
+        // A running scan may still commit findings for the old file.
+        None => (coverage.done_version(segment).is_some() && !is_leased(segment)).then(|| (segment.0, String::new())),
+    });
+    let endings = endings.into_iter().map(v1::LifecycleEnding::from).collect();
+    Some(v1::FindEarlierResponse { endings, objects: objects.collect(), ..Default::default() })
+}
+
+/// Returns the namespaces that the IDs of these rules' findings have used.
+fn namespaces(ruleset: &Ruleset, rules: &[String]) -> Vec<v1::RuleRef> {
+    let mut found = Vec::new();
+    for rule in rules.iter().collect::<BTreeSet<_>>() {
+        let namespaces = ruleset.id_namespaces(rule).iter();
+        found.extend(namespaces.map(|namespace| v1::RuleRef { rule: rule.clone(), namespace: namespace.clone() }));
+    }
+    found
+}
+
+fn is_suppressed(state: &State, tenant: &Tenant, hash: Digest, now: Timestamp) -> bool {
+    let target = SuppressionTarget::Hash(hash);
+    let suppression = state.policy(tenant).and_then(|policy| policy.suppressions.get(&target.id()));
+    suppression.is_some_and(|it| it.target == target && !it.is_expired(now))
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Command, Grant, SegmentGrant, SetTriage};
+    use tonic::Code;
+    use types::{
+        FileOrdinal,
+        lifecycle::{EndReason, Ended},
+    };
+
+    use super::*;
+    use crate::testing::fixtures::{SESSION, commit, scan_segment, state_with};
+
+    /// Returns a state in which a matched file with the key hash 7 was replaced, and a request of a running scan.
+    fn replaced() -> (State, v1::FindEarlierRequest) {
+        let mut state = state_with(&[("red", 2), ("blue", 1)]);
+        let (corpus, segment, file) = (CorpusId(1), SegmentOrdinal(0), FileOrdinal(0));
+        commit(&mut state, 100, Command::EnableLifecycle);
+        scan_segment(&mut state, 101, segment, None);
+        let grants = vec![Grant { session: SESSION, work: Work::List { corpus } }];
+        commit(&mut state, 103, Command::GrantLeases { grants });
+        let (lease, gone) = (LeaseId { index: 103, slot: 0 }, vec![(segment, vec![file])]);
+        let ended = vec![Ended { segment, file, key_hash: 7, reason: EndReason::Replaced }];
+        commit(&mut state, 104, Command::AppendTracked { lease, segments: Vec::new(), gone, ended });
+        let grant = SegmentGrant { session: SESSION, corpus, segment: SegmentOrdinal(1), rulesets: vec![RulesetId(1)] };
+        commit(&mut state, 105, Command::GrantSegments { grants: vec![grant] });
+        let lease = Some(LeaseId { index: 105, slot: 0 }.into());
+        (state, v1::FindEarlierRequest { lease, ruleset_id: 1, key_hashes: vec![7, 8, 7], ..Default::default() })
+    }
+
+    #[test]
+    fn scan_gets_the_endings_and_decisions_of_its_tenant() {
+        let (mut state, request) = replaced();
+        let decisions = [
+            ("red", 1, TriageState::Resolved),
+            ("red", 2, TriageState::FalsePositive),
+            ("blue", 3, TriageState::FalsePositive),
+        ];
+        for (index, (tenant, id, decided)) in (106..).zip(decisions) {
+            let (tenant, user) = (tenant.parse().unwrap(), "ada".to_owned());
+            let set = SetTriage { tenant, findings: vec![id], state: decided, note: String::new(), user };
+            commit(&mut state, index, Command::SetTriage(set));
+        }
+        let bytes = |ids: &[u128]| ids.iter().flat_map(|id| id.to_be_bytes()).collect::<Vec<_>>();
+        let request = v1::FindEarlierRequest { ids: bytes(&[1, 2, 3]), ..request };
+        let found = find(&state, None, &request, Timestamp(1)).unwrap();
+        assert_eq!(found.endings.iter().map(|it| it.key_hash).collect::<Vec<_>>(), [7]);
+        assert_eq!(found.objects[&0], "findings/red/things/v1/things/0-101-0.parquet");
+        assert_eq!((found.known, found.false_positives), (bytes(&[1, 2]), bytes(&[2])));
+    }
+
+    #[test]
+    fn request_needs_a_scan_lease_of_the_workers_tenant() {
+        let (state, valid) = replaced();
+        let code = |tenant: &str, request: v1::FindEarlierRequest| {
+            let tenant: Tenant = tenant.parse().unwrap();
+            find(&state, Some(&tenant), &request, Timestamp(1)).err().map(|status| status.code())
+        };
+        let (listing, refused) = (Some(LeaseId { index: 103, slot: 0 }.into()), Some(Code::FailedPrecondition));
+        assert_eq!(code("red", valid.clone()), None);
+        assert_eq!(code("blue", valid.clone()), refused);
+        assert_eq!(code("blue", v1::FindEarlierRequest { ruleset_id: 2, ..valid.clone() }), refused);
+        assert_eq!(code("red", v1::FindEarlierRequest { lease: listing, ..valid.clone() }), refused);
+        assert_eq!(code("red", v1::FindEarlierRequest { hashes: vec![0], ..valid }), Some(Code::InvalidArgument));
+    }
+}

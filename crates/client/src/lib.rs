@@ -28,6 +28,7 @@ mod changes;
 mod cluster;
 pub mod corpora;
 pub mod coverage;
+pub mod decisions;
 mod error;
 pub mod eta;
 pub mod exceptions;

@@ -187,6 +187,8 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
             id_namespace: None,
             severity_override: Severity::ALL.into_iter().find(|it| found.severity_override() == (*it).into()),
             host: None,
+            lifecycle: None,
+            gone_reason: None,
             enrichment: found.facts.iter().map(fact).collect(),
         })
     };

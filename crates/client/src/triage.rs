@@ -10,7 +10,10 @@ use protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use types::Timestamp;
+use types::{
+    Timestamp,
+    lifecycle::{Chain, Link},
+};
 
 use crate::{Cluster, Error, ErrorKind, Result, next_message};
 
@@ -48,6 +51,9 @@ pub struct Decision {
     /// The name of the person who handles the findings, or empty.
     #[serde(default)]
     pub assignee: String,
+    /// Whether the state was set while archive members with the same name had distinct IDs.
+    #[serde(default)]
+    pub is_exact: bool,
 }
 
 impl Decision {
@@ -88,6 +94,16 @@ pub struct TriageChanges {
     pub earlier: Vec<(Decision, Vec<FindingId>)>,
     /// A number that changes when the kept objects of a [`Listing`](crate::findings::Listing) do.
     pub kept_checksum: u64,
+    /// The chains that have changed, or all of them if `is_full` is set.
+    pub chains: Vec<Chain>,
+}
+
+/// An event in the history of a finding and its other versions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TimelineEntry {
+    Decision(Decision),
+    /// A scan opened, continued or reopened the item.
+    Version(Link),
 }
 
 impl Cluster {
@@ -175,14 +191,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns a finding's current decision and the earlier ones that had notes, newest first.
-    pub fn triage_history(&self, finding: FindingId) -> BoxFuture<'_, Result<Vec<Decision>>> {
+    /// Returns a finding's versions, its current decision and the earlier ones that are kept, newest first.
+    pub fn timeline(&self, finding: FindingId) -> BoxFuture<'_, Result<Vec<TimelineEntry>>> {
         Box::pin(async move {
             let request =
                 v1::GetTriageHistoryRequest { tenant: self.tenant().to_string(), finding: concat(&[finding]) };
             let call = async |channel: Channel, request| TriageClient::new(channel).get_triage_history(request).await;
             let response = self.call_new_service("read the history of the finding", request, call).await?;
-            response.decisions.into_iter().map(|wire| Ok(parse_decision(wire)?.0)).collect()
+            let decisions: Result<Vec<_>> =
+                response.decisions.into_iter().map(|wire| Ok(parse_decision(wire)?.0)).collect();
+            let chain = response.chain.map(Chain::try_from).transpose()?;
+            Ok(interleave(decisions?, chain.map(|chain| chain.links).unwrap_or_default()))
         })
     }
 
@@ -206,7 +225,7 @@ impl Cluster {
                 }
                 messages => messages?,
             };
-            let (mut decisions, mut earlier) = (Vec::new(), Vec::new());
+            let (mut decisions, mut earlier, mut chains) = (Vec::new(), Vec::new(), Vec::new());
             loop {
                 let message = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
                 for decision in message.decisions {
@@ -215,13 +234,30 @@ impl Cluster {
                 for decision in message.earlier {
                     earlier.push(parse_decision(decision)?);
                 }
+                for chain in message.chains {
+                    chains.push(Chain::try_from(chain)?);
+                }
                 if message.is_last {
                     let v1::ReadTriageResponse { cursor, is_full, kept_checksum, .. } = message;
-                    return Ok(TriageChanges { cursor, is_full, decisions, earlier, kept_checksum });
+                    return Ok(TriageChanges { cursor, is_full, decisions, earlier, kept_checksum, chains });
                 }
             }
         })
     }
+}
+
+/// Merges decisions, newest first, and links, oldest first, by time. Neither list is sorted again, because the time of
+/// the first link is from a worker's clock.
+fn interleave(decisions: Vec<Decision>, links: Vec<Link>) -> Vec<TimelineEntry> {
+    let (mut entries, mut links) = (Vec::new(), links.into_iter().rev().peekable());
+    for decision in decisions {
+        while let Some(link) = links.next_if(|link| link.at > Some(decision.at)) {
+            entries.push(TimelineEntry::Version(link));
+        }
+        entries.push(TimelineEntry::Decision(decision));
+    }
+    entries.extend(links.map(TimelineEntry::Version));
+    entries
 }
 
 fn concat(findings: &[FindingId]) -> Vec<u8> {
@@ -232,14 +268,14 @@ fn parse_decision(wire: v1::TriageDecision) -> Result<(Decision, Vec<FindingId>)
     let state = TriageState::ALL.into_iter().find(|state| state.to_wire() == wire.state());
     let state = state.ok_or(ConvertError::Unknown { field: "state", value: wire.state })?;
     let findings = wire.findings.as_chunks().0.iter().copied().map(FindingId::from_bytes).collect();
-    let v1::TriageDecision { note, user, at_ms, assignee, .. } = wire;
-    Ok((Decision { state, note, user, at: Timestamp(at_ms), assignee }, findings))
+    let v1::TriageDecision { note, user, at_ms, assignee, is_exact, .. } = wire;
+    Ok((Decision { state, note, user, at: Timestamp(at_ms), assignee, is_exact }, findings))
 }
 
 impl TriageState {
     pub const ALL: [Self; 4] = [Self::New, Self::InProgress, Self::Resolved, Self::FalsePositive];
     /// The states of findings that still need work. A finding is *open* if it has one of them and is not suppressed,
-    /// whether or not its file still exists.
+    /// whether or not its file still exists, unless a later version has taken its place.
     pub const OPEN: [Self; 2] = [Self::New, Self::InProgress];
 
     pub fn is_open(self) -> bool {

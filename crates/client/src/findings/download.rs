@@ -6,7 +6,7 @@ use protocol::{ConvertError, v1};
 use types::{CorpusKey, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::ObjectReader;
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Result, decisions::ids_of};
 
 /// A findings object that has been fetched but not decoded. Decoding takes a few microseconds per finding, so a server
 /// should decode on a blocking thread.
@@ -88,7 +88,10 @@ impl Download {
 
 fn retain_kept(rows: &mut Vec<Finding>, kept: &[u8]) {
     let ids: &[[u8; 16]] = kept.as_chunks().0;
-    rows.retain(|row| ids.binary_search(row.id().as_bytes()).is_ok());
+    rows.retain(|row| {
+        let (id, shared) = ids_of(row);
+        [id, shared].iter().any(|id| ids.binary_search(id.as_bytes()).is_ok())
+    });
 }
 
 fn check_count(key: String, found: usize, expected: u32) -> Result<()> {

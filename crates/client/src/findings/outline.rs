@@ -59,9 +59,9 @@ impl Plan {
         filter.retain_rule(&mut outlines);
         let mut rows = Vec::with_capacity(outlines.len());
         outlines.retain_mut(|outline| {
-            let row = filter.apply(outline);
+            let row = filter.apply(outline, object);
             rows.push(row);
-            row.matches && !row.is_deferred(object, phase)
+            row.matches && row.phase <= phase
         });
         let is_wanted = !outlines.is_empty() && interest.is_none_or(|interest| interest.wants_any(outlines, phase));
         if is_wanted { Self::Fetch { has_outline: true } } else { Self::Skip(rows) }

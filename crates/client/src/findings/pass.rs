@@ -1,8 +1,8 @@
 //! One pass over the findings objects, which yields each finding once, even while hunts replace the objects.
 //!
-//! A pass first yields the findings of files that still exist, then those of gone files, and then the kept ones. A
-//! finding can be in several of these, for example if its file was touched or restored, and the first wins. If an
-//! object was replaced and deleted since it was listed, the pass lists the objects again and reads those that are new.
+//! A pass yields findings in the order of [`Presence`]: current, gone, carried and kept. A finding can be in several of
+//! these phases, for example if its file was touched or restored, and the first wins. If an object was replaced and
+//! deleted since it was listed, the pass lists the objects again and reads those that are new.
 
 use std::collections::{HashMap, HashSet};
 
@@ -59,8 +59,8 @@ pub struct Pass<'a> {
     /// The keys of the objects that count as skipped.
     skipped: HashSet<String>,
     seen: HashSet<FindingId>,
-    /// For each object with gone files, the IDs of their findings that match the filter.
-    gone: HashMap<String, Vec<FindingId>>,
+    /// For each object with gone files, the phase and ID of their findings that match the filter.
+    gone: HashMap<String, Vec<(Presence, FindingId)>>,
     summary: ReadSummary,
 }
 
@@ -135,7 +135,8 @@ impl<'a> Pass<'a> {
             let download = Box::pin(self.download(&key, reader, index, &skips)).await;
             match download.and_then(|download| decode(download, &object, filter, index, has_outline)) {
                 Ok(findings) => {
-                    let rows = findings.into_iter().map(|mut finding| (filter.apply(&mut finding), Some(finding)));
+                    let rows =
+                        findings.into_iter().map(|mut finding| (filter.apply(&mut finding, &object), Some(finding)));
                     return Ok(Some(self.select(key, &object, rows)));
                 }
                 Err(error) if is_lost_object(&error) => self.lost.push((key, object, error)),
@@ -149,7 +150,10 @@ impl<'a> Pass<'a> {
     fn needs_content(&self, key: &str, object: &v1::FindingsObject, index: &mut Option<&mut dyn RuleNames>) -> bool {
         let has_only_seen = match self.phase {
             Presence::Current => false,
-            Presence::Gone => self.gone.get(key).is_some_and(|ids| ids.iter().all(|id| self.seen.contains(id))),
+            Presence::Gone | Presence::Carried => self
+                .gone
+                .get(key)
+                .is_some_and(|rows| rows.iter().all(|(phase, id)| *phase > self.phase || self.seen.contains(id))),
             Presence::Kept => {
                 object.kept.as_chunks().0.iter().all(|id| self.seen.contains(&FindingId::from_bytes(*id)))
             }
@@ -189,6 +193,7 @@ impl<'a> Pass<'a> {
         let is_in_phase = match self.phase {
             Presence::Current => object.kept.is_empty(),
             Presence::Gone => !object.gone.is_empty(),
+            Presence::Carried => !object.carried.is_empty(),
             Presence::Kept => !object.kept.is_empty(),
         };
         is_in_phase && !self.skipped.contains(key) && !self.done.contains(key)
@@ -197,6 +202,11 @@ impl<'a> Pass<'a> {
     /// Returns the keys of the objects in the latest listing.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         self.objects.iter().map(|(key, _)| key.as_str())
+    }
+
+    /// Returns the number of times that the pass has listed the objects again.
+    pub(super) fn relists(&self) -> usize {
+        self.relists
     }
 
     /// Returns whether any object was missing or corrupt.
@@ -208,7 +218,8 @@ impl<'a> Pass<'a> {
     pub fn finish(mut self, stopped_early: bool) -> ReadSummary {
         self.lost.iter().for_each(|(_, object, _)| self.summary.skipped.add(object));
         if !self.filter.gone {
-            let omitted: HashSet<_> = self.gone.values().flatten().filter(|id| !self.seen.contains(*id)).collect();
+            let omitted: HashSet<_> =
+                self.gone.values().flatten().map(|(_, id)| id).filter(|id| !self.seen.contains(*id)).collect();
             self.summary.gone = omitted.len() as u64;
         }
         ReadSummary { stopped_early, ..self.summary }
@@ -227,8 +238,9 @@ impl<'a> Pass<'a> {
             } else {
                 self.phase = match self.phase {
                     Presence::Current if self.filter.gone => Presence::Gone,
-                    Presence::Gone if self.filter.kept => Presence::Kept,
-                    Presence::Current | Presence::Gone | Presence::Kept => return Ok(None),
+                    Presence::Gone => Presence::Carried,
+                    Presence::Carried if self.filter.kept => Presence::Kept,
+                    Presence::Current | Presence::Carried | Presence::Kept => return Ok(None),
                 };
                 (self.next, self.done, self.plans) = (0, HashSet::new(), Plans::default());
             }
@@ -274,11 +286,11 @@ impl<'a> Pass<'a> {
         rows: impl Iterator<Item = (Row, Option<Finding>)>,
     ) -> Batch {
         let (mut findings, mut gone) = (Vec::new(), Vec::new());
-        // Members of one archive that have the same name share an ID, and are all kept.
+        // Members of one archive that have the same name and content share an ID, and are all kept.
         let mut files: HashMap<FindingId, u32> = HashMap::new();
         for (row, finding) in rows {
-            if row.is_deferred(object, self.phase) {
-                gone.extend(row.matches.then_some(row.id));
+            if row.phase > self.phase {
+                gone.extend(row.matches.then_some((row.phase, row.id)));
             } else if !self.seen.contains(&row.id) && *files.entry(row.id).or_insert(row.file) == row.file {
                 self.summary.undated += u64::from(row.is_undated);
                 findings.extend(finding.filter(|_| row.matches));
@@ -289,8 +301,10 @@ impl<'a> Pass<'a> {
         if awaits_gone {
             self.gone.insert(key.clone(), gone);
         }
+        let awaits_carried = self.phase == Presence::Gone && !object.carried.is_empty();
+        let has_more = self.filter.gone && (awaits_gone || awaits_carried);
         let segment = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
-        Batch { key, segment, findings, presence: self.phase, is_last: !(awaits_gone && self.filter.gone) }
+        Batch { key, segment, findings, presence: self.phase, is_last: !has_more }
     }
 }
 

@@ -39,15 +39,22 @@ pub struct Filter {
 pub(super) struct Row {
     pub(super) id: FindingId,
     pub(super) file: u32,
+    /// The first phase of a pass that may yield the finding.
+    pub(super) phase: Presence,
     /// Whether [`Filter::since`] omits the finding because it has no timestamp.
     pub(super) is_undated: bool,
     pub(super) matches: bool,
 }
 
-impl Row {
-    /// Returns whether the finding belongs to a later phase of the pass, because its file is gone.
-    pub(super) fn is_deferred(&self, object: &v1::FindingsObject, phase: Presence) -> bool {
-        phase == Presence::Current && object.gone.binary_search(&self.file).is_ok()
+/// Returns the presence of a file's findings, given the sorted `gone` and `carried` of an object among the results.
+#[inline]
+pub fn presence_of(file: u32, gone: &[u32], carried: &[u32]) -> Presence {
+    if gone.binary_search(&file).is_err() {
+        Presence::Current
+    } else if carried.binary_search(&file).is_ok() {
+        Presence::Carried
+    } else {
+        Presence::Gone
     }
 }
 
@@ -66,12 +73,14 @@ impl Filter {
         findings.retain(|finding| self.rule.as_ref().is_none_or(|rule| rule.matches(&finding.rule)));
     }
 
-    /// Sets the severity override and the host of a finding, and checks the conditions.
-    pub(super) fn apply(&self, finding: &mut Finding) -> Row {
+    /// Sets the severity override, the host and the `gone_reason` of a finding in `object`, and checks the conditions.
+    pub(super) fn apply(&self, finding: &mut Finding, object: &v1::FindingsObject) -> Row {
         self.matcher.override_severity(finding);
         self.host_patterns.set_host(finding);
+        finding.gone_reason = object.gone_reason(finding.file);
+        let phase = presence_of(finding.file, &object.gone, &object.carried);
         let (id, is_undated) = (finding.id(), self.since.is_some() && finding.first_found.is_none());
-        Row { id, file: finding.file, is_undated, matches: self.matches(finding, id) }
+        Row { id, file: finding.file, phase, is_undated, matches: self.matches(finding, id) }
     }
 
     /// Returns whether a finding with the ID `id` meets the conditions that apply after decoding.

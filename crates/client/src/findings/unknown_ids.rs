@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use findings::FindingId;
+use findings::{Chains, Finding, FindingId};
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_NAMED: usize = 10;
 
 /// Returns those of `ids` that name no current finding, neither of a gone file nor a kept one. Fails if that cannot be
-/// told within the limits.
+/// told within the limits. An ID of an alert or of an earlier version names the finding that it leads to.
 pub fn unknown_ids<'a>(cluster: &'a Cluster, ids: &[FindingId]) -> BoxFuture<'a, Result<HashSet<FindingId>>> {
     let search = Box::pin(search(cluster, ids.iter().copied().collect()));
     Box::pin(async move { timeout(TIMEOUT, search).await.map_err(|_| Error::Timeout(TIMEOUT))? })
@@ -35,11 +35,22 @@ async fn search(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<HashSe
         }
     }
     let (mut pass, mut reader) = (Pass::over(objects, tenant, &filter)?, ObjectReader::new(cluster));
-    while !ids.is_empty() {
-        let Some(batch) = pass.next(&mut reader).await? else {
-            return pass.finish(false).skipped.check().map(|()| ids);
-        };
-        batch.findings.iter().for_each(|finding| _ = ids.remove(&finding.id()));
+    let mut listed = HashSet::new();
+    while !ids.is_empty()
+        && let Some(batch) = pass.next(&mut reader).await?
+    {
+        for id in batch.findings.iter().map(Finding::id) {
+            ids.remove(&id);
+            listed.insert(id);
+        }
+    }
+    if !ids.is_empty() {
+        let mut chains = Chains::default();
+        chains.apply(true, cluster.triage_changes("").await?.chains);
+        ids.retain(|id| !listed.contains(&chains.resolve(*id)) && !listed.contains(&chains.head(*id)));
+    }
+    if !ids.is_empty() {
+        pass.finish(false).skipped.check()?;
     }
     Ok(ids)
 }

@@ -1,12 +1,14 @@
 //! Reads the findings that have not been printed yet, according to a cursor.
 
-use findings::{Finding, Presence};
+use std::sync::{Arc, Mutex};
+
+use findings::{Chains, Finding, FindingId, Presence};
 use futures::future::BoxFuture;
 use protocol::v1;
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use super::{Cursor, Filter, Listing, ObjectId, ObjectReader, Pass, ReadSummary, pass::request, read::sort};
-use crate::Result;
+use crate::{Cluster, Result};
 
 /// Minimum number of changes after which the objects are listed in full. Only a full listing shows which objects a
 /// [`Cursor`] can forget.
@@ -21,6 +23,43 @@ pub struct LastPass {
     selection: String,
     /// Number of changes that may still be listed before a full listing, which then costs no more than they did.
     remaining_changes: usize,
+    /// Shared with the next pass, which updates it without a copy.
+    chains: Arc<Mutex<CachedChains>>,
+}
+
+#[derive(Default)]
+struct CachedChains {
+    chains: Chains,
+    triage_cursor: String,
+}
+
+impl LastPass {
+    /// Reads the changes to the chains. This must follow each listing, or a listed finding that has just reopened would
+    /// count as printed.
+    async fn refresh_chains(&self, cluster: &Cluster) -> Result<()> {
+        let cursor = self.chains.locked().triage_cursor.clone();
+        let changes = cluster.triage_changes(&cursor).await?;
+        let mut cached = self.chains.locked();
+        cached.chains.apply(changes.is_full, changes.chains);
+        cached.triage_cursor = changes.cursor;
+        Ok(())
+    }
+
+    /// Removes the printed findings, and sets the life cycle of the others. Returns their IDs for the cursor.
+    fn retain_unseen(&self, findings: &mut Vec<Finding>, cursor: &Cursor) -> Vec<FindingId> {
+        let (cached, mut cursor_ids) = (self.chains.locked(), Vec::new());
+        findings.retain_mut(|finding| {
+            let id = finding.id();
+            let cursor_id = cached.chains.cursor_id(id);
+            let is_unseen = !cursor.has_finding(&cursor_id);
+            if is_unseen {
+                finding.lifecycle = Some(cached.chains.lifecycle(id));
+                cursor_ids.push(cursor_id);
+            }
+            is_unseen
+        });
+        cursor_ids
+    }
 }
 
 /// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
@@ -37,6 +76,8 @@ pub struct UnseenBatch {
     pub object: Option<ObjectId>,
     /// Sorted by file and member.
     pub findings: Vec<Finding>,
+    /// For each of `findings`, the ID to pass to [`Cursor::record`] once it is printed.
+    pub cursor_ids: Vec<FindingId>,
     pub presence: Presence,
 }
 
@@ -69,7 +110,8 @@ impl<'a> UnseenReader<'a> {
                 false => last.remaining_changes.saturating_sub(objects.len()),
             };
             objects.retain(|object| !object.removed);
-            let end = LastPass { listing_cursor, selection, remaining_changes };
+            let end = LastPass { listing_cursor, selection, remaining_changes, chains: Arc::clone(&last.chains) };
+            end.refresh_chains(cluster).await?;
             Ok(Self { pass: Pass::over(objects, tenant, filter)?, is_full, end })
         })
     }
@@ -84,12 +126,16 @@ impl<'a> UnseenReader<'a> {
         cursor: &'b Cursor,
     ) -> BoxFuture<'b, Result<Option<UnseenBatch>>> {
         Box::pin(async move {
+            let relists = self.pass.relists();
             let is_printed = |key: &str| cursor.has_object(&object_id(key, &self.end.selection));
             let Some(mut batch) = self.pass.next_with(reader, &mut None, is_printed).await? else { return Ok(None) };
-            batch.findings.retain(|finding| !cursor.has_finding(&finding.id()));
+            if self.pass.relists() != relists {
+                self.end.refresh_chains(reader.cluster()).await?;
+            }
             sort(&mut batch.findings);
+            let cursor_ids = self.end.retain_unseen(&mut batch.findings, cursor);
             let object = batch.is_last.then(|| object_id(&batch.key, &self.end.selection));
-            Ok(Some(UnseenBatch { object, findings: batch.findings, presence: batch.presence }))
+            Ok(Some(UnseenBatch { object, findings: batch.findings, cursor_ids, presence: batch.presence }))
         })
     }
 

@@ -9,12 +9,11 @@ mod report;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
 use corpus::display_key;
-use findings::{FindingId, Presence};
 use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
@@ -28,6 +27,7 @@ pub use self::report::{
 };
 use crate::{
     Cluster, Error, Result,
+    decisions::{Decisions, ids_of, is_item},
     findings::{Filter, ObjectReader, Pass},
     names::key_name,
     next_message,
@@ -160,20 +160,22 @@ impl Cluster {
     /// Counts the findings of the surveyed hosts. For one host, skips the findings objects that have only others.
     pub fn findings_by_host<'a>(&'a self, survey: &'a Survey) -> BoxFuture<'a, Result<FindingsByHost>> {
         Box::pin(async move {
-            let (policy, triage) = (self.policy().await?, self.triage_changes("").await?);
-            let closed = triage.decisions.into_iter().filter(|(decision, _)| !decision.state.is_open());
-            let closed: HashSet<FindingId> = closed.flat_map(|(_, ids)| ids).collect();
+            let policy = self.policy().await?;
             let filter = Filter { gone: true, kept: true, matcher: policy.matcher, ..Filter::default() };
             let (mut pass, mut reader) = (Pass::start(self, &filter).await?, ObjectReader::new(self));
             pass.retain(|object| survey.may_concern(object));
+            // Reading triage after the listing keeps a listed finding that has reopened from counting as closed.
+            let decisions = Decisions::new(self.triage_changes("").await?);
             let mut counts = FindingsByHost::default();
             while let Some(batch) = pass.next(&mut reader).await? {
                 for finding in batch.findings.iter().filter(|finding| policy.hosts.get(&finding.corpus).is_some()) {
-                    let is_closed = closed.contains(&finding.id());
-                    if is_closed && batch.presence == Presence::Kept {
+                    let (id, shared) = ids_of(finding);
+                    let decision = decisions.get(id, shared);
+                    if !is_item(decisions.chains(), id, batch.presence, decision) {
                         continue;
                     }
-                    let is_open = !is_closed && filter.matcher.verdict(finding).suppression.is_none();
+                    let is_open = decision.is_none_or(|it| it.state.is_open())
+                        && filter.matcher.verdict(finding).suppression.is_none();
                     let host = policy.hosts.of_key(&finding.corpus, &finding.key).unwrap_or_default();
                     let own = counts.hosts.entry(host).or_default();
                     own.add(is_open, findings::severity_level(finding), finding.first_found);

@@ -2,7 +2,7 @@
 //!
 //! A timestamp cannot serve as a cursor, because findings are not committed in timestamp order. Instead, the cursor
 //! holds the ID of every printed finding. It also holds the IDs of the findings objects that need not be read again.
-//! The cursor file is a journal:
+//! A finding that reopens is printed again, and recorded under the ID of that alert. The cursor file is a journal:
 //!
 //! ```text
 //! dragnet-cursor 1 since=1795355040000

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use findings::Finding;
+use client::decisions::ids_of;
+use findings::{Finding, FindingId};
 use protocol::v1;
 
 use crate::{
@@ -23,6 +24,8 @@ pub struct Batch {
     pub(crate) objects: Vec<(ObjectKey, u64)>,
     pub(crate) rules: Dictionary,
     pub(crate) rows: Vec<(Key, Record)>,
+    /// The ID and the shared ID of each row in which they differ.
+    pub(crate) shared_ids: Vec<(FindingId, FindingId)>,
 }
 
 impl Batch {
@@ -35,17 +38,24 @@ impl Batch {
             let rule = *rules
                 .entry((&finding.namespace, &finding.rule, &finding.metadata, &finding.tags))
                 .or_insert_with(|| self.rules.intern(Arc::new(Rule::of(finding))));
-            let id = finding.id();
+            let (id, shared) = ids_of(finding);
             let occurrence = *occurrences.entry(id).and_modify(|count| *count += 1).or_insert(0);
             let time = finding.first_found.map_or(0, |time| time.0.min(MAX_TIME_MS));
             let key = Key { id, time, object: self.objects.len(), rule, file: finding.file, occurrence };
             let Finding { path, size, sha256, member, .. } = finding;
             let (path, member, match_positions) = (path.clone(), member.clone(), formats::csv_match_positions(finding));
             let (corpus, key_start) = (finding.corpus.clone(), finding.key_range().start);
-            self.rows
-                .push((key, Record { corpus, path, key_start, size: *size, sha256: *sha256, member, match_positions }));
+            let record = Record { corpus, path, key_start, size: *size, sha256: *sha256, member, match_positions };
+            self.push_row(key, shared, record);
         }
         self.objects.push((ObjectKey::of(object), findings.len() as u64));
+    }
+
+    pub(crate) fn push_row(&mut self, key: Key, shared: FindingId, record: Record) {
+        if shared != key.id {
+            self.shared_ids.push((key.id, shared));
+        }
+        self.rows.push((key, record));
     }
 
     /// Returns whether the batch should be added to the index before more objects are pushed.

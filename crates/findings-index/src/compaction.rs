@@ -59,7 +59,7 @@ pub(crate) fn merge(snapshot: &Snapshot, inputs: &[&LiveRun]) -> Result<Batch> {
                 };
                 let Some(object) = *object else { continue };
                 let rule = *rule.get_or_insert_with(|| batch.rules.intern(snapshot.rules[run.rules[key.rule]].clone()));
-                batch.rows.push((Key { object, rule, ..key }, run.record(row)?));
+                batch.push_row(Key { object, rule, ..key }, run.shared_id(key.id), run.record(row)?);
             }
         }
     }

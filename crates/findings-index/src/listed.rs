@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use client::names::key_name;
 use protocol::v1;
+use types::lifecycle::EndReason;
 
 use crate::{HashMap, object::ObjectKey};
 
 /// The IDs of a result's corpus and ruleset, and the ordinal of its segment.
 pub(crate) type Place = (u32, u32, u32);
 
-/// A findings object that the leader lists. It takes about 100 bytes.
+/// A findings object that the leader lists. It takes about 130 bytes.
 #[derive(Debug, PartialEq)]
 pub struct ListedObject {
     /// The object without the fields below. Objects of the same hunt and version share it.
@@ -20,6 +21,9 @@ pub struct ListedObject {
     pub(crate) lease: v1::LeaseId,
     findings: u32,
     pub(crate) gone: Box<[u32]>,
+    pub(crate) carried: Box<[u32]>,
+    /// Empty, or parallel to `gone`.
+    gone_reasons: Box<[u8]>,
 }
 
 impl ListedObject {
@@ -27,7 +31,10 @@ impl ListedObject {
         let v1::Segment { ordinal: segment, manifest, .. } = object.segment.take().unwrap_or_default();
         let (lease, findings) = (object.lease.take().unwrap_or_default(), std::mem::take(&mut object.findings));
         let gone = std::mem::take(&mut object.gone).into();
-        Self { template: Arc::new(object), manifest: manifest.try_into().ok(), segment, lease, findings, gone }
+        let carried = std::mem::take(&mut object.carried).into();
+        let gone_reasons = std::mem::take(&mut object.gone_reasons).into();
+        let (template, manifest) = (Arc::new(object), manifest.try_into().ok());
+        Self { template, manifest, segment, lease, findings, gone, carried, gone_reasons }
     }
 
     /// Returns the object as the leader listed it, except for its segment's size.
@@ -38,8 +45,14 @@ impl ListedObject {
             lease: Some(self.lease),
             findings: self.findings,
             gone: self.gone.to_vec(),
+            carried: self.carried.to_vec(),
+            gone_reasons: self.gone_reasons.to_vec(),
             ..v1::FindingsObject::clone(&self.template)
         }
+    }
+
+    pub(crate) fn gone_reason(&self, file: u32) -> Option<EndReason> {
+        EndReason::from_byte(*self.gone_reasons.get(self.gone.binary_search(&file).ok()?)?)
     }
 
     pub(crate) fn key(&self) -> ObjectKey {

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use client::findings::presence_of;
 use findings::{Finding, FindingId, Presence};
-use types::{Digest, Member, Timestamp};
+use types::{Digest, Member, Timestamp, lifecycle::EndReason};
 
 use crate::{
     Hit, ListedObject, Result, Rule,
@@ -84,13 +85,7 @@ pub(crate) struct Source {
 impl Source {
     #[inline]
     pub(crate) fn presence(&self, file: u32) -> Presence {
-        if self.object.is_kept() {
-            Presence::Kept
-        } else if self.object.gone.binary_search(&file).is_ok() {
-            Presence::Gone
-        } else {
-            Presence::Current
-        }
+        if self.object.is_kept() { Presence::Kept } else { presence_of(file, &self.object.gone, &self.object.carried) }
     }
 }
 
@@ -108,6 +103,8 @@ pub struct Coverage {
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub id: FindingId,
+    /// See [`Finding::shared_id`].
+    pub shared_id: FindingId,
     pub rule: Arc<Rule>,
     /// The findings object that holds the complete finding.
     pub object: Arc<ListedObject>,
@@ -117,6 +114,8 @@ pub struct Entry {
     pub member: Option<Member>,
     pub first_found: Option<Timestamp>,
     pub presence: Presence,
+    /// The reason why the file is gone, if it is and the reason was recorded.
+    pub gone_reason: Option<EndReason>,
     /// The patterns and offsets of the first matches, as CSV exports show them.
     pub match_positions: String,
     occurrence: u32,
@@ -155,6 +154,7 @@ impl Snapshot {
         let Record { corpus: _, path, key_start, size, sha256, member, match_positions } = run.record(hit.row)?;
         Ok(Entry {
             id: hit.id(),
+            shared_id: run.shared_id(hit.id()),
             rule: self.rules[hit.rule].clone(),
             object: source.object.clone(),
             path,
@@ -163,6 +163,7 @@ impl Snapshot {
             member,
             first_found: (hit.cursor.time > 0).then_some(Timestamp(hit.cursor.time)),
             presence: source.presence(hit.file),
+            gone_reason: source.object.gone_reason(hit.file),
             match_positions,
             occurrence: hit.cursor.occurrence,
             key_start,

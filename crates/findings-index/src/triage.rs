@@ -1,4 +1,4 @@
-//! An in-memory copy of a tenant's triage decisions and policy.
+//! An in-memory copy of a tenant's triage decisions, chains and policy.
 //!
 //! Looking up every row in a large hash table would dominate query time, because each lookup misses the CPU cache. The
 //! triage states of each index file (run) are therefore cached in columns. Later decisions go into a small table that
@@ -12,8 +12,11 @@ use std::{
     },
 };
 
-use client::triage::{Decision, TriageChanges, TriageState};
-use findings::{FindingId, HostPatterns, Location, Matcher, Verdict};
+use client::{
+    decisions,
+    triage::{Decision, TriageChanges, TriageState},
+};
+use findings::{Chains, FindingId, HostPatterns, Location, Matcher, Presence, Verdict};
 use types::Severity;
 
 use crate::{Entry, HashMap, Rule, run::Key};
@@ -42,6 +45,7 @@ pub struct Triage {
     epoch: u64,
     /// The triage states that were set since `epoch` last changed. They override the cached states.
     recent: HashMap<FindingId, TriageState>,
+    chains: Chains,
     matcher: Arc<Matcher>,
     host_patterns: Arc<HostPatterns>,
 }
@@ -71,6 +75,7 @@ impl Triage {
         if changes.is_full {
             (self.decisions, self.earlier_notes) = Default::default();
         }
+        self.chains.apply(changes.is_full, changes.chains);
         let changed: usize = changes.decisions.iter().map(|(_, ids)| ids.len()).sum();
         let starts_epoch = changes.is_full || self.epoch == 0 || self.recent.len() + changed > MAX_RECENT;
         if starts_epoch {
@@ -169,6 +174,26 @@ impl Triage {
     /// Returns the latest decision about a finding, or `None` if it was never triaged.
     pub fn decision(&self, id: &FindingId) -> Option<&Decision> {
         self.decisions.get(id).map(|(_, decision)| &**decision)
+    }
+
+    /// Returns the decision that lists show for a finding. `shared` is its [`Entry::shared_id`].
+    pub fn decision_of(&self, id: FindingId, shared: FindingId) -> Option<&Decision> {
+        self.decision(&self.triage_id(id, shared))
+    }
+
+    /// Returns the ID whose state, assignee and notes a finding shows.
+    #[inline]
+    pub(crate) fn triage_id(&self, id: FindingId, shared: FindingId) -> FindingId {
+        decisions::triage_id(id, shared, |id| self.decision(&id))
+    }
+
+    pub fn chains(&self) -> &Chains {
+        &self.chains
+    }
+
+    /// Returns whether a finding is an open item, ignoring suppressions.
+    pub fn in_inbox(&self, id: FindingId, shared: FindingId, presence: Presence) -> bool {
+        decisions::in_inbox(&self.chains, id, presence, self.decision_of(id, shared))
     }
 
     #[inline]

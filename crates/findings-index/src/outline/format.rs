@@ -104,6 +104,8 @@ pub(super) fn decode(body: &[u8], key: ObjectKey, version: u32) -> Option<Vec<Fi
             enrichment: Vec::new(),
             severity_override: None,
             host: None,
+            lifecycle: None,
+            gone_reason: None,
         });
     }
     Some(findings)

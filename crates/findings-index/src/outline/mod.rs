@@ -15,7 +15,7 @@ use protocol::v1;
 use crate::{Result, cache_file, directory::create_private, object::ObjectKey};
 
 /// Change the digits whenever the format changes.
-const MAGIC: &[u8; 8] = b"DGOUTL01";
+const MAGIC: &[u8; 8] = b"DGOUTL02";
 
 /// The findings of objects without their matches and enrichment, so that a query can skip the objects that it does not
 /// need.

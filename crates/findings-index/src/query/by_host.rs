@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::hosts::HostFindings;
+use client::{hosts::HostFindings, triage::TriageState};
 use types::Timestamp;
 
 use super::{Filter, filter::Conditions, scan::Scan};
@@ -12,9 +12,9 @@ impl Snapshot {
     /// Counts the findings in the corpora that have a host pattern, including those in gone files. The name is empty
     /// for the findings without a host.
     pub fn by_host(&self, triage: &Triage) -> Result<BTreeMap<String, HostFindings>> {
-        let filter = Filter { gone: true, inbox: true, ..Filter::default() };
+        let filter = Filter { states: TriageState::ALL.to_vec(), gone: true, inbox: true, ..Filter::default() };
         let levels = Conditions::new(self, &filter, triage).levels;
-        let scan = Scan::new(self, &filter, triage)?.with_states().with_suppressions()?.with_hosts()?;
+        let scan = Scan::new(self, &filter, triage)?.with_suppressions()?.with_hosts()?;
         let names = scan.host_names();
         let mut counts = vec![HostFindings::default(); names.len()];
         scan.all(|hit| {

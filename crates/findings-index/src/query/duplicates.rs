@@ -71,8 +71,8 @@ impl Duplicates {
 
     /// Returns whether a query shows the row.
     #[inline]
-    pub(super) fn shows(&self, id: &FindingId, rank: Rank, filter: &Filter, triage: &Triage) -> bool {
-        rank.is_current() || (filter.includes(rank.presence, id, triage) && self.best.get(id) == Some(&rank))
+    pub(super) fn shows(&self, id: FindingId, shared: FindingId, rank: Rank, filter: &Filter, triage: &Triage) -> bool {
+        rank.is_current() || (filter.includes(rank.presence, id, shared, triage) && self.best.get(&id) == Some(&rank))
     }
 }
 

@@ -43,7 +43,8 @@ pub struct Filter {
     pub id: Option<FindingId>,
     /// Includes findings in files that have since been deleted or changed.
     pub gone: bool,
-    /// Includes the findings in an open state whose files are gone, or that are kept only because work has started.
+    /// Includes the open items whose files are gone, or that are kept only because work has started. Together with
+    /// `states`, it omits the earlier versions that `gone` would list as new.
     pub inbox: bool,
     /// Selects findings by whether the tenant's policy suppresses them.
     pub suppressed: Option<bool>,

@@ -197,20 +197,23 @@ impl<'a> Scan<'a> {
                 };
                 let row = partition.first_row + offset;
                 let host = self.hosts.as_ref().map_or(0, |hosts| hosts.get(run_index, row));
+                let shared = run.shared_id(id);
+                let triage_id = triage.triage_id(id, shared);
                 if let Some(source) = source
                     && self.times.contains(&time)
                     && self.allowed_hosts.get(host as usize) != Some(&false)
                     && filter.id.is_none_or(|wanted| wanted == id)
-                    && self.assigned.as_ref().is_none_or(|assigned| assigned.contains(&id))
-                    && self.noted.as_ref().is_none_or(|noted| noted.contains(&id))
+                    && self.assigned.as_ref().is_none_or(|assigned| assigned.contains(&triage_id))
+                    && self.noted.as_ref().is_none_or(|noted| noted.contains(&triage_id))
                     && self
                         .text
                         .as_ref()
-                        .is_none_or(|(finder, noted)| finder.find(path).is_some() || noted.contains(&id))
+                        .is_none_or(|(finder, noted)| finder.find(path).is_some() || noted.contains(&triage_id))
                     && self.previewed.as_ref().is_none_or(|previewed| previewed.contains(run_index, row))
-                    && duplicates.shows(&id, Rank::new(source, file), filter, triage)
+                    && duplicates.shows(id, shared, Rank::new(source, file), filter, triage)
                 {
                     let state = match &states {
+                        Some(_) if triage_id != id => triage.state(&triage_id),
                         Some(column) => triage.current_state(&id, column[offset]),
                         None => TriageState::New,
                     };

@@ -1,7 +1,10 @@
 //! Applies a filter to findings that are read from their objects, as the CLI does. The result is the same as that of a
 //! scan of the index.
 
-use client::findings::Condition;
+use client::{
+    decisions::{ids_of, is_item},
+    findings::Condition,
+};
 use findings::{Finding, FindingId, Matcher, Presence};
 use memchr::memmem::Finder;
 use types::{Digest, RuleOverride, Severity};
@@ -16,10 +19,11 @@ impl Filter {
     /// Returns whether a finding meets the conditions that depend on its triage. [`Condition::matches`] checks the
     /// others.
     pub fn matches_triage(&self, finding: &Finding, presence: Presence, triage: &Triage) -> bool {
-        let id = finding.id();
+        let (own, shared) = ids_of(finding);
+        let id = triage.triage_id(own, shared);
         let assignee = triage.decision(&id).map_or("", |decision| &decision.assignee);
         let has_text = |text: &str| has_in_path(finding, &corpus::parse_key(text)) || triage.has_note(&id, text);
-        self.includes(presence, &id, triage)
+        self.includes(presence, own, shared, triage)
             && allows(&self.states, |state| *state == triage.state(&id))
             && allows(&self.assignees, |name| name == assignee)
             && self.note.as_deref().is_none_or(|text| triage.has_note(&id, text))
@@ -28,11 +32,14 @@ impl Filter {
 
     /// Returns whether the filter includes a finding with this presence.
     #[inline]
-    pub(super) fn includes(&self, presence: Presence, id: &FindingId, triage: &Triage) -> bool {
+    pub(super) fn includes(&self, presence: Presence, id: FindingId, shared: FindingId, triage: &Triage) -> bool {
         match presence {
             Presence::Current => true,
-            Presence::Gone if self.gone => true,
-            Presence::Gone | Presence::Kept => self.inbox && triage.state(id).is_open(),
+            Presence::Gone | Presence::Carried if self.gone => {
+                let lists_items = self.inbox && !self.states.is_empty();
+                !lists_items || is_item(triage.chains(), id, presence, triage.decision_of(id, shared))
+            }
+            Presence::Gone | Presence::Carried | Presence::Kept => self.inbox && triage.in_inbox(id, shared, presence),
         }
     }
 

@@ -60,7 +60,8 @@ impl Snapshot {
             }
             if is_open {
                 *summary.severities.entry(conditions.levels[hit.rule]).or_default() += 1;
-                if let Some(assignee) = assignees.get(&hit.id()) {
+                let shared = self.runs[hit.run].run.shared_id(hit.id());
+                if let Some(assignee) = assignees.get(&triage.triage_id(hit.id(), shared)) {
                     *by_assignee.entry(assignee).or_default() += 1;
                 }
                 newest.offer(hit.cursor, hit);

@@ -24,7 +24,7 @@ use crate::{Rule, object::ObjectKey};
 
 /// The magic number at the end of a run (index file). Change the digits whenever the file format or the meaning of a
 /// field changes.
-const MAGIC: &[u8; 8] = b"DGFIDX05";
+const MAGIC: &[u8; 8] = b"DGFIDX06";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;
@@ -169,6 +169,8 @@ struct Footer {
     objects: Vec<(ObjectKey, u64)>,
     rules: Vec<Arc<Rule>>,
     partitions: Vec<Partition>,
+    /// The ID and the shared ID of each row in which they differ.
+    shared_ids: Vec<(FindingId, FindingId)>,
     /// File offset of the record table. For each row, the table holds the [`Section`] that locates the row's `Record`.
     record_table: u64,
 }

@@ -7,12 +7,13 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use findings::FindingId;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Footer, MAGIC, PARTITIONS, Partition, Record, Section, TRAILER_BYTES};
 use crate::{
-    Error, Result, hosts::HostColumn, object::ObjectKey, rule::Dictionary, suppressed::SuppressedColumn,
+    Error, HashMap, Result, hosts::HostColumn, object::ObjectKey, rule::Dictionary, suppressed::SuppressedColumn,
     triage::StateColumn,
 };
 
@@ -33,6 +34,7 @@ pub(crate) struct Run {
     /// cache, so that a preview does not slow down other queries.
     pub(crate) previewed: SuppressedColumn,
     pub(crate) hosts: HostColumn,
+    shared_ids: HashMap<FindingId, FindingId>,
     record_table: u64,
     file: CheckedFile,
     is_damaged: AtomicBool,
@@ -46,7 +48,7 @@ impl Run {
         let file = CheckedFile { len: file.metadata().ok()?.len(), file };
         let trailer: [u8; TRAILER_BYTES] = file.array(file.len.checked_sub(TRAILER_BYTES as u64)?)?;
         let footer = Section::decode(trailer.strip_suffix(MAGIC)?.try_into().ok()?);
-        let Footer { objects, rules, partitions, record_table } = file.value(footer)?;
+        let Footer { objects, rules, partitions, shared_ids, record_table } = file.value(footer)?;
         if partitions.len() != PARTITIONS {
             return None;
         }
@@ -61,10 +63,17 @@ impl Run {
             suppressed: SuppressedColumn::default(),
             previewed: SuppressedColumn::default(),
             hosts: HostColumn::default(),
+            shared_ids: shared_ids.into_iter().collect(),
             record_table,
             file,
             is_damaged: AtomicBool::new(false),
         })
+    }
+
+    /// Returns the [shared ID](findings::Finding::shared_id) of the row with the ID `id`.
+    #[inline]
+    pub(crate) fn shared_id(&self, id: FindingId) -> FindingId {
+        self.shared_ids.get(&id).copied().unwrap_or(id)
     }
 
     /// Reads a byte range of the index file into `buffer`, and returns the bytes.

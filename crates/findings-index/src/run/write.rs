@@ -15,7 +15,7 @@ use crate::Batch;
 
 /// Writes a batch of findings to a temporary file in `dir`. Only the current user can read the file.
 pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
-    let Batch { objects, rules, mut rows } = batch;
+    let Batch { objects, rules, mut rows, shared_ids } = batch;
     rows.sort_by_cached_key(|(key, record)| {
         let hash = *record.sha256.as_bytes();
         (partition_of(&hash), hash, Reverse((key.time, *key.id.as_bytes())))
@@ -36,7 +36,8 @@ pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
     }
     let record_table = out.section(&table)?.offset;
     let mut trailer = Vec::new();
-    out.value(&Footer { objects, rules: rules.rules().to_vec(), partitions, record_table })?.encode(&mut trailer);
+    let footer = Footer { objects, rules: rules.rules().to_vec(), partitions, shared_ids, record_table };
+    out.value(&footer)?.encode(&mut trailer);
     trailer.extend(MAGIC);
     out.section(&trailer)?;
     out.out.flush()?;

@@ -9,7 +9,7 @@ use types::Timestamp;
 use crate::sample::{Object, open};
 
 /// Returns the file numbers and presences of the selected findings.
-fn listed(index: &Index, filter: &Filter, triage: &Triage) -> Vec<(u64, Presence)> {
+pub(crate) fn listed(index: &Index, filter: &Filter, triage: &Triage) -> Vec<(u64, Presence)> {
     let snapshot = index.snapshot();
     let hits = snapshot.page(filter, triage, None, 9).unwrap().items;
     hits.iter().rev().map(|hit| snapshot.entry(hit).unwrap()).map(|entry| (entry.size, entry.presence)).collect()
@@ -33,7 +33,7 @@ fn inbox_lists_gone_and_kept_findings_once_until_they_are_closed() {
     assert_eq!(index.snapshot().coverage().indexed, 2);
 
     let (note, user, assignee) = Default::default();
-    let resolved = Decision { state: TriageState::Resolved, note, user, at: Timestamp(1), assignee };
+    let resolved = Decision { state: TriageState::Resolved, note, user, at: Timestamp(1), is_exact: true, assignee };
     let ids = kept.findings.iter().map(findings::Finding::id).collect();
     triage.apply(TriageChanges { decisions: vec![(resolved, ids)], ..TriageChanges::default() });
     assert_eq!(listed(&index, &Filter { inbox: true, ..Filter::default() }, &triage), [(0, Current)]);

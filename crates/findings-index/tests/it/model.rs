@@ -318,7 +318,8 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
                 let ids: Vec<_> = all.step_by(nth).map(Finding::id).collect();
                 model.decisions.extend(ids.iter().map(|id| (*id, (state, assignee))));
                 let (user, assignee) = ("analyst".to_owned(), assignee.to_owned());
-                let decision = Decision { state, note: String::new(), assignee, user, at: Timestamp(1) };
+                let decision =
+                    Decision { state, note: String::new(), assignee, user, at: Timestamp(1), is_exact: true };
                 triage.apply(TriageChanges { decisions: vec![(decision, ids)], ..TriageChanges::default() });
             }
             Step::SetPolicy(matcher) => {

@@ -13,7 +13,10 @@ use crate::sample::{Object, open};
 
 fn noted(note: &str, ids: &[FindingId]) -> (Decision, Vec<FindingId>) {
     let (user, assignee) = Default::default();
-    (Decision { state: TriageState::New, note: note.to_owned(), user, at: Timestamp(1), assignee }, ids.to_vec())
+    (
+        Decision { state: TriageState::New, note: note.to_owned(), user, at: Timestamp(1), is_exact: true, assignee },
+        ids.to_vec(),
+    )
 }
 
 #[test]

@@ -75,6 +75,8 @@ pub(crate) fn finding(file: u32, rule: &str) -> Finding {
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

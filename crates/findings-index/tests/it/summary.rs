@@ -29,7 +29,7 @@ fn summary_counts_what_the_inbox_lists() {
 
     let assign = |state, assignee: &str, files: &[usize]| {
         let (note, user) = Default::default();
-        let decision = Decision { state, note, user, at: Timestamp(1), assignee: assignee.to_owned() };
+        let decision = Decision { state, note, user, at: Timestamp(1), is_exact: true, assignee: assignee.to_owned() };
         (decision, files.iter().map(|file| object.findings[*file].id()).collect::<Vec<_>>())
     };
     let decisions = vec![

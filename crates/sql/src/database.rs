@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::text::file_name;
+use client::{decisions::Decisions, text::file_name};
 use findings::{Finding, Matcher, Presence};
 use protocol::v1::{self, cell};
 use rusqlite::{
@@ -18,7 +18,6 @@ use crate::{
     findings_table::{self, Column, Row},
     lexer::skip_blank,
     partly_scanned,
-    triage::Decisions,
 };
 
 /// Size of SQLite's page cache. Data that does not fit spills to a temporary file.

@@ -1,15 +1,14 @@
 //! The columns of the table `findings`, and their values.
 
 use client::{
+    decisions::{Decisions, ids_of},
     text::{file_name, severity},
     triage::Decision,
 };
-use findings::{Finding, FindingId, Matcher, Presence, Verdict, ndjson};
+use findings::{Finding, FindingId, Lifecycle, Matcher, Presence, Verdict, ndjson};
 use protocol::v1;
 use rusqlite::types::Value;
 use serde_json::json;
-
-use crate::triage::Decisions;
 
 /// A finding, with its tenant's policy and triage applied.
 pub(crate) struct Row<'a> {
@@ -18,6 +17,7 @@ pub(crate) struct Row<'a> {
     presence: Presence,
     verdict: Verdict<'a>,
     decision: Option<&'a Decision>,
+    lifecycle: Lifecycle,
 }
 
 impl<'a> Row<'a> {
@@ -27,8 +27,9 @@ impl<'a> Row<'a> {
         matcher: &'a Matcher,
         decisions: &'a Decisions,
     ) -> Self {
-        let id = finding.id();
-        Self { finding, id, presence, verdict: matcher.verdict(finding), decision: decisions.get(id) }
+        let (id, shared) = ids_of(finding);
+        let (decision, lifecycle) = (decisions.get(id, shared), decisions.chains().lifecycle(id));
+        Self { finding, id, presence, verdict: matcher.verdict(finding), decision, lifecycle }
     }
 
     /// Returns a field of the decision, unless it is empty.
@@ -68,7 +69,7 @@ const fn integer(name: &'static str, get: fn(&Row<'_>) -> Option<u64>) -> Column
     Column { name, getter: Getter::Integer(get) }
 }
 
-pub(crate) static COLUMNS: [Column; 35] = [
+pub(crate) static COLUMNS: [Column; 40] = [
     text("tenant", |row| Some(row.finding.tenant.clone())),
     text("ruleset", |row| Some(row.finding.ruleset.clone())),
     integer("version", |row| Some(row.finding.version.into())),
@@ -86,7 +87,7 @@ pub(crate) static COLUMNS: [Column; 35] = [
     text("metadata", |row| Some(row.finding.metadata.clone())),
     text("matches", |row| Some(ndjson::strings(row.finding))),
     integer("found_in", |row| Some(row.finding.found_in.into())),
-    integer("gone", |row| (row.presence != Presence::Kept).then_some(u64::from(row.presence == Presence::Gone))),
+    integer("gone", |row| (row.presence != Presence::Kept).then_some(u64::from(row.presence.is_gone()))),
     integer("first_found_ms", |row| row.finding.first_found.map(|time| time.0)),
     text("member_path", |row| row.finding.member.as_ref().map(|member| json!(member.path).to_string())),
     text("full_path", |row| Some(file_name(&row.finding.full_path()).0.into_owned())),
@@ -107,6 +108,11 @@ pub(crate) static COLUMNS: [Column; 35] = [
     text("triage_note", |row| row.decided(|it| &it.note)),
     text("triage_user", |row| row.decided(|it| &it.user)),
     integer("triage_at_ms", |row| row.decision.map(|it| it.at.0)),
+    text("item_id", |row| Some(row.lifecycle.item_id.to_string())),
+    text("alert_id", |row| Some(row.lifecycle.alert_id.to_string())),
+    text("latest_id", |row| Some(row.lifecycle.latest_id.to_string())),
+    text("transition", |row| Some(row.lifecycle.transition.as_str().to_owned())),
+    text("gone_reason", |row| row.finding.gone_reason.map(|reason| reason.as_str().to_owned())),
 ];
 
 pub(crate) fn schema() -> v1::Table {

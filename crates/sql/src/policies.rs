@@ -47,15 +47,13 @@ impl Policies {
 
 #[cfg(test)]
 mod tests {
+    use client::decisions::Decisions;
     use types::{
         FindingPolicy, OverrideSpec, RuleOverride, RuleRef, Severity, Suppression, SuppressionTarget, Timestamp,
     };
 
     use super::*;
-    use crate::{
-        database::{Database, tables},
-        triage::Decisions,
-    };
+    use crate::database::{Database, tables};
 
     fn database() -> Database {
         Database::new(tables(Vec::new())).unwrap()

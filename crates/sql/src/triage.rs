@@ -1,25 +1,13 @@
 //! Fetches the triage that the `findings` table shows.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use client::{
-    Cluster,
-    triage::{Decision, TriageChanges},
-};
-use findings::FindingId;
+use client::{Cluster, decisions::Decisions};
 
 use crate::{Result, database::Reads, findings_table::COLUMNS};
 
-/// One tenant's current decisions.
-#[derive(Default)]
-pub(crate) struct Decisions {
-    decisions: Vec<Decision>,
-    /// The position of each finding's decision in `decisions`.
-    positions: HashMap<FindingId, usize>,
-}
+/// The columns that depend on chains, which are fetched with the decisions.
+const CHAIN_COLUMNS: [&str; 4] = ["item_id", "alert_id", "latest_id", "transition"];
 
 /// The triage of the tenants whose findings a query has loaded so far.
 #[derive(Clone)]
@@ -30,8 +18,8 @@ pub(crate) struct Triage {
 
 impl Triage {
     pub(crate) fn new(reads: &Reads) -> Self {
-        let is_needed =
-            COLUMNS.iter().any(|it| it.name.starts_with("triage_") && reads.has_column("findings", it.name));
+        let needs_triage = |name: &str| name.starts_with("triage_") || CHAIN_COLUMNS.contains(&name);
+        let is_needed = COLUMNS.iter().any(|it| needs_triage(it.name) && reads.has_column("findings", it.name));
         Self { is_needed, by_tenant: BTreeMap::new() }
     }
 
@@ -48,21 +36,5 @@ impl Triage {
     /// Returns a tenant's decisions, if they have been fetched.
     pub(crate) fn get(&self, tenant: &str) -> Option<&Decisions> {
         self.by_tenant.get(tenant).map(|decisions| &**decisions)
-    }
-}
-
-impl Decisions {
-    fn new(changes: TriageChanges) -> Self {
-        let mut all = Self::default();
-        for (position, (decision, ids)) in changes.decisions.into_iter().enumerate() {
-            all.positions.extend(ids.into_iter().map(|id| (id, position)));
-            all.decisions.push(decision);
-        }
-        all
-    }
-
-    /// Returns the decision about a finding, if there is one.
-    pub(crate) fn get(&self, id: FindingId) -> Option<&Decision> {
-        self.positions.get(&id).map(|position| &self.decisions[*position])
     }
 }

@@ -1,14 +1,11 @@
 //! Tests that a query needs only the findings that its pushdown wants.
 
-use client::Cluster;
+use client::{Cluster, decisions::Decisions};
 use findings::Matcher;
 use types::{Tenant, Timestamp};
 
 use super::*;
-use crate::{
-    database::{Database, Reads, tables},
-    triage::Decisions,
-};
+use crate::database::{Database, Reads, tables};
 
 /// Returns findings of the files 0 to 3. The first two are in the corpus `a`, and the even ones have the rule `x`.
 fn samples() -> Vec<Finding> {

@@ -131,6 +131,10 @@ impl Evidence {
         let filter = Filter { ruleset: Some(report.clone()), gone: true, host_patterns, ..Filter::default() };
         let (mut total, mut hosts) = (0, HashSet::new());
         let add = |findings: &[Finding], presence: Presence| {
+            // A later version of the file has the same findings.
+            if presence == Presence::Carried {
+                return Ok(ControlFlow::Continue(()));
+            }
             for finding in findings {
                 let Some(&at) = positions.get(finding.rule.as_str()) else { continue };
                 let (place, places) = (ReportPlace::of_finding(finding, presence), &mut self.places[at]);

@@ -16,6 +16,7 @@
 //! All calls block, and none uses the network.
 
 mod batch;
+mod by_id;
 mod cache_file;
 mod compaction;
 mod directory;

@@ -252,6 +252,8 @@ pub(crate) mod tests {
             enrichment: Vec::new(),
             severity_override: None,
             host: None,
+            lifecycle: None,
+            gone_reason: None,
         }
     }
 

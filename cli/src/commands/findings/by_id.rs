@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result};
 use client::{
     Cluster,
     findings::{Filter, RuleCatalog, RuleStatus, find_in_history, read_indexed},
 };
-use findings::{FindingId, Presence};
+use findings::{Finding, FindingId, Presence};
 
 use super::{Args, Printer, Standing};
 use crate::{
@@ -24,30 +24,16 @@ pub(super) async fn print(
     out: &mut Out,
 ) -> Result<()> {
     printer.refresh(cluster).await?;
-    let (mut rows, mut standing) = (Vec::new(), Standing::default());
-    let filter =
-        Filter { id: Some(id), gone: true, kept: true, outlines: dirs::outlines(args.no_cache), ..Filter::default() };
-    let read = read_indexed(args.reader(cluster), &filter, None, |found, presence| {
-        (rows, standing.presence) = (found.to_vec(), presence);
-        standing.is_superseded = presence == Presence::Kept;
-        anyhow::Ok(ControlFlow::Break(()))
-    });
-    let read = Box::pin(read).await?;
-    if rows.is_empty() {
-        read.skipped.check()?;
-        rows.extend(find_in_history(cluster, id).await?);
-        standing.is_superseded = true;
+    let ids = printer.triage().lookup_ids(id);
+    let (mut finding, standing) = Box::pin(find(&ids, args, cluster)).await?.with_context(|| unknown(id))?;
+    printer.policy().matcher.override_severity(&mut finding);
+    printer.policy().hosts.set_host(&mut finding);
+    if ids.first() != Some(&finding.id()) {
+        notify(format!("note: finding {id} is no longer listed; showing its latest version"));
     }
-    rows.iter_mut().for_each(|row| printer.policy().matcher.override_severity(row));
-    rows.iter_mut().for_each(|row| printer.policy().hosts.set_host(row));
-    let Some(finding) = rows.first() else { bail!(unknown(id)) };
-    let status = RuleCatalog::read(cluster, &finding.ruleset.parse()?, None).await?.status(finding);
-    // The rule did not end this finding, so retention or the removal of its corpus did.
-    if standing.is_superseded && standing.presence != Presence::Kept && status == RuleStatus::Current {
-        bail!(unknown(id));
-    }
-    printer.print(&rows, Standing { rule_status: Some(status), ..standing }, out)?;
-    if let Some(explanation) = status.explain(finding, standing.is_superseded).map(|text| one_line(&text)) {
+    let explanation = standing.rule_status.and_then(|status| status.explain(&finding, standing.is_superseded));
+    printer.print(&[finding], standing, out)?;
+    if let Some(explanation) = explanation.map(|text| one_line(&text)) {
         if printer.export.is_some() || out.is_json() {
             notify(format!("note: {explanation}"));
         } else {
@@ -55,6 +41,45 @@ pub(super) async fn print(
         }
     }
     printer.export.map_or(Ok(()), |export| export.finish(true, None, out))
+}
+
+/// Returns the first of `ids` that is listed, or else the first that a change of its rule has ended.
+async fn find(ids: &[FindingId], args: &Args, cluster: &Cluster) -> Result<Option<(Finding, Standing)>> {
+    for id in ids {
+        if let Some((finding, presence)) = find_listed(*id, args, cluster).await? {
+            let rule_status = Some(rule_status(&finding, cluster).await?);
+            return Ok(Some((finding, Standing { presence, rule_status, is_superseded: presence == Presence::Kept })));
+        }
+    }
+    for id in ids {
+        let Some(finding) = find_in_history(cluster, *id).await? else { continue };
+        let status = rule_status(&finding, cluster).await?;
+        // If the rule is unchanged, then retention or the removal of a corpus ended the finding.
+        if status != RuleStatus::Current {
+            let standing = Standing { rule_status: Some(status), is_superseded: true, ..Standing::default() };
+            return Ok(Some((finding, standing)));
+        }
+    }
+    Ok(None)
+}
+
+async fn find_listed(id: FindingId, args: &Args, cluster: &Cluster) -> Result<Option<(Finding, Presence)>> {
+    let mut found = None;
+    let filter =
+        Filter { id: Some(id), gone: true, kept: true, outlines: dirs::outlines(args.no_cache), ..Filter::default() };
+    let read = read_indexed(args.reader(cluster), &filter, None, |rows, presence| {
+        found = rows.first().map(|row| (row.clone(), presence));
+        anyhow::Ok(ControlFlow::Break(()))
+    });
+    let read = Box::pin(read).await?;
+    if found.is_none() {
+        read.skipped.check()?;
+    }
+    Ok(found)
+}
+
+async fn rule_status(finding: &Finding, cluster: &Cluster) -> Result<RuleStatus> {
+    Ok(RuleCatalog::read(cluster, &finding.ruleset.parse()?, None).await?.status(finding))
 }
 
 fn unknown(id: FindingId) -> String {

@@ -1,7 +1,7 @@
 //! Implements `--follow`, which prints findings as they are committed, and `--cursor`, which remembers the printed
-//! findings between runs. Each finding is printed once.
+//! findings between runs. Each finding is printed once, and again if it reopens.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use client::{
@@ -128,6 +128,11 @@ impl<'a> IncrementalPrinter<'a> {
         };
         let mut unseen = UnseenReader::start(&self.reader, &filter, &self.last_pass).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
+            // With outdated triage, `--open` would skip a finding that has just reopened, and never print it.
+            let chains = self.printer.triage().chains();
+            if batch.findings.iter().any(|row| row.lifecycle.is_some_and(|it| it != chains.lifecycle(row.id()))) {
+                self.printer.refresh(self.cluster).await?;
+            }
             self.print(&batch)?;
             if self.printer.has_reached_limit() {
                 return Ok(unseen.stop());
@@ -144,7 +149,9 @@ impl<'a> IncrementalPrinter<'a> {
         let rows = self.printer.select(&batch.findings, batch.presence);
         self.printer.print(&rows, Standing { presence: batch.presence, ..Standing::default() }, self.out)?;
         self.out.flush()?;
-        let ids: Vec<_> = rows.iter().map(Finding::id).collect();
+        let printed: HashSet<_> = rows.iter().map(Finding::id).collect();
+        let unseen = batch.findings.iter().zip(&batch.cursor_ids);
+        let ids: Vec<_> = unseen.filter(|(row, _)| printed.contains(&row.id())).map(|(_, id)| *id).collect();
         let object = batch.object.filter(|_| !self.printer.has_reached_limit());
         Ok(self.cursor.record(&ids, object)?)
     }

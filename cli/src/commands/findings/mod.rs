@@ -4,6 +4,7 @@ mod by_id;
 mod filter;
 mod follow;
 mod interest;
+mod lifecycle;
 mod print;
 mod since;
 mod sort;
@@ -51,8 +52,8 @@ pass --read-bucket. With --json, each line is a file or archive member with its 
 Closed and suppressed findings are shown and marked; --open hides them. --open also adds the open findings of deleted \
 files, and those that someone works on and that the scan results no longer have.
 
---follow prints each finding once, and waits for more. With --cursor, the next run continues where this one stopped, \
-and keeps the --since of the first run.
+--follow prints each finding once, and again if it reopens, and waits for more. With --cursor, the next run continues \
+where this one stopped, and keeps the --since of the first run.
 
 Examples:
   dragnet findings
@@ -69,7 +70,7 @@ Examples:
   dragnet findings --follow --cursor siem.cursor --format ocsf >> findings.ndjson
   dragnet findings | head")]
 pub struct Args {
-    /// Show only the finding with this ID, even if its file is gone or its rule was changed or removed
+    /// Show only the finding with this ID or alert ID, even if its file is gone or its rule was changed or removed
     #[arg(long, value_name = "ID")]
     #[arg(conflicts_with_all = ["sort", "limit", "follow", "cursor"])]
     id: Option<FindingId>,

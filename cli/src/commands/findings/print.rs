@@ -5,13 +5,14 @@ use std::{borrow::Cow, num::NonZeroU64, sync::Arc};
 use anyhow::Result;
 use client::{
     Cluster,
+    decisions::ids_of,
     findings::{Interest, RuleStatus},
     policy::Policy,
 };
 use findings::{Finding, Presence};
 use findings_index::{Filter, Triage};
 
-use super::{Args, interest::Selected, triage};
+use super::{Args, interest::Selected, lifecycle, triage};
 use crate::render::{
     Out,
     export::{Export, Format},
@@ -36,6 +37,8 @@ pub(super) struct Printer {
     /// Number of suppressed findings that were printed as text.
     pub(super) suppressed: u64,
     filter: Filter,
+    /// Whether the finding was named with `--id`.
+    is_lookup: bool,
     all_matches: bool,
     remaining: u64,
     decisions: Arc<Triage>,
@@ -50,6 +53,7 @@ impl Printer {
             summary: RuleSummary::default(),
             suppressed: 0,
             filter: args.filter.filter(),
+            is_lookup: args.id.is_some(),
             all_matches: args.matches,
             remaining: args.limit.map_or(u64::MAX, NonZeroU64::get),
             decisions: Arc::default(),
@@ -65,6 +69,10 @@ impl Printer {
         Arc::make_mut(&mut self.decisions).apply(changes);
         self.policy = cluster.refresh_policy(&self.policy).await?;
         Ok(())
+    }
+
+    pub(super) fn triage(&self) -> &Triage {
+        &self.decisions
     }
 
     pub(super) fn policy(&self) -> &Policy {
@@ -100,28 +108,32 @@ impl Printer {
     /// Prints findings, which must be sorted by file and member.
     pub(super) fn print(&mut self, rows: &[Finding], standing: Standing, out: &mut Out) -> Result<()> {
         let (decisions, matcher) = (&*self.decisions, &self.policy.matcher);
+        let rows = &*lifecycle::attach(rows, decisions.chains());
+        let decision_of = if self.is_lookup { Triage::lookup_decision } else { Triage::decision_of };
+        let decision = |row: &Finding| {
+            let (id, shared) = ids_of(row);
+            decision_of(decisions, id, shared)
+        };
         let suppression = |row: &Finding| matcher.verdict(row).suppression;
         if let Some(export) = &mut self.export {
             return rows.iter().try_for_each(|row| {
-                export.finding_in(row, triage::decision(row, decisions), suppression(row), standing.presence, out)
+                export.finding_in(row, decision(row).map(triage::exported), suppression(row), standing.presence, out)
             });
         }
         if out.is_json() {
-            return print_ndjson_with(rows, out, |row| triage::json_fields(row, standing, decisions, suppression(row)));
+            return print_ndjson_with(rows, out, |row| {
+                triage::json_fields(row, standing, decision(row), suppression(row))
+            });
         }
         rows.iter().for_each(|row| self.summary.add(row));
         for row in rows {
             out.line(format_finding(row, &self.summary.name(row), self.all_matches))?;
-            out.line(triage::text_line(row, decisions))?;
+            out.line(triage::text_line(row, decision(row)))?;
             if let Some(suppression) = suppression(row) {
                 self.suppressed += 1;
                 out.line(triage::suppression_line(suppression))?;
             }
-            match standing.presence {
-                Presence::Current => {}
-                Presence::Gone => out.line("    the file has since been deleted or changed")?,
-                Presence::Kept => out.line("    no longer in the scan results; kept until it is closed")?,
-            }
+            lifecycle::remarks(row, standing.presence).try_for_each(|remark| out.line(format!("    {remark}")))?;
         }
         Ok(())
     }

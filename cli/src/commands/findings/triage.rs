@@ -1,8 +1,10 @@
 //! Adds IDs, triage decisions and suppressions to the output of `dragnet findings`.
 
-use client::{findings::RuleStatus, triage::TriageState};
+use client::{
+    findings::RuleStatus,
+    triage::{Decision, TriageState},
+};
 use findings::{Finding, FindingId, Presence, Suppressed};
-use findings_index::Triage;
 use serde::Serialize;
 
 use super::Standing;
@@ -44,13 +46,12 @@ struct JsonSuppression<'a> {
 pub(super) fn json_fields<'a>(
     finding: &Finding,
     standing: Standing,
-    triage: &'a Triage,
+    decision: Option<&'a Decision>,
     suppression: Option<Suppressed<'a>>,
 ) -> JsonFields<'a> {
     let id = finding.id();
-    let decision = triage.decision(&id);
     let triage = JsonTriage {
-        state: triage.state(&id),
+        state: decision.map_or(TriageState::New, |decision| decision.state),
         note: decision.map_or("", |decision| &decision.note),
         user: decision.map(|decision| decision.user.as_str()),
         at_ms: decision.map(|decision| decision.at.0),
@@ -63,32 +64,31 @@ pub(super) fn json_fields<'a>(
     });
     let Standing { presence, rule_status, is_superseded: superseded } = standing;
     let kept = presence == Presence::Kept;
-    let gone = (!kept).then_some(presence == Presence::Gone);
+    let gone = (!kept).then_some(presence.is_gone());
     JsonFields { id, triage, suppression, gone, kept, rule_status, superseded }
 }
 
-/// Returns the latest triage decision about a finding, in the form that exported reports use.
-pub(super) fn decision<'a>(finding: &Finding, triage: &'a Triage) -> Option<formats::Decision<'a>> {
-    let decision = triage.decision(&finding.id())?;
+/// Converts a decision to the form that exported reports use.
+pub(super) fn exported(decision: &Decision) -> formats::Decision<'_> {
     let state = match decision.state {
         TriageState::New => formats::TriageState::New,
         TriageState::InProgress => formats::TriageState::InProgress,
         TriageState::Resolved => formats::TriageState::Resolved,
         TriageState::FalsePositive => formats::TriageState::FalsePositive,
     };
-    Some(formats::Decision {
+    formats::Decision {
         state,
         note: &decision.note,
         assignee: &decision.assignee,
         user: &decision.user,
         at: decision.at,
-    })
+    }
 }
 
 /// Formats a finding's ID, followed by the finding's latest triage decision, if any.
-pub(super) fn text_line(finding: &Finding, triage: &Triage) -> String {
+pub(super) fn text_line(finding: &Finding, decision: Option<&Decision>) -> String {
     let id = finding.id();
-    let Some(decision) = triage.decision(&id) else { return format!("    id {id}") };
+    let Some(decision) = decision else { return format!("    id {id}") };
     let note = if decision.note.is_empty() { String::new() } else { format!(": {}", one_line(&decision.note)) };
     let assignee = match decision.assignee.as_str() {
         "" => String::new(),

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use authoring::catalog::{self, RuleCost, RuleDefinition, RuleDetails, RuleFindings, RuleName};
 use client::{
     Cluster,
+    decisions::ids_of,
     findings::Filter,
     names::{ensure_exists, key_name},
     policy::Policy,
@@ -109,10 +110,11 @@ async fn count_findings(ruleset: &Name, rule: &str, policy: &Policy, cluster: &C
         Filter { ruleset: Some(ruleset.clone()), rule: rule.parse().ok(), gone: true, kept: true, ..Filter::default() };
     let (mut by_state, mut suppressed, mut open) = (BTreeMap::new(), 0, 0);
     for_each_with_presence(cluster, &filter, |finding, presence| {
-        let (state, is_suppressed) =
-            (triage.state(&finding.id()), policy.matcher.verdict(finding).suppression.is_some());
-        open += u64::from(state.is_open() && !is_suppressed);
+        let (id, shared) = ids_of(finding);
+        let is_suppressed = policy.matcher.verdict(finding).suppression.is_some();
+        open += u64::from(triage.in_inbox(id, shared, presence) && !is_suppressed);
         if presence == Presence::Current {
+            let state = triage.decision_of(id, shared).map(|decision| decision.state).unwrap_or_default();
             *by_state.entry(state).or_insert(0_u64) += 1;
             suppressed += u64::from(is_suppressed);
         }

@@ -206,7 +206,8 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
                 let sha256 = sha256.map_or(Digest::of(b""), Digest::from_bytes);
                 let file = ScannedFile { index, path: &path, size, sha256 };
                 let rows = hits.into_iter().filter_map(|hit| Some((owners.get(&hit.namespace, &hit.rule)?, hit)));
-                let findings = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
+                let mut findings: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
+                findings::mark_twins(&mut findings, &[]);
                 let failures = rule_failures.iter().map(RuleFailure::explain).collect();
                 FileScan { bytes: size, no_rules, findings, archive, failures }
             }
@@ -280,6 +281,8 @@ fn finding(ruleset: &str, engine: Engine, file: &ScannedFile<'_>, unit: Digest, 
         enrichment: Vec::new(),
         severity_override: None,
         host: None,
+        lifecycle: None,
+        gone_reason: None,
     }
 }
 

@@ -43,7 +43,7 @@ async fn for_each_covered(cluster: &Cluster, target: SuppressionTarget, mut visi
     let mut triage = Triage::default();
     triage.apply(cluster.triage_changes("").await?);
     for_each_with_presence(cluster, &filter, |finding, presence| {
-        if presence == Presence::Current || triage.state(&finding.id()).is_open() {
+        if presence == Presence::Current || triage.in_inbox(finding.id(), finding.shared_id(), presence) {
             visit(finding);
         }
     })

@@ -1,5 +1,6 @@
 //! `dragnet triage`: the states, notes and assignees of findings.
 
+mod history;
 mod prune;
 
 use std::io::{self, BufRead, Read as _};
@@ -13,6 +14,7 @@ use client::{
     triage::{Decision, MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
 };
 use findings::FindingId;
+use findings_index::Triage;
 use serde_json::{Value, json};
 
 use super::Context;
@@ -81,11 +83,14 @@ Examples:
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
-    /// Show a finding's current triage and its earlier notes, newest first
+    /// Show a finding's triage, earlier notes, versions and reopenings, newest first
     #[command(after_help = "Example:\n  dragnet triage history 6f1d0c3be2a94475a8c1d97e30b5f2aa")]
     History {
-        /// The finding's ID
+        /// The ID of the finding, or of one of its alerts
         id: String,
+        /// With --json, also print the versions and reopenings, and give each row a `kind`
+        #[arg(long)]
+        timeline: bool,
     },
     /// List triaged findings, most recently changed first
     #[command(after_help = "\
@@ -128,7 +133,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Note { text, ids } => note(&text, &ids, ctx).await,
         Command::Assign { user, ids } => assign(Some(user.trim()), &ids, ctx).await,
         Command::Unassign { ids } => assign(None, &ids, ctx).await,
-        Command::History { id } => history(parse_id(&id)?, ctx).await,
+        Command::History { id, timeline } => history::run(parse_id(&id)?, timeline, ctx).await,
         Command::List { state, assignee } => list(state, assignee.as_deref().map(str::trim), ctx).await,
         Command::Prune { dry_run, superseded } => prune::run(dry_run, superseded, ctx).await,
     }
@@ -183,7 +188,22 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
     let message = check_ids(&findings, cluster).await;
     in_batches(&findings, |batch| cluster.update_triage(batch, update)).await?;
     message.into_iter().for_each(notify);
+    if update.state.is_some_and(|state| !state.is_open()) {
+        check_closed(&findings, cluster).await.into_iter().for_each(notify);
+    }
     Ok(findings.len() as u64)
+}
+
+/// Returns a message unless closing these findings is known to have closed their latest versions.
+async fn check_closed(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
+    match cluster.triage_changes("").await {
+        Ok(changes) => {
+            let mut triage = Triage::default();
+            triage.apply(changes);
+            triage.still_open_warning(ids).map(|warning| format!("warning: {warning}"))
+        }
+        Err(error) => Some(format!("note: did not check for newer versions: {}", one_line(&error_chain(&error)))),
+    }
 }
 
 /// Returns a message unless all IDs are known to name findings.
@@ -251,22 +271,6 @@ fn parse_id(text: &str) -> Result<FindingId> {
     })
 }
 
-async fn history(id: FindingId, ctx: &mut Context) -> Result<()> {
-    let decisions = ctx.cluster.triage_history(id).await?;
-    if decisions.is_empty() {
-        check_ids(&[id], &ctx.cluster).await.into_iter().for_each(notify);
-    }
-    if ctx.out.is_json() {
-        return decisions.iter().try_for_each(|decision| ctx.out.value(&to_json(id, decision)));
-    }
-    if decisions.is_empty() {
-        return ctx.out.line(format!("finding {id} has no triage"));
-    }
-    let mut table = Table::new(&COLUMNS.map(|title| (title, Align::Left))[1..]);
-    decisions.iter().for_each(|decision| table.cells(&cells(id, decision)[1..]));
-    ctx.out.line(table)
-}
-
 async fn list(state: Option<TriageState>, assignee: Option<&str>, ctx: &mut Context) -> Result<()> {
     let mut decisions = read_decisions(&ctx.cluster).await?;
     decisions.retain(|(it, _)| state.is_none_or(|state| it.state == state));
@@ -303,13 +307,13 @@ fn print(decisions: &[(Decision, Vec<FindingId>)], ctx: &mut Context) -> Result<
 }
 
 fn cells(id: FindingId, decision: &Decision) -> [String; COLUMNS.len()] {
-    let Decision { state, note, user, at, assignee } = decision;
+    let Decision { state, note, user, at, assignee, .. } = decision;
     let assignee = if assignee.is_empty() { "-" } else { assignee.as_str() };
     [id.to_string(), state.to_string(), user.clone(), utc(at.0), assignee.to_owned(), note.clone()]
 }
 
 fn to_json(id: FindingId, decision: &Decision) -> Value {
-    let Decision { state, note, user, at, assignee } = decision;
+    let Decision { state, note, user, at, assignee, .. } = decision;
     let assignee = Some(assignee).filter(|name| !name.is_empty());
     json!({ "id": id.to_string(), "state": state, "note": note, "user": user, "at_ms": at.0, "assignee": assignee })
 }

@@ -99,6 +99,8 @@ async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<Hash
     while let Some(batch) = pass.next(&mut reader).await? {
         for finding in batch.findings {
             ids.remove(&finding.id());
+            // Members with the same name may show one decision from an earlier release.
+            ids.remove(&finding.shared_id());
         }
     }
     pass.finish(false).skipped.check()?;

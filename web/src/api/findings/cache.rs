@@ -166,10 +166,14 @@ impl TenantCache {
         if std::mem::replace(kept_checksum, changes.kept_checksum) != changes.kept_checksum {
             self.invalidate().await;
         }
+        if !changes.chains.is_empty() {
+            // A chain takes earlier versions out of the inbox, so the index must have the latest one.
+            self.expire_check().await;
+        }
         if changes.is_full {
             *triage = Arc::default();
         }
-        if !changes.decisions.is_empty() {
+        if !changes.decisions.is_empty() || !changes.chains.is_empty() {
             Arc::make_mut(triage).apply(changes);
         }
         // `make_mut` copies all decisions if a query is running, so call it only for a real change.

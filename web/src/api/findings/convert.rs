@@ -5,13 +5,17 @@ use corpus::display_key;
 use findings::{Enrichment, Finding, LookupResult, Match, Presence, Suppressed};
 use findings_index::{Entry, Hit, Rule, StateCounts, Triage};
 use serde_json::Value;
-use types::{Member, Severity};
+use types::{
+    Member, Severity,
+    lifecycle::{EndReason, Transition},
+};
 
 use super::{
     detail::Loaded,
     types::{
         FindingDatasetValue, FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary,
-        FindingSuppression, FindingTriage, RuleStatus, SeverityLevel, TriageCounts, TriageState,
+        FindingSuppression, FindingTransition, FindingTriage, GoneReason, RuleStatus, SeverityLevel, TriageCounts,
+        TriageState,
     },
     view::View,
 };
@@ -22,8 +26,14 @@ impl View {
         Ok(self.summarize(&self.snapshot.entry(hit)?))
     }
 
+    /// Describes a finding that was requested by its ID.
+    pub(super) fn summarize_lookup(&self, entry: &Entry) -> FindingSummary {
+        let decision = self.triage.lookup_decision(entry.id, entry.shared_id);
+        FindingSummary { triage: decision.map(Into::into).unwrap_or_default(), ..self.summarize(entry) }
+    }
+
     pub(super) fn summarize(&self, entry: &Entry) -> FindingSummary {
-        let verdict = self.triage.verdict(entry);
+        let (verdict, lifecycle) = (self.triage.verdict(entry), self.triage.chains().lifecycle(entry.id));
         FindingSummary {
             id: entry.id.to_string(),
             ruleset: entry.rule.ruleset.clone(),
@@ -39,10 +49,15 @@ impl View {
             size: entry.size,
             member: entry.member.as_ref().map(Into::into),
             first_found: entry.first_found.map(|time| Time::from_ms(time.0)),
-            gone: entry.presence == Presence::Gone,
+            gone: entry.presence.is_gone(),
             kept: entry.presence == Presence::Kept,
             suppression: verdict.suppression.map(Into::into),
-            triage: self.triage.decision(&entry.id).map(Into::into).unwrap_or_default(),
+            triage: self.triage.decision_of(entry.id, entry.shared_id).map(Into::into).unwrap_or_default(),
+            item_id: lifecycle.item_id.to_string(),
+            alert_id: lifecycle.alert_id.to_string(),
+            latest_id: lifecycle.latest_id.to_string(),
+            transition: lifecycle.transition.into(),
+            gone_reason: entry.gone_reason.map(Into::into),
         }
     }
 }
@@ -51,6 +66,7 @@ impl FindingSummary {
     /// Describes a finding that is not in the index.
     pub(super) fn of_superseded(finding: &Finding, triage: &Triage) -> Self {
         let (rule, verdict) = (Rule::of(finding), triage.matcher().verdict(finding));
+        let lifecycle = triage.chains().lifecycle(finding.id());
         Self {
             id: finding.id().to_string(),
             severity: rule.severity(),
@@ -69,7 +85,12 @@ impl FindingSummary {
             gone: false,
             kept: false,
             suppression: verdict.suppression.map(Into::into),
-            triage: triage.decision(&finding.id()).map(Into::into).unwrap_or_default(),
+            triage: triage.lookup_decision(finding.id(), finding.shared_id()).map(Into::into).unwrap_or_default(),
+            item_id: lifecycle.item_id.to_string(),
+            alert_id: lifecycle.alert_id.to_string(),
+            latest_id: lifecycle.latest_id.to_string(),
+            transition: lifecycle.transition.into(),
+            gone_reason: None,
         }
     }
 }
@@ -151,7 +172,7 @@ impl From<&Enrichment> for FindingDatasetValue {
 }
 
 impl From<&triage::Decision> for FindingTriage {
-    fn from(triage::Decision { state, note, user, at, assignee }: &triage::Decision) -> Self {
+    fn from(triage::Decision { state, note, user, at, assignee, .. }: &triage::Decision) -> Self {
         Self {
             state: (*state).into(),
             note: note.clone(),
@@ -197,6 +218,27 @@ impl From<TriageState> for triage::TriageState {
             TriageState::InProgress => Self::InProgress,
             TriageState::Resolved => Self::Resolved,
             TriageState::FalsePositive => Self::FalsePositive,
+        }
+    }
+}
+
+impl From<Transition> for FindingTransition {
+    fn from(value: Transition) -> Self {
+        match value {
+            Transition::Opened => Self::Opened,
+            Transition::Continued => Self::Continued,
+            Transition::Reopened => Self::Reopened,
+        }
+    }
+}
+
+impl From<EndReason> for GoneReason {
+    fn from(value: EndReason) -> Self {
+        match value {
+            EndReason::Touched => Self::Touched,
+            EndReason::Replaced => Self::Replaced,
+            EndReason::Deleted => Self::Deleted,
+            EndReason::Excluded => Self::Excluded,
         }
     }
 }

@@ -26,6 +26,9 @@ pub(crate) struct Loaded {
 ///
 /// Returns a finding with its matches, its rule's metadata, its dataset values and its triage state. If a change or
 /// the removal of its rule has ended the finding, returns its earlier result with an explanation.
+///
+/// An earlier version has the triage of the version that continues it, unless it is a false positive. If it is no
+/// longer listed, returns the latest version.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/{id}",
@@ -78,9 +81,10 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
 
 async fn load_superseded(scope: &Scope, id: FindingId, unreadable: u64) -> Result<Loaded, ApiError> {
     let cache = scope.state().features.findings.tenant(scope.tenant());
-    let found = cache.history.find(scope, id).await?;
     let (triage, _) = cache.decisions(scope.cluster()).await?;
-    match (found, triage.decision(&id)) {
+    let found = cache.history.find(scope, &triage.lookup_ids(id)).await?;
+    let named = triage.chains().resolve(id);
+    match (found, triage.lookup_decision(named, named)) {
         (Some(finding), _) => {
             Ok(Loaded { summary: FindingSummary::of_superseded(&finding, &triage), finding, is_superseded: true })
         }
@@ -97,8 +101,17 @@ async fn load_superseded(scope: &Scope, id: FindingId, unreadable: u64) -> Resul
 /// The inner error is the number of unreadable findings, among which the ID may be.
 async fn find(scope: &Scope, id: FindingId) -> Result<Result<(Entry, FindingSummary), u64>, ApiError> {
     let find = move |view: &View| {
-        let found = view.snapshot.find(id)?.map(|entry| (view.summarize(&entry), entry));
-        Ok((found, view.snapshot.coverage()))
+        let coverage = view.snapshot.coverage();
+        for id in view.triage.lookup_ids(id) {
+            if let Some(entry) = view.snapshot.find(id)? {
+                return Ok((Some((view.summarize_lookup(&entry), entry)), coverage));
+            }
+            // The named version may still be indexed.
+            if coverage.pending > 0 {
+                break;
+            }
+        }
+        Ok((None, coverage))
     };
     let (found, coverage) = match query(scope, find).await? {
         (None, _) => {

@@ -172,7 +172,7 @@ fn scan(view: &View, filter: &Filter, cursor: Option<Cursor>) -> findings_index:
 }
 
 fn csv_line(entry: &Entry, view: &View) -> String {
-    let decision = view.triage.decision(&entry.id).map(|decision| {
+    let decision = view.triage.decision_of(entry.id, entry.shared_id).map(|decision| {
         let state = match decision.state {
             TriageState::New => formats::TriageState::New,
             TriageState::InProgress => formats::TriageState::InProgress,
@@ -207,6 +207,8 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         suppression: verdict.suppression,
         matches: &entry.match_positions,
         presence: entry.presence,
+        lifecycle: Some(view.triage.chains().lifecycle(entry.id)),
+        gone_reason: entry.gone_reason,
     };
     row.line(CsvOrder::Web)
 }

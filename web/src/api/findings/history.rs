@@ -25,8 +25,17 @@ impl History {
         Self { catalogs, last_found: Mutex::default() }
     }
 
-    /// Returns a finding that a change of its rule has ended.
-    pub(super) async fn find(&self, scope: &Scope, id: FindingId) -> Result<Option<Finding>, ApiError> {
+    /// Returns the first of the findings `ids` that a change of its rule has ended.
+    pub(super) async fn find(&self, scope: &Scope, ids: &[FindingId]) -> Result<Option<Finding>, ApiError> {
+        for id in ids {
+            if let Some(finding) = Box::pin(self.find_one(scope, *id)).await? {
+                return Ok(Some(finding));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn find_one(&self, scope: &Scope, id: FindingId) -> Result<Option<Finding>, ApiError> {
         let Ok(found) = timeout(SEARCH_TIMEOUT, Box::pin(self.search(scope, id))).await else {
             return Err(ApiError::conflict(format!(
                 "there is no current finding {id}, so its rule may have been changed or removed; searching earlier \

@@ -15,6 +15,7 @@ mod params;
 mod places;
 mod summary;
 mod suppressions;
+mod timeline;
 mod triage;
 pub(crate) mod types;
 mod version_cache;
@@ -43,6 +44,6 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(export::export_findings))
         .routes(routes!(triage::triage_findings))
         .routes(routes!(detail::get_finding))
-        .routes(routes!(triage::get_finding_history))
+        .routes(routes!(timeline::get_finding_history))
         .merge(suppressions::routes())
 }

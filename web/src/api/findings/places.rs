@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use authoring::file::FileLocation;
 use corpus::display_key;
-use findings::{FindingId, Presence};
+use findings::FindingId;
 use findings_index::{Entry, Filter};
 use types::Digest;
 
@@ -71,7 +71,7 @@ fn place(entry: &Entry, host: Option<String>, sha256: Digest) -> Place {
         path: display_key(&entry.path),
         file_sha256: entry.sha256.to_string(),
         member: names.iter().map(|name| display_key(name.as_bytes())).collect(),
-        gone: entry.presence == Presence::Gone,
+        gone: entry.presence.is_gone(),
         ..FileLocation::default()
     };
     Place { location, size, finding: entry.id }

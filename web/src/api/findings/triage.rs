@@ -1,4 +1,4 @@
-//! Changes the triage of findings, by ID or by filter, and returns a finding's earlier decisions.
+//! Changes the triage of findings, by ID or by filter.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -8,17 +8,19 @@ use std::{
 use client::{
     findings::{storage_key, unknown_ids_warning},
     text::{count, plural},
-    triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageUpdate},
+    triage::{
+        MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate,
+    },
 };
 use findings::FindingId;
 use findings_index::{Filter, ListedObject};
 
 use super::{
     detail::not_found,
-    types::{FindingPath, FindingTriage, TriageRequest, TriageResponse},
+    types::{TriageRequest, TriageResponse},
     view::{View, check_filter, query, query_complete},
 };
-use crate::{ApiError, Json, Page, Path, Scope};
+use crate::{ApiError, Json, Scope};
 
 /// The objects that hold the selected findings, by address.
 #[derive(Clone, Default)]
@@ -72,7 +74,7 @@ pub(super) async fn triage_findings(
     if note.as_ref().is_some_and(|note| note.chars().count() > MAX_NOTE_CHARS) {
         return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
     }
-    let Selection { mut ids, objects, warnings } = match (ids, filter) {
+    let Selection { mut ids, objects, mut warnings } = match (ids, filter) {
         (Some(ids), None) => existing(&scope, &ids).await?,
         (None, Some(filter)) => matching(&scope, filter.validate()?).await?,
         _ => return Err(ApiError::invalid("pass either ids or filter")),
@@ -86,32 +88,23 @@ pub(super) async fn triage_findings(
     ids.sort_unstable();
     ids.dedup();
     if !ids.is_empty() {
-        let (state, object_hints) = (state.map(Into::into), &objects.keys());
+        let (state, object_hints) = (state.map(TriageState::from), &objects.keys());
         let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
         scope.cluster().update_triage(&ids, update).await?;
+        if state.is_some_and(|state| !state.is_open()) {
+            warnings.extend(check_closed(&scope, &ids).await);
+        }
     }
     Ok(Json(TriageResponse { updated, warnings }))
 }
 
-/// Get a finding's history
-///
-/// Returns the current triage decision and up to 20 earlier ones that had notes, newest first. The list is empty if no
-/// decision is recorded for the ID.
-#[utoipa::path(
-    get,
-    path = "/tenants/{tenant}/findings/{id}/history",
-    operation_id = "get_finding_history",
-    tag = "findings",
-    params(FindingPath),
-    responses((status = 200, description = "The decisions.", body = Page<FindingTriage>)),
-)]
-pub(super) async fn get_finding_history(
-    scope: Scope,
-    Path(path): Path<FindingPath>,
-) -> Result<Json<Page<FindingTriage>>, ApiError> {
-    let id: FindingId = path.id.parse().map_err(ApiError::invalid)?;
-    let decisions = scope.cluster().triage_history(id).await?;
-    Ok(Json(Page::all(decisions.iter().map(FindingTriage::from).collect())))
+/// Returns a warning unless closing these findings is known to have closed their latest versions.
+async fn check_closed(scope: &Scope, ids: &[FindingId]) -> Option<String> {
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    match Box::pin(cache.decisions(scope.cluster())).await {
+        Ok((triage, _)) => triage.still_open_warning(ids),
+        Err(error) => Some(format!("did not check for newer versions: {error}")),
+    }
 }
 
 /// Parses finding IDs and checks that each finding exists. Without the check, a request with a mistyped ID would appear
@@ -124,14 +117,16 @@ async fn existing(scope: &Scope, ids: &[String]) -> Result<Selection, ApiError> 
     let mut unknown: HashSet<_> = ids.iter().copied().collect();
     let find_unknown = move |view: &View| {
         let (filter, mut objects) = (Filter { gone: true, inbox: true, ..Filter::default() }, Objects::default());
+        let mut unlisted: HashSet<_> = unknown.iter().flat_map(|id| view.triage.lookup_ids(*id)).collect();
         view.snapshot.for_each(&filter, &view.triage, |hit| {
-            if unknown.remove(&hit.id()) {
+            if unlisted.remove(&hit.id()) {
                 objects.add(view.snapshot.object(hit));
             }
         })?;
+        unknown.retain(|id| view.triage.lookup_ids(*id).iter().all(|id| unlisted.contains(id)));
         let warning = unknown_ids_warning(&unknown).filter(|_| view.missing().is_empty());
-        // A finding that was triaged before may have ended since, and can still be closed.
-        unknown.retain(|id| view.triage.decision(id).is_none());
+        // A finding that was triaged before, or that has a chain, may have ended since, and can still be closed.
+        unknown.retain(|id| view.triage.decision(id).is_none() && view.triage.chains().get(*id).is_none());
         Ok((unknown.into_iter().min(), objects, warning, view.snapshot.coverage()))
     };
     let (unknown, objects, warning, coverage) = match query(scope, find_unknown.clone()).await? {
@@ -142,7 +137,7 @@ async fn existing(scope: &Scope, ids: &[String]) -> Result<Selection, ApiError> 
     let Some(unknown) = unknown else { return Ok(selection) };
     // Only the link to a single finding can lead to one that a change of its rule has ended.
     let cache = scope.state().features.findings.tenant(scope.tenant());
-    if selection.ids.len() == 1 && Box::pin(cache.history.find(scope, unknown)).await?.is_some() {
+    if selection.ids.len() == 1 && Box::pin(cache.history.find(scope, &selection.ids)).await?.is_some() {
         return Ok(Selection { warnings: Vec::new(), ..selection });
     }
     Err(not_found(unknown, coverage.unreadable))

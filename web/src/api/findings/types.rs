@@ -128,7 +128,7 @@ pub(crate) struct PageParams {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct FindingPath {
-    /// The finding's ID.
+    /// The ID of the finding, or of one of its alerts.
     #[param(pattern = "^[0-9a-fA-F]{32}$")]
     pub(crate) id: String,
 }
@@ -174,6 +174,35 @@ pub(crate) struct FindingSummary {
     #[schema(required)]
     pub(crate) suppression: Option<FindingSuppression>,
     pub(crate) triage: FindingTriage,
+    /// The ID of the first version, which the findings of one rule at one place share as their file changes.
+    pub(crate) item_id: String,
+    /// The ID of the alert that covers this version. It is accepted wherever a finding's ID is.
+    pub(crate) alert_id: String,
+    /// The ID of the latest version.
+    pub(crate) latest_id: String,
+    pub(crate) transition: FindingTransition,
+    /// Null unless the file is `gone` for a recorded reason.
+    #[schema(required)]
+    pub(crate) gone_reason: Option<GoneReason>,
+}
+
+/// The relation of a finding to the previous one at its place: there was none, it was open, or it was closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FindingTransition {
+    Opened,
+    Continued,
+    Reopened,
+}
+
+/// The reason why a version of a file ended. A touched file kept its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GoneReason {
+    Touched,
+    Replaced,
+    Deleted,
+    Excluded,
 }
 
 /// The reason why a finding does not alert.
@@ -198,7 +227,7 @@ pub(crate) struct FindingMember {
 }
 
 /// A triage decision about a finding.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub(crate) struct FindingTriage {
     pub(crate) state: TriageState,
     /// The user's note. Empty if there is no note.
@@ -446,7 +475,8 @@ pub(crate) struct TriageRequest {
 pub(crate) struct TriageResponse {
     /// Number of findings that were selected and now have the requested values.
     pub(crate) updated: u64,
-    /// Unknown names in the filter, or IDs that name no current finding. Absent if there are none.
+    /// Unknown names in the filter, IDs that name no current finding, or newer versions that stay open. Absent if there
+    /// are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
 }

@@ -230,8 +230,9 @@ test("sorts, assigns and closes findings, and keeps their notes", async ({
     await expect(pane.getByRole("button", { name: "Save note" })).toBeHidden();
     await expect(page.getByText("Saved the note").last()).toBeVisible();
   }
-  await pane.getByText("1 earlier note").click();
-  await expect(pane.getByRole("list", { name: "Earlier notes" }).getByRole("listitem")).toHaveText([
+  await pane.getByText("Timeline (2 events)").click();
+  await expect(pane.getByRole("list", { name: "Timeline" }).getByRole("listitem")).toHaveText([
+    /analyst.*A training sample/,
     /analyst.*Asked the <b>owner<\/b>/,
   ]);
 

@@ -6,6 +6,7 @@ import { Braces } from "lucide-react";
 import { api, type Schemas, unwrap } from "../api/client";
 import { Coverage } from "../findings/Coverage";
 import { FilePath } from "../findings/FilePath";
+import { Presence } from "../findings/Presence";
 import { type State, STATE_NAMES, TriageState } from "../findings/TriageState";
 import { formatCount } from "../lib/format";
 import { joinUrl, useUrlParams, withParams } from "../lib/url";
@@ -150,7 +151,7 @@ function RuleRow({ row: { findings, count, states }, sha256, isCurrent }: RuleRo
         <div className="row">
           <FilePath finding={finding} inArchive={finding.sha256 === sha256} />
           {count > 1 && <Badge>{formatCount(count)} paths</Badge>}
-          {findings.every(({ gone }) => gone) && <Badge>Deleted</Badge>}
+          {findings.every(({ gone }) => gone) && <Presence finding={finding} />}
         </div>
       </td>
       <td>

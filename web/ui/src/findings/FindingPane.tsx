@@ -26,8 +26,9 @@ import { Assignee } from "./Assignee";
 import { DatasetValues } from "./DatasetValues";
 import { fileLink, fullPath, useRelativePath } from "./FilePath";
 import { NoiseActions } from "./NoiseActions";
-import { NoteHistory } from "./NoteHistory";
+import { PresenceNotices } from "./Presence";
 import { useFinding } from "./queries";
+import { Timeline } from "./Timeline";
 import { TriageForm } from "./TriageForm";
 
 export function FindingPane({ id, onClose }: { id: string; onClose: () => void }) {
@@ -77,16 +78,10 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             {finding.superseded && !finding.kept && " It is no longer listed."}
           </Notice>
         )}
-        {finding.kept && (
-          <Notice>
-            The scan results no longer have this finding. It stays in the inbox until it is closed, because work on it
-            has started.
-          </Notice>
-        )}
-        {finding.gone && <Notice>The file has since been deleted or changed.</Notice>}
+        <PresenceNotices finding={finding} />
         <SuppressedNotice suppression={finding.suppression} />
         <TriageForm finding={finding} />
-        <NoteHistory finding={finding} />
+        <Timeline finding={finding} />
         <Assignee finding={finding} />
         <NoiseActions finding={finding} />
       </div>

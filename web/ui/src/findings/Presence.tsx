@@ -1,9 +1,41 @@
-// Marks a finding whose file is gone, or that the scan results no longer have.
+// Marks a finding that was reopened, whose file is gone, or that the scan results no longer have.
 
 import type { Schemas } from "../api/client";
-import { Badge } from "../ui";
+import { Badge, Notice } from "../ui";
+import { VersionLink } from "./Timeline";
+import { OPEN_STATES } from "./TriageState";
 
-export function Presence({ finding: { gone, kept } }: { finding: Schemas["FindingSummary"] }) {
-  if (kept) return <Badge>No longer reported</Badge>;
-  return gone ? <Badge>Deleted</Badge> : null;
+const REASONS = {
+  touched: { label: "Touched", text: "touched, with no change of content" },
+  replaced: { label: "Replaced", text: "replaced" },
+  deleted: { label: "Deleted", text: "deleted" },
+  excluded: { label: "Excluded", text: "excluded from the corpus" },
+  unknown: { label: "Deleted", text: "deleted or changed" },
+};
+
+export function Presence({ finding }: { finding: Schemas["FindingSummary"] }) {
+  if (finding.kept) return <Badge>No longer reported</Badge>;
+  if (finding.gone) return <Badge>{REASONS[finding.gone_reason ?? "unknown"].label}</Badge>;
+  return isReopened(finding) ? <Badge tone="warning">Reopened</Badge> : null;
+}
+
+export function PresenceNotices({ finding }: { finding: Schemas["FindingSummary"] }) {
+  const { id, latest_id, kept, gone, gone_reason } = finding;
+  return (
+    <>
+      {isReopened(finding) && <Notice tone="warning">This finding was closed, and has reopened.</Notice>}
+      {kept && (
+        <Notice>
+          The scan results no longer have this finding. It stays in the inbox until it is closed, because work on it has
+          started.
+        </Notice>
+      )}
+      {gone && <Notice>The file has since been {REASONS[gone_reason ?? "unknown"].text}.</Notice>}
+      {latest_id !== id && <VersionLink id={latest_id}>Show the latest version</VersionLink>}
+    </>
+  );
+}
+
+function isReopened({ transition, triage }: Schemas["FindingSummary"]) {
+  return transition === "reopened" && OPEN_STATES.includes(triage.state);
 }

@@ -61,7 +61,7 @@ export function useFinding(id: string) {
   });
 }
 
-/** Returns a finding's triage decisions, newest first. */
+/** Returns a finding's triage decisions and versions, newest first. */
 export function useHistory(id: string) {
   const { tenant } = useTenant();
   const params = { path: { tenant, id } };

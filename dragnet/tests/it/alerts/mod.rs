@@ -6,6 +6,7 @@ mod compaction;
 mod delivery;
 mod durability;
 mod hosts;
+mod lifecycle;
 mod reports;
 mod secrets;
 mod standard_webhooks;

@@ -6,7 +6,7 @@ use serde_json::Value;
 use types::Digest;
 
 use super::{Fixture, NEEDLE, receiver::Receiver};
-use crate::cluster::eventually;
+use crate::cluster::{eventually, stdout};
 
 #[test]
 fn report_alerts_with_its_labels_only_for_new_files_once_it_is_active() {
@@ -40,4 +40,27 @@ fn report_alerts_with_its_labels_only_for_new_files_once_it_is_active() {
     fixture.add_files("last", 1, "needle moth.example.com");
     fixture.wait_receipt("hook", [4, 0, 0, 0]);
     assert_eq!(fixture.finding_ids("").len(), 6);
+}
+
+#[test]
+fn activated_report_alerts_for_the_matches_that_it_has_not_shown() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.push("words", &[NEEDLE]);
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.add_files("old", 1, "moth.example.com");
+    fixture.wait_scanned(1);
+    fixture.ok("corpus set files --read-budget 1%");
+    // The look-up shows the hash, and the budget holds the search for the domain.
+    let hash = Digest::of(b"moth.example.com old 0");
+    fixture.write("iocs.csv", &format!("indicator,description\n{hash},dropper\nmoth.example.com,command server\n"));
+    let added = stdout(&fixture.command("report add iocs.csv --json").output().unwrap());
+    let last: Value = serde_json::from_str(added.lines().last().unwrap()).unwrap();
+    assert_eq!(last["summary"]["counts"]["seen"], 1, "{added}");
+
+    let name = last["summary"]["report"]["name"].as_str().unwrap();
+    fixture.ok(&format!("report activate {name}"));
+    eventually("the search is approved", || fixture.cluster.run(&["rules", "approve", name]).status.success());
+    eventually("both indicators have findings", || fixture.finding_ids("").len() == 2);
+    fixture.wait_receipt("hook", [1, 0, 0, 0]);
+    assert_eq!(Vec::from_iter(receiver.values("/hook", "/data/meta/0/value")), ["command server"]);
 }

@@ -110,10 +110,16 @@ fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
     fixture.push("gate", &[NEEDLE, THREAD]);
     fs::rename(dir.join("both.tar"), dir.join("files/both.tar")).unwrap();
     fixture.wait_scanned(1);
-    for id in fixture.finding_ids("--rule needle") {
-        fixture.ok(&format!("triage set false_positive {id}"));
+    let all = Vec::from_iter(fixture.finding_ids("--rule needle")).join(" ");
+    let mut members = fixture.objects("findings --rule needle");
+    members.retain(|line| line["member"].is_object());
+    assert_eq!(members.len(), 2);
+    for member in members {
+        fixture.ok(&format!("triage set false_positive {all}"));
+        eventually("the file is released", || fixture.verdict("both.tar") == "clean");
+        fixture.ok(&format!("triage set new {}", text(&member["rules"][0]["id"])));
+        assert_eq!(fixture.verdict("both.tar"), "matched");
     }
-    assert_eq!(fixture.verdict("both.tar"), "matched");
 
     fixture.ok("rules disable gate thread --reason test");
     let answer = stdout(&fixture.command("verdict files both.tar --json").output().unwrap());

@@ -13,8 +13,10 @@ const ABSENT: &str = "00112233445566778899aabbccddeeff";
 /// A finding as the CLI lists it.
 pub(super) struct Listed {
     pub(super) id: String,
+    pub(super) item: String,
     pub(super) file: String,
     pub(super) rule: String,
+    pub(super) is_current: bool,
 }
 
 pub(super) fn findings(cluster: &Cluster, flags: &[&str]) -> Vec<Listed> {
@@ -23,7 +25,13 @@ pub(super) fn findings(cluster: &Cluster, flags: &[&str]) -> Vec<Listed> {
         let path = text(&line["path"]);
         let file = path.split("!/").next().unwrap().rsplit('/').next().unwrap();
         let rules = line["rules"].as_array().unwrap().iter();
-        listed.extend(rules.map(|it| Listed { id: text(&it["id"]), file: file.into(), rule: text(&it["identifier"]) }));
+        listed.extend(rules.map(|it| Listed {
+            id: text(&it["id"]),
+            item: text(&it["item_id"]),
+            file: file.into(),
+            rule: text(&it["identifier"]),
+            is_current: it["gone"] == false,
+        }));
     }
     listed
 }
@@ -67,11 +75,15 @@ pub(super) fn scans(cluster: &Cluster, model: &Model) {
 }
 
 /// Checks that the inbox lists all open work exactly once, unless the policy names its rule.
-pub(super) fn inbox(cluster: &Cluster, model: &Model) {
+pub(super) fn inbox(cluster: &Cluster, model: &Model, is_settled: bool) {
     let inbox = findings(cluster, &["--open"]);
-    for (id, rule) in &model.open_work {
-        let times = inbox.iter().filter(|it| it.id == *id).count();
-        assert_eq!(times, usize::from(!model.is_hidden(rule)), "finding {id} of rule {rule}");
+    for (item, work) in &model.open_work {
+        let mut times = inbox.iter().filter(|it| it.item == *item).count();
+        if times == 0 && !is_settled {
+            // A version that is committed while the command runs is listed without its item.
+            times = usize::from(inbox.iter().any(|it| it.is_current && it.file == work.file && it.rule == work.rule));
+        }
+        assert_eq!(times, usize::from(!model.is_hidden(&work.rule)), "item {item}: {work:?}");
     }
 }
 

@@ -10,7 +10,8 @@ use serde_json::Value;
 use testkit::Rng;
 
 use crate::cluster::{Cluster, eventually};
-use model::{File, Kind, Model, WORDS};
+use checks::Listed;
+use model::{File, Kind, Model, WORDS, Work};
 
 const MAX_FILE_BYTES: usize = 4096;
 const FILE_NAMES: usize = 7;
@@ -80,13 +81,13 @@ impl World {
             eventually("a listing", || self.corpus("last_listed_at_ms") != before);
         }
         checks::look_ups(&self.cluster, &self.model, false);
-        checks::inbox(&self.cluster, &self.model);
+        checks::inbox(&self.cluster, &self.model, false);
         self.cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "120s"]);
         // A file that was scanned before the cluster could store hashes is hashed in the background.
         eventually("look-ups are complete", || self.cluster.run(&["lookup", &"0".repeat(32)]).status.success());
         checks::look_ups(&self.cluster, &self.model, true);
         checks::scans(&self.cluster, &self.model);
-        checks::inbox(&self.cluster, &self.model);
+        checks::inbox(&self.cluster, &self.model, true);
     }
 
     fn corpus(&self, field: &str) -> Value {
@@ -137,13 +138,19 @@ impl World {
     /// Expects the open findings of a file to outlive it.
     fn keep_findings_of(&mut self, file: &str) {
         let open = checks::findings(&self.cluster, &["--state", "new"]).into_iter().filter(|it| it.file == file);
-        let current = open.filter(|it| self.model.rules.contains(it.rule.as_str()));
-        self.model.open_work.extend(current.map(|it| (it.id, it.rule)));
+        for Listed { id, item, file, rule, .. } in open.filter(|it| self.model.rules.contains(it.rule.as_str())) {
+            self.model.open_work.insert(item, Work { id, file, rule, is_started: false });
+        }
     }
 
     fn toggle_rule(&mut self) {
         let word = self.rng.pick(&WORDS);
-        if !self.model.rules.remove(word) {
+        if self.model.rules.remove(word) {
+            // An item that has continued in an existing file leaves with its rule, unless work has started.
+            let mut ending = checks::findings(&self.cluster, &[]);
+            ending.retain(|it| it.rule == word);
+            self.model.open_work.retain(|item, work| work.is_started || ending.iter().all(|it| it.item != *item));
+        } else {
             self.model.rules.insert(word);
         }
         self.push();
@@ -183,18 +190,18 @@ impl World {
         // IDs depend on the temporary directory, so they must not decide which finding a seed picks.
         new.sort_by(|a, b| (&a.file, &a.rule).cmp(&(&b.file, &b.rule)));
         if !new.is_empty() {
-            let finding = new.swap_remove(self.rng.index(new.len()));
-            self.cluster.ok(&["triage", "set", "in_progress", &finding.id]);
-            self.model.open_work.insert(finding.id, finding.rule);
+            let Listed { id, item, file, rule, .. } = new.swap_remove(self.rng.index(new.len()));
+            self.cluster.ok(&["triage", "set", "in_progress", &id]);
+            self.model.open_work.insert(item, Work { id, file, rule, is_started: true });
         }
     }
 
     fn close_work(&mut self) {
-        let first = self.model.open_work.iter().min_by_key(|(_, rule)| *rule).map(|(id, _)| id.clone());
-        let Some(id) = first else { return };
-        self.cluster.ok(&["triage", "set", "resolved", &id]);
-        self.model.open_work.remove(&id);
-        assert!(checks::findings(&self.cluster, &["--open"]).iter().all(|it| it.id != id), "{id} is closed");
+        let first = self.model.open_work.iter().min_by_key(|&(_, work)| (&work.rule, &work.file));
+        let Some(item) = first.map(|(item, _)| item.clone()) else { return };
+        let work = self.model.open_work.remove(&item).unwrap();
+        self.cluster.ok(&["triage", "set", "resolved", &work.id]);
+        assert!(checks::findings(&self.cluster, &["--open"]).iter().all(|it| it.item != item), "{item} is closed");
     }
 
     fn fail_listings(&mut self) {
@@ -205,7 +212,7 @@ impl World {
         self.toggle_rule();
         self.write_files();
         checks::look_ups(&self.cluster, &self.model, false);
-        checks::inbox(&self.cluster, &self.model);
+        checks::inbox(&self.cluster, &self.model, false);
         fs::rename(&self.root, &root).unwrap();
         self.root = root;
     }

@@ -27,6 +27,16 @@ pub(super) struct File {
 /// A finding's file and rule.
 pub(super) type Match = (String, String);
 
+/// An item that is in progress, or whose file was changed or deleted while it was open.
+#[derive(Debug)]
+pub(super) struct Work {
+    /// The ID of one of its findings.
+    pub(super) id: String,
+    pub(super) file: String,
+    pub(super) rule: String,
+    pub(super) is_started: bool,
+}
+
 #[derive(Default, Debug)]
 pub(super) struct Model {
     pub(super) files: BTreeMap<String, File>,
@@ -34,8 +44,8 @@ pub(super) struct Model {
     pub(super) disabled: BTreeSet<&'static str>,
     /// The ID of each suppressed rule's suppression.
     pub(super) suppressed: BTreeMap<&'static str, String>,
-    /// The rules of the findings that must stay in the inbox until they are closed, by finding ID.
-    pub(super) open_work: BTreeMap<String, String>,
+    /// The items that must stay in the inbox, by item ID.
+    pub(super) open_work: BTreeMap<String, Work>,
 }
 
 impl Kind {

@@ -58,11 +58,10 @@ fn scan_prints_only_the_format_on_standard_output() {
     assert_eq!(log["runs"][0]["properties"]["receipt"]["unreadable"], 1);
 
     let csv = stdout(&scan(dir, &["--format", "csv", "--matches"]));
-    assert!(
-        csv.lines().count() == 2
-            && csv.trim_end().ends_with(r#","$a@0x2=""needle confidential""","false","high","false","","","false","""#),
-        "{csv}"
-    );
+    let id = csv.lines().last().unwrap().split(',').next().unwrap();
+    let cells = r#""$a@0x2=""needle confidential""","false","high","false","","","false","""#;
+    let end = format!(r#",{cells},{id},{id},{id},"opened","""#);
+    assert!(csv.lines().count() == 2 && csv.trim_end().ends_with(&end), "{csv}");
     assert_eq!(parse(&stdout(&scan(dir, &["--format", "ecs"])))["file"]["path"], "in/a\u{202e} b");
     let json = stdout(&scan(dir, &["--format", "json"]));
     assert_eq!(parse(json.lines().last().unwrap())["receipt"]["findings"], 1);

@@ -116,7 +116,7 @@ fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
     assert_eq!(members.len(), 2);
     for member in members {
         fixture.ok(&format!("triage set false_positive {all}"));
-        eventually("the file is released", || fixture.verdict("both.tar") == "clean");
+        assert_eq!(fixture.verdict("both.tar"), "clean");
         fixture.ok(&format!("triage set new {}", text(&member["rules"][0]["id"])));
         assert_eq!(fixture.verdict("both.tar"), "matched");
     }

@@ -100,7 +100,8 @@ fn findings_have_hosts(web: &Web, analyst: &Client) {
     let warnings = &get(analyst, "/findings?host=ws-a")["coverage"]["warnings"];
     assert_eq!(*warnings, json!(["host ws-a: no existing file has this host"]));
     let csv = analyst.get(&format!("{T}/findings/export?format=csv&host=WS-A")).text();
-    assert!(csv.lines().count() == 2 && csv.ends_with(",\"WS-A\"\n"), "{csv}");
+    let hosts: Vec<_> = csv.lines().map(|line| line.split("\",\"").nth(24).unwrap()).collect();
+    assert_eq!(hosts, ["host", "WS-A"], "{csv}");
 
     assert_eq!(rows(&web.cluster.objects(&["findings", "--host", "WS-B"]).into(), &["/host"]), json!([["WS-B"]]));
     let typo = web.cluster.run(&["findings", "--host", "ws-a"]);

@@ -52,10 +52,15 @@ impl Chains {
     fn apply_step(&mut self, step: &Step, handover: &mut Handover<'_>, now: Timestamp) -> Option<Due> {
         let chain = self.chain_of(step).cloned().unwrap_or_else(|| first_version(step));
         let (id, head, triage) = (step.id, chain.head(), handover.triage());
+        // Pruning a closed item removes its chain and leaves a reset, but receivers still know its alert ID.
+        let was_pruned = step.has_returned
+            && self.chain_of(step).is_none()
+            && triage.get(head).is_some_and(Decision::is_reset)
+            && triage.history(head).next().is_none();
         let (transition, notify) = decide(Facts {
             change: if step.earlier == head { step.change } else { Change::Other },
             has_returned: step.has_returned,
-            is_closed: [head, id].into_iter().any(|it| triage.get(it).is_some_and(Decision::is_closed)),
+            is_closed: was_pruned || [head, id].into_iter().any(|it| triage.get(it).is_some_and(Decision::is_closed)),
             is_false_positive: triage.get(id).is_some_and(|it| it.state == TriageState::FalsePositive),
         })?;
         let new_alert = (notify == Notify::New).then(|| unused_alert_id(&chain, id, triage, now));

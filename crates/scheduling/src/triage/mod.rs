@@ -143,7 +143,7 @@ impl From<SetTriage> for UpdateTriage {
 
 impl Decision {
     /// Returns whether the decision resets its findings to the untriaged state: `New`, with no note and no assignee.
-    fn is_reset(&self) -> bool {
+    pub(crate) fn is_reset(&self) -> bool {
         self.state == TriageState::New && self.note.is_empty() && self.assignee.is_empty()
     }
 

@@ -232,3 +232,18 @@ fn endings_are_bounded_per_key_and_per_hunt() {
     assert_eq!(endings(&scenario, 7), [4, 3, 2, 1].map(|file| (0, file, false)));
     assert_eq!([0, 1, 2, 3, 4].map(|key| endings(&scenario, key).len()), [0, 0, 1, 1, 1]);
 }
+
+#[test]
+fn return_after_pruning_reopens_under_a_new_alert_id() {
+    let (mut scenario, mut alerts) = (start(), vec![1]);
+    for _ in 0..2 {
+        set(&mut scenario, &[1], Some(Resolved));
+        set(&mut scenario, &[1], None);
+        scenario.wait_ms(1);
+        let due = bring_back(&mut scenario, 1).unwrap();
+        assert_eq!((due.transition, alerts.contains(&due.alert)), (Transition::Reopened, false));
+        assert_eq!(scenario.state.triage_owner(&Tenant::default(), due.alert), 1);
+        alerts.push(due.alert);
+    }
+    assert_eq!(bring_back(&mut scenario, 1).map(|it| (it.alert, it.notify)), Some((alerts[2], Notify::Again)));
+}

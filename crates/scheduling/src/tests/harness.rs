@@ -56,6 +56,8 @@ pub(super) struct Scenario {
     pub(super) planner: Planner,
     pub(super) rechecks: crate::Rechecks,
     pub(super) archive_rescans: crate::ArchiveRescans,
+    /// The committed commands.
+    pub(super) log: Vec<(Stamp, Command)>,
     index: u64,
     now: Timestamp,
     sessions: BTreeMap<String, SessionId>,
@@ -70,6 +72,7 @@ impl Scenario {
             planner: Planner::default(),
             rechecks: crate::Rechecks::default(),
             archive_rescans: crate::ArchiveRescans::default(),
+            log: Vec::new(),
             index: 0,
             now: Timestamp(1_000_000),
             sessions: BTreeMap::new(),
@@ -119,7 +122,9 @@ impl Scenario {
     /// Commits a command and returns its events.
     pub(super) fn commit(&mut self, command: Command) -> Vec<Event> {
         self.index += 1;
-        let events = self.state.apply(Stamp { index: self.index, at: self.now, first_slot: 0 }, command);
+        let stamp = Stamp { index: self.index, at: self.now, first_slot: 0 };
+        self.log.push((stamp, command.clone()));
+        let events = self.state.apply(stamp, command);
         for event in &events {
             self.planner.on_event(&self.state, event);
             self.rechecks.on_event(&self.state, event);

@@ -3,7 +3,7 @@
 use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use types::{Digest, Name, Tenant, Timestamp};
 
-use super::{history::Leader, properties::steps_with_format_12};
+use super::{harness::Scenario, history::Leader, properties::steps_with_format_12};
 use crate::{Command, Stamp, State, TokenCommand, model::Model};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -74,4 +74,17 @@ fn tokens_keep_their_remaining_lifetime() {
     let lifetimes =
         tokens.map(|(tenant, digest)| state.token(&tenant, &digest).map(|it| (it.created_at, it.expires_at)));
     assert_eq!(lifetimes, [Some((day(100), day(190))), Some((day(105), day(195)))]);
+}
+
+#[test]
+fn rewind_covers_chains_and_their_alerts_and_invalidates_copies() {
+    let (mut state, tenant, to) = (Scenario::with_chains().state, Tenant::default(), Timestamp(3));
+    let (mut model, (_, revision)) = (Model::from_state(&state), state.chain_revisions(&tenant));
+    let rewind = Command::Rewind { from: state.now(), to };
+    assert_eq!(state.apply(stamp(to), rewind.clone()), model.apply(stamp(to), rewind));
+    assert_eq!(model.differences(&state), [""; 0]);
+    assert_eq!(times(&state).into_iter().find(|(_, at)| *at > to.0), None);
+    let links = state.chain(&tenant, 20).unwrap().links.iter();
+    assert_eq!(links.map(|link| link.at).collect::<Vec<_>>(), [None, Some(to)]);
+    assert_eq!(state.chain_revisions(&tenant), (revision + 1, revision + 1));
 }

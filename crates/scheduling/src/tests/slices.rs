@@ -163,3 +163,16 @@ fn slices_divide_each_corpus_evenly() {
         assert_eq!(all, (3..1_000).map(SegmentOrdinal).collect::<Vec<_>>());
     }
 }
+
+#[test]
+fn endings_and_chains_are_no_difference_wherever_the_check_starts() {
+    let mut scenario = Scenario::with_shortened_chains();
+    scenario.merge(CorpusId(1), &[0, 1]);
+    for skipped in 0..=scenario.log.len() {
+        let (before, log) = scenario.log.split_at(skipped);
+        let start = replay(&State::default(), before);
+        for count in 1..=3 {
+            assert_eq!(differences(&start, log, count, State::apply), [""; 0], "{count} slices from entry {skipped}");
+        }
+    }
+}

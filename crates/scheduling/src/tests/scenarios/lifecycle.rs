@@ -30,15 +30,19 @@ fn start() -> Scenario {
     scenario
 }
 
-/// Lists one new segment, and ends each `(segment, file, key hash, reason)`.
-fn list(scenario: &mut Scenario, ended: &[(u32, u32, u64, EndReason)]) {
+fn ended_entries(ended: &[(u32, u32, u64, EndReason)]) -> Vec<Ended> {
     let ended = ended.iter().map(|&(segment, file, key_hash, reason)| Ended {
         segment: SegmentOrdinal(segment),
         file: FileOrdinal(file),
         key_hash,
         reason,
     });
-    let ended: Vec<_> = ended.collect();
+    ended.collect()
+}
+
+/// Lists one new segment, and ends each `(segment, file, key hash, reason)`.
+fn list(scenario: &mut Scenario, ended: &[(u32, u32, u64, EndReason)]) {
+    let ended = ended_entries(ended);
     let gone = ended.iter().map(|it| (it.segment, vec![it.file])).collect();
     let (listing, segments) = (scenario.start_listing(CORPUS), vec![scenario.segment(10)]);
     commit(scenario, Command::AppendTracked { lease: listing.lease, segments, gone, ended });
@@ -246,4 +250,56 @@ fn return_after_pruning_reopens_under_a_new_alert_id() {
         alerts.push(due.alert);
     }
     assert_eq!(bring_back(&mut scenario, 1).map(|it| (it.alert, it.notify)), Some((alerts[2], Notify::Again)));
+}
+
+#[test]
+fn finding_resolved_before_the_upgrade_reopens_only_if_it_returns_afterwards() {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    scenario.scan_next(&found(2, 2, &[]));
+    scenario.accept(put_destination("hook", destination_spec(), true));
+    set(&mut scenario, &[1, 2], Some(Resolved));
+    let may_have_returned = |scenario: &Scenario, segment| {
+        let flags = scenario.state.lifecycle_flags(CORPUS, RULES, SegmentOrdinal(segment));
+        flags.is_tracked && flags.is_fresh
+    };
+
+    // Finding 1 returns before the upgrade, and is scanned after it.
+    scenario.list(CORPUS, &[10]);
+    commit(&mut scenario, Command::EnableLifecycle);
+    assert!(!may_have_returned(&scenario, 1));
+    scenario.scan_next(&found(1, 1, &[]));
+
+    // Its file is touched, and finding 2 returns.
+    list(&mut scenario, &[(1, 0, 7, Replaced)]);
+    assert!(may_have_returned(&scenario, 2));
+    assert_eq!(endings(&scenario, 7), [(1, 0, false)]);
+    let steps = vec![step(1, 1, Change::SameContent)];
+    let due = scan(&mut scenario, Comparison { steps, returned: vec![2], ..Comparison::default() });
+    assert!(matches!(due[..], [Due { finding: 2, transition: Transition::Reopened, alert, .. }] if alert != 2));
+    assert_eq!(states(&scenario, [1, 2]), [Resolved, New]);
+}
+
+/// Quadratic work would exceed the test's time limit. Eviction runs last, so the tables reach their full size.
+#[test]
+fn commands_with_100_000_endings_or_steps_are_applied() {
+    let (mut scenario, ..) = Scenario::with_segments(0);
+    scenario.accept(Command::EnableLifecycle);
+    scenario.list(CORPUS, &[4_000; 25]);
+    (0..25).for_each(|_| scenario.scan_next(&found(1, 1, &[])));
+    let ended: Vec<_> = (0..100_000_u32).map(|at| (at / 4_000, at % 4_000, u64::from(at), Deleted)).collect();
+    let ended = ended_entries(&ended);
+    let (listing, segments) = (scenario.start_listing(CORPUS), vec![scenario.segment(10)]);
+    scenario.accept(Command::AppendTracked { lease: listing.lease, segments, gone: Vec::new(), ended });
+    scenario.finish_listing(&listing);
+    assert_eq!(endings(&scenario, 99_999), [(24, 3_999, true)]);
+
+    let steps = (0..100_000).map(|id| step(id, id + 100_000, Other)).collect();
+    let comparison = Some(Box::new(Comparison { steps, ..Comparison::default() }));
+    scenario.scan_next(&AttemptResult::Done(ScanDone {
+        matched: 1,
+        findings: 100_000,
+        comparison,
+        ..ScanDone::default()
+    }));
+    assert_eq!(scenario.state.triage_owner(&Tenant::default(), 99_999), 199_999);
 }

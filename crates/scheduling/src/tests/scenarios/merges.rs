@@ -73,7 +73,7 @@ impl Scenario {
     }
 
     #[track_caller]
-    pub(super) fn merge(&mut self, corpus: CorpusId, sources: &[u32]) {
+    pub(in crate::tests) fn merge(&mut self, corpus: CorpusId, sources: &[u32]) {
         let job = self.start_merge(corpus, sources);
         let event = self.finish_merge(&job);
         assert!(matches!(event, Event::SegmentsMerged { .. }), "{event:?}");

@@ -4,9 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use findings::{HostPatterns, Matcher};
 use scheduling::{Corpus, Coverage, Cursor, FindingsObject, Outbox, OutboxEntry, Queued, State, TriageEntry};
-use types::{
-    AlertFilter, CorpusKey, DestinationKey, DestinationSpec, FileOrdinal, RulesetKey, SegmentOrdinal, Tenant, Timestamp,
-};
+use types::{AlertFilter, CorpusKey, DestinationKey, DestinationSpec, RulesetKey, SegmentOrdinal, Tenant, Timestamp};
 
 use super::selection::Selection;
 use crate::policy::Policy;
@@ -111,13 +109,7 @@ impl ReadPlan {
     /// Returns the selection for `entry` if it is a replay.
     pub(super) fn replay_of(&self, entry: &OutboxEntry) -> Option<Selection> {
         let state = self.state.clone().filter(|_| entry.replay_for.is_some())?;
-        let carried = self.hunt_of(&state, entry).map(|(corpus, coverage)| {
-            let mut files = coverage.carried_of(entry.segment);
-            // The replay does not include the successor of a file that changed after it was requested.
-            files.retain(|file| corpus.gone_at(entry.segment, FileOrdinal(*file)).is_some_and(|at| at <= entry.at));
-            files
-        });
-        Some(Selection::Replay { state, tenant: self.tenant.clone(), carried: carried.unwrap_or_default() })
+        Some(Selection::Replay { state, tenant: self.tenant.clone() })
     }
 
     fn hunt_of<'s>(&self, state: &'s State, entry: &OutboxEntry) -> Option<(&'s Corpus, &'s Coverage)> {

@@ -17,8 +17,8 @@ use crate::alerted::Previous;
 pub(super) enum Selection {
     /// A scan result. `known` has the findings of earlier results.
     Result { known: HashSet<FindingId> },
-    /// A replay. `carried` has the files whose findings all have later versions, sorted.
-    Replay { state: Arc<State>, tenant: Tenant, carried: Vec<u32> },
+    /// A replay. Its findings take their alert IDs from the chains in `state`.
+    Replay { state: Arc<State>, tenant: Tenant },
 }
 
 /// A finding that is due. By default it alerts under its own ID.
@@ -37,9 +37,9 @@ impl Selection {
         id: FindingId,
         finding: &Finding,
     ) -> Option<Selected> {
+        let plan = entry.plan.as_deref();
         match self {
             Self::Result { known } => {
-                let plan = entry.plan.as_deref();
                 if let Some(due) = plan.and_then(|plan| find_due(plan, id)) {
                     return Some(Selected::of(due));
                 }
@@ -47,8 +47,8 @@ impl Selection {
                     known.contains(&id) || plan.is_some_and(|plan| skips(plan, offset, &finding.namespace));
                 (!is_skipped).then(Selected::default)
             }
-            Self::Replay { state, tenant, carried } => {
-                let is_carried = carried.binary_search(&finding.file).is_ok();
+            Self::Replay { state, tenant } => {
+                let is_carried = plan.is_some_and(|plan| plan.carried.binary_search(&finding.file).is_ok());
                 (!is_carried).then(|| Selected { lifecycle: lifecycle_of(state, tenant, id), previous: None })
             }
         }

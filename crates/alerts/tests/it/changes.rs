@@ -1,7 +1,7 @@
 //! Tests that a changed file is exempt from a new alert only if its previous version has alerted.
 
 use findings::Finding;
-use scheduling::{Command, PolicyChange, SetTriage, TriageState};
+use scheduling::{AlertCommand, Command, PolicyChange, SetTriage, TriageState};
 use testkit::{asynchronous::eventually, receiver::Receiver};
 use types::{
     AlertFilter, AlertFormat, DestinationSpec, Digest, Severity, SuppressionTarget, Tenant, Timestamp,
@@ -9,7 +9,7 @@ use types::{
 };
 
 use crate::{
-    cluster::{Cluster, PATH, sorted},
+    cluster::{Cluster, PATH, key, sorted},
     policy::{change, override_rule, suppress, target},
 };
 
@@ -24,6 +24,10 @@ fn triage(cluster: &Cluster, id: &str, state: TriageState) {
     let (findings, user) = (vec![u128::from_str_radix(id, 16).unwrap()], "ada".to_owned());
     let set = SetTriage { tenant: Tenant::default(), findings, state, note: String::new(), user };
     cluster.member.apply(Command::UpdateTriage(set.into()));
+}
+
+fn replay(cluster: &Cluster) {
+    cluster.member.apply(Command::Alerts(AlertCommand::Replay { key: key("hook") }));
 }
 
 fn first_version() -> SuppressionTarget {
@@ -181,4 +185,31 @@ async fn unscanned_file_of_a_lost_manifest_alerts_once() {
     cluster.receipt("hook", [2, 0, 0, 0]).await;
     let paths: Vec<_> = receiver.alerts(PATH).iter().map(|alert| alert["data"]["path"].clone()).collect();
     assert_eq!(paths, ["/data/8", "/data/9"]);
+}
+
+#[tokio::test]
+async fn replay_between_the_listing_and_the_scan_of_a_touched_file_sends_it() {
+    let ((mut cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    cluster.stop().await;
+    cluster.add("hook", &receiver);
+    cluster.replace(0);
+    replay(&cluster);
+    cluster.scan_next_version(1, Change::SameContent, false).await;
+    cluster.restart().await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), ids);
+}
+
+#[tokio::test]
+async fn replay_sends_only_the_latest_version_under_the_id_of_its_alert() {
+    for change in [Change::SameContent, Change::SameMatches] {
+        let ((cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+        cluster.replace(0);
+        let latest = cluster.scan_next_version(1, change, false).await;
+        cluster.add("hook", &receiver);
+        replay(&cluster);
+        cluster.receipt("hook", [1, 0, 0, 0]).await;
+        assert_eq!(receiver.ids(), ids);
+        assert_eq!(receiver.alerts(PATH)[0]["data"]["version_id"], latest.ids[0]);
+    }
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use types::{
     AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
     FileOrdinal, LeaseId, RulesetKey, SegmentOrdinal, Skipped, Tenant,
-    lifecycle::{Change, Comparison, Step},
+    lifecycle::{Change, Comparison, EndReason, Ended, Fate, Step},
 };
 
 use crate::host::Member;
@@ -25,6 +25,7 @@ use crate::host::Member;
 pub(crate) const PATH: &str = "/hunter2";
 pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const FILES_PER_SEGMENT: u32 = 1_000;
+const KEY_HASH: u64 = 7;
 
 pub(crate) struct Cluster {
     pub(crate) member: Arc<Member>,
@@ -184,6 +185,25 @@ impl Cluster {
         self.list(1).await;
     }
 
+    /// Reports the first file of a segment as replaced.
+    pub(crate) fn replace(&self, segment: u32) {
+        self.member.apply(Command::EnableLifecycle);
+        let lease = self.lease(Work::List { corpus: self.corpus });
+        let (segment, file) = (SegmentOrdinal(segment), FileOrdinal(0));
+        let ended = vec![Ended { segment, file, key_hash: KEY_HASH, reason: EndReason::Replaced }];
+        let gone = vec![(segment, vec![file])];
+        self.member.apply(Command::AppendTracked { lease, segments: Vec::new(), gone, ended });
+        let result = ListingResult::Done { skipped: Skipped::default() };
+        self.member.apply(Command::SettleListing { lease, result });
+    }
+
+    /// Returns the fates that carry the findings of the replaced files.
+    fn fates(&self) -> Vec<(u64, Fate)> {
+        let state = self.member.state.lock().unwrap();
+        let coverage = state.coverage(self.corpus, state.ruleset_id(&ruleset_key()).unwrap()).unwrap();
+        coverage.endings(KEY_HASH).iter().map(|ending| (ending.sequence, Fate::Carried)).collect()
+    }
+
     /// Commits a result in which the rule `a` matches the next version of the file that it matched last.
     pub(crate) async fn scan_next_version(&self, segment: u32, change: Change, has_returned: bool) -> Scanned {
         self.member.apply(Command::EnableLifecycle);
@@ -193,8 +213,8 @@ impl Cluster {
         let id = u128::from(edit(finding(1, segment, 0, "a")).id());
         let step = Step { id, earlier: old.id().into(), earlier_found: old.first_found, change, has_returned };
         let comparison = match is_same && !has_returned {
-            true => Comparison { unchanged: vec![1], ..Comparison::default() },
-            false => Comparison { steps: vec![step], ..Comparison::default() },
+            true => Comparison { unchanged: vec![1], fates: self.fates(), ..Comparison::default() },
+            false => Comparison { steps: vec![step], fates: self.fates(), ..Comparison::default() },
         };
         self.commit_scan(segment, &["a"], &[], edit, Some(Box::new(comparison))).await
     }

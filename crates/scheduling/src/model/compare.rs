@@ -17,7 +17,7 @@ use super::{
     indexes::{IndexRows, identity_rows},
     predecessors::PredecessorRows,
 };
-use crate::{HuntView, State, Work};
+use crate::{HuntView, OutboxEntry, State, Work};
 
 /// Maximum length of the actual and expected values in a reported difference. Each value is truncated so that several
 /// differences fit in one message.
@@ -157,6 +157,11 @@ impl Model {
     }
 
     fn compare_alerts(&self, state: &State, differences: &mut Differences) {
+        // A replay's plan has only the carried files, which the model does not track.
+        let modelled = |entry: &OutboxEntry| {
+            let plan = entry.plan.clone().filter(|_| entry.replay_for.is_none());
+            (entry.sequence, OutboxEntry { plan, ..entry.clone() })
+        };
         for lane in crate::Lane::ALL {
             let outboxes = || state.all_alerts().map(|(tenant, alerts)| (tenant, alerts.outbox_of(lane)));
             let ends = outboxes().map(|(tenant, it)| (tenant, (it.end().sequence, it.weight())));
@@ -167,8 +172,8 @@ impl Model {
                 let Some(rows) = self.alerts.tenants.get(tenant) else { continue };
                 let triage = rows.lanes[lane as usize].triage.iter().map(|(sequence, entry)| (*sequence, entry));
                 differences.compare_all("triage entry", outbox.triage_entries(), triage);
-                let rows = rows.lanes[lane as usize].entries.iter().map(|entry| (entry.sequence, entry));
-                differences.compare_all("outbox entry", outbox.entries().map(|entry| (entry.sequence, entry)), rows);
+                let rows = rows.lanes[lane as usize].entries.iter().map(modelled);
+                differences.compare_all("outbox entry", outbox.entries().map(modelled), rows);
             }
         }
         for (tenant, alerts) in state.all_alerts() {

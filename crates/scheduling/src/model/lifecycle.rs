@@ -34,7 +34,7 @@ impl Model {
         }
         let rows = self.triage.tenants.get(&key.tenant);
         chains.evict(&|head| rows.is_some_and(|it| it.findings.contains_key(&head)));
-        AlertPlan { due, unchanged, skips_identities: false }
+        AlertPlan { due, unchanged, ..AlertPlan::default() }
     }
 }
 

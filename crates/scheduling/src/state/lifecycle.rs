@@ -85,7 +85,7 @@ impl State {
         self.record_namespaces(target.ruleset, &comparison.rules);
         self.apply_fates(corpus, target.ruleset, &comparison.fates);
         let due = self.apply_steps(&key.tenant, &steps_of(done), &object);
-        AlertPlan { due, unchanged: comparison.unchanged.clone(), skips_identities: false }
+        AlertPlan { due, unchanged: comparison.unchanged.clone(), ..AlertPlan::default() }
     }
 
     fn record_namespaces(&mut self, id: RulesetId, rules: &[(String, String)]) {

@@ -189,7 +189,9 @@ impl AlertedHunt<'_> {
             let findings = coverage.findings_of(segment).copied();
             let version = coverage.findings_version(segment).or_else(|| coverage.done_version(segment))?;
             let unscanned = coverage.unscanned_of(segment).filter(|(_, it)| with_unscanned && *it != Exception::Gone);
-            self.entry(segment, version, findings, sorted(unscanned))
+            let carried = coverage.carried_of(segment);
+            let plan = (!carried.is_empty()).then(|| Arc::new(AlertPlan { carried, ..AlertPlan::default() }));
+            Some(OutboxEntry { plan, ..self.entry(segment, version, findings, sorted(unscanned))? })
         });
         entries.map(|entry| OutboxEntry { replay_for: Some(destination.clone()), ..entry }).collect()
     }

@@ -31,4 +31,6 @@ pub struct AlertPlan {
     pub unchanged: Vec<u8>,
     /// Whether a report has already shown the findings in [`IDENTITY_NAMESPACE`].
     pub skips_identities: bool,
+    /// The files that a replay omits, sorted. Their findings all had later versions when it was requested.
+    pub carried: Vec<u32>,
 }

@@ -213,3 +213,22 @@ async fn replay_sends_only_the_latest_version_under_the_id_of_its_alert() {
         assert_eq!(receiver.alerts(PATH)[0]["data"]["version_id"], latest.ids[0]);
     }
 }
+
+#[tokio::test]
+async fn only_the_last_version_of_an_alert_closes_its_ticket() {
+    let ((cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    let continued = cluster.scan_next_version(1, Change::SameMatches, false).await;
+    cluster.put("hook", DestinationSpec { triage: true, ..cluster.spec(AlertFormat::Json, &receiver) }, true);
+    triage(&cluster, &ids[0], TriageState::FalsePositive);
+    triage(&cluster, &continued.ids[0], TriageState::Resolved);
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    let closing = receiver.alerts(PATH).remove(0);
+    assert_eq!(closing["data"]["finding_id"], ids[0]);
+    assert_eq!(closing["data"]["version_id"], continued.ids[0]);
+
+    // The version keeps its ticket after other content has reopened the item.
+    cluster.scan_next_version(2, Change::Other, false).await;
+    triage(&cluster, &continued.ids[0], TriageState::FalsePositive);
+    cluster.receipt("hook", [3, 0, 0, 0]).await;
+    assert_eq!(Vec::from_iter(receiver.values(PATH, "/data/finding_id")), ids);
+}

@@ -34,12 +34,13 @@ impl Chains {
         silent
     }
 
-    /// Prepares changes for delivery: leaves out the `silent` findings, and adds the IDs under which heads alerted.
+    /// Prepares changes for delivery: leaves out the `silent` findings, and adds the IDs of the others' tickets.
     pub(crate) fn address(&self, changes: &mut Vec<TriageChange>, silent: &BTreeSet<u128>) {
+        let ticket = |id: u128| self.get(id).map_or(Some(id), |chain| chain.ticket(id));
         changes.retain_mut(|change| {
-            change.findings.retain(|finding| !silent.contains(finding));
-            let alerts = change.findings.iter().filter_map(|&id| Some((id, self.with_head(id)?.alert())));
-            change.alerts = alerts.filter(|(head, alert)| head != alert).collect();
+            change.findings.retain(|finding| !silent.contains(finding) && ticket(*finding).is_some());
+            let alerts = change.findings.iter().filter_map(|&id| Some((id, ticket(id)?)));
+            change.alerts = alerts.filter(|(finding, alert)| finding != alert).collect();
             !change.findings.is_empty()
         });
     }

@@ -41,6 +41,16 @@ impl Chain {
         self.links.iter().rev().find_map(|link| link.alert).unwrap_or_else(|| self.item())
     }
 
+    /// Returns the ID that triage events give to `finding`: the latest alert of which it is the last version, or else
+    /// its own. Returns `None` if its own ID is the alert of a later version, whose ticket it must not close.
+    pub fn ticket(&self, finding: u128) -> Option<u128> {
+        let mut by_alert = self.links.chunk_by(|_, next| next.alert.is_none());
+        match by_alert.rfind(|versions| versions.last().is_some_and(|link| link.finding == finding)) {
+            Some(versions) => Some(versions[0].alert.unwrap_or_else(|| self.item())),
+            None => self.links.iter().all(|link| link.alert != Some(finding)).then_some(finding),
+        }
+    }
+
     /// Returns the finding that the alert `id` reported. Any other ID is returned unchanged.
     pub fn resolve(&self, id: u128) -> u128 {
         self.links.iter().rfind(|link| link.alert == Some(id)).map_or(id, |link| link.finding)
@@ -76,5 +86,6 @@ mod tests {
         let ids = [1, 2, 3, 30, 4, 9];
         assert_eq!(ids.map(|id| chain.resolve(id)), [1, 2, 3, 3, 4, 9]);
         assert_eq!(ids.map(|id| chain.owner(id)), [2, 2, 4, 4, 4, 9]);
+        assert_eq!([1, 2, 3, 4].map(|id| chain.ticket(id)), [None, Some(1), Some(3), Some(30)]);
     }
 }

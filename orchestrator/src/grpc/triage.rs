@@ -300,3 +300,48 @@ fn to_wire(decision: &Decision, findings: &[u128]) -> v1::TriageDecision {
         is_exact: decision.is_exact,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{AttemptResult, ScanDone, SegmentGrant};
+    use types::{
+        CorpusId, LeaseId, RulesetId, SegmentOrdinal,
+        lifecycle::{Change, Comparison, Step},
+    };
+
+    use super::*;
+    use crate::testing::fixtures::{SESSION, commit, state_with};
+
+    /// Commits a scan of the first corpus in which the finding `earlier + 1` continues `earlier`.
+    fn continue_finding(state: &mut State, segment: u32, earlier: u128) {
+        let (index, segment) = (101 + 2 * u64::from(segment), SegmentOrdinal(segment));
+        let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
+        commit(state, index, Command::GrantSegments { grants: vec![grant] });
+        let step = Step { id: earlier + 1, earlier, earlier_found: None, change: Change::Other, has_returned: false };
+        let comparison = Some(Box::new(Comparison { steps: vec![step], ..Comparison::default() }));
+        let outcome = AttemptResult::Done(ScanDone { matched: 1, findings: 1, comparison, ..ScanDone::default() });
+        let lease = LeaseId { index, slot: 0 };
+        commit(state, index + 1, Command::SettleCompact { lease, outcome, others: Vec::new() });
+    }
+
+    #[test]
+    fn tenant_without_decisions_streams_the_chains_after_a_cursor() {
+        let mut state = state_with(&[("red", 2), ("blue", 1)]);
+        let [red, blue] = ["red", "blue"].map(|name| name.parse::<Tenant>().unwrap());
+        commit(&mut state, 100, Command::EnableLifecycle);
+        continue_finding(&mut state, 0, 10);
+        let cursor = Revisions::bounds(&state, &red)[1].to_cursor("h");
+        continue_finding(&mut state, 1, 20);
+        let (known, [oldest, latest]) = (Revisions::parse(&cursor, "h").unwrap(), Revisions::bounds(&state, &red));
+        assert!(known.is_between(oldest, latest) && !latest.is_between(oldest, known));
+
+        let heads = |tenant: &Tenant, after: Revisions| -> Vec<u128> {
+            let sent = messages(&state, tenant, after, &v1::ReadTriageResponse::default());
+            sent.into_iter().flat_map(|it| it.chains).map(|chain| Chain::try_from(chain).unwrap().head()).collect()
+        };
+        let without_chains = Revisions::parse("h-0", "h").unwrap();
+        assert_eq!(heads(&red, without_chains), [11, 21]);
+        assert_eq!(heads(&red, known), [21]);
+        assert!(heads(&red, latest).is_empty() && heads(&blue, without_chains).is_empty());
+    }
+}

@@ -58,7 +58,10 @@ pub struct Pass<'a> {
     lost: Vec<(String, v1::FindingsObject, Error)>,
     /// The keys of the objects that count as skipped.
     skipped: HashSet<String>,
-    seen: HashSet<FindingId>,
+    /// The findings that have been handled, and whether each is in an archive member.
+    seen: HashMap<FindingId, bool>,
+    /// The first phase in which each finding is gone for a reason other than a touch.
+    ended: HashMap<FindingId, Presence>,
     /// For each object with gone files, the phase and ID of their findings that match the filter.
     gone: HashMap<String, Vec<(Presence, FindingId)>>,
     summary: ReadSummary,
@@ -91,7 +94,8 @@ impl<'a> Pass<'a> {
             done: HashSet::new(),
             lost: Vec::new(),
             skipped: HashSet::new(),
-            seen: HashSet::new(),
+            seen: HashMap::new(),
+            ended: HashMap::new(),
             gone: HashMap::new(),
             summary: ReadSummary::default(),
         })
@@ -153,9 +157,10 @@ impl<'a> Pass<'a> {
             Presence::Gone | Presence::Carried => self
                 .gone
                 .get(key)
-                .is_some_and(|rows| rows.iter().all(|(phase, id)| *phase > self.phase || self.seen.contains(id))),
+                .is_some_and(|rows| rows.iter().all(|(phase, id)| *phase > self.phase || self.seen.contains_key(id))),
+            // A member's ID also keeps the other members with its name.
             Presence::Kept => {
-                object.kept.as_chunks().0.iter().all(|id| self.seen.contains(&FindingId::from_bytes(*id)))
+                object.kept.as_chunks().0.iter().all(|id| self.seen.get(&FindingId::from_bytes(*id)) == Some(&false))
             }
         };
         let rule = self.filter.rule.as_ref();
@@ -219,7 +224,7 @@ impl<'a> Pass<'a> {
         self.lost.iter().for_each(|(_, object, _)| self.summary.skipped.add(object));
         if !self.filter.gone {
             let omitted: HashSet<_> =
-                self.gone.values().flatten().map(|(_, id)| id).filter(|id| !self.seen.contains(*id)).collect();
+                self.gone.values().flatten().map(|(_, id)| id).filter(|id| !self.seen.contains_key(*id)).collect();
             self.summary.gone = omitted.len() as u64;
         }
         ReadSummary { stopped_early, ..self.summary }
@@ -277,6 +282,11 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
+    /// Returns whether another row represents this finding. A touch is never the last thing that ended a finding.
+    fn is_duplicate(&self, row: Row) -> bool {
+        self.seen.contains_key(&row.id) || (row.is_touched && self.ended.get(&row.id) == Some(&self.phase))
+    }
+
     /// Returns the rows of an object that are due now, and remembers the gone ones that are not. The rows of a skipped
     /// object have no finding.
     fn select(
@@ -287,16 +297,19 @@ impl<'a> Pass<'a> {
     ) -> Batch {
         let (mut findings, mut gone) = (Vec::new(), Vec::new());
         // Members of one archive that have the same name and content share an ID, and are all kept.
-        let mut files: HashMap<FindingId, u32> = HashMap::new();
+        let mut files: HashMap<FindingId, Row> = HashMap::new();
         for (row, finding) in rows {
             if row.phase > self.phase {
                 gone.extend(row.matches.then_some((row.phase, row.id)));
-            } else if !self.seen.contains(&row.id) && *files.entry(row.id).or_insert(row.file) == row.file {
+                if self.filter.gone && !row.is_touched {
+                    self.ended.entry(row.id).and_modify(|phase| *phase = row.phase.min(*phase)).or_insert(row.phase);
+                }
+            } else if !self.is_duplicate(row) && files.entry(row.id).or_insert(row).file == row.file {
                 self.summary.undated += u64::from(row.is_undated);
                 findings.extend(finding.filter(|_| row.matches));
             }
         }
-        self.seen.extend(files.into_keys());
+        self.seen.extend(files.into_values().map(|row| (row.id, row.is_member)));
         let awaits_gone = self.phase == Presence::Current && !object.gone.is_empty();
         if awaits_gone {
             self.gone.insert(key.clone(), gone);

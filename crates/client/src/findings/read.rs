@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt, ops::ControlFlow, sync::Arc};
 
 use findings::{Finding, FindingId, HostPatterns, Matcher, Presence};
 use protocol::v1;
-use types::{Digest, Name, Timestamp};
+use types::{Digest, Name, Timestamp, lifecycle::EndReason};
 
 use super::{Glob, Interest, ObjectReader, Outlines, Pass, SkippedObjects};
 use crate::{Error, Result};
@@ -41,6 +41,8 @@ pub(super) struct Row {
     pub(super) file: u32,
     /// The first phase of a pass that may yield the finding.
     pub(super) phase: Presence,
+    pub(super) is_touched: bool,
+    pub(super) is_member: bool,
     /// Whether [`Filter::since`] omits the finding because it has no timestamp.
     pub(super) is_undated: bool,
     pub(super) matches: bool,
@@ -80,7 +82,8 @@ impl Filter {
         finding.gone_reason = object.gone_reason(finding.file);
         let phase = presence_of(finding.file, &object.gone, &object.carried);
         let (id, is_undated) = (finding.id(), self.since.is_some() && finding.first_found.is_none());
-        Row { id, file: finding.file, phase, is_undated, matches: self.matches(finding, id) }
+        let (is_touched, is_member) = (finding.gone_reason == Some(EndReason::Touched), finding.member.is_some());
+        Row { id, file: finding.file, phase, is_touched, is_member, is_undated, matches: self.matches(finding, id) }
     }
 
     /// Returns whether a finding with the ID `id` meets the conditions that apply after decoding.

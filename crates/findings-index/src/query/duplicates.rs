@@ -5,6 +5,7 @@
 //! the same ID have the same file hash, so they are in the same partition.
 
 use findings::{FindingId, Presence};
+use types::lifecycle::EndReason;
 
 use crate::{
     Filter, HashMap, Result, Snapshot, Triage,
@@ -17,6 +18,8 @@ use crate::{
 pub(super) struct Rank {
     presence: Presence,
     is_unlisted: bool,
+    /// A touched file has a later row, which shows what became of it.
+    is_touched: bool,
     segment: u32,
     file: u32,
 }
@@ -24,7 +27,9 @@ pub(super) struct Rank {
 impl Rank {
     #[inline]
     pub(super) fn new(source: &Source, file: u32) -> Self {
-        Self { presence: source.presence(file), is_unlisted: source.is_unlisted, segment: source.segment, file }
+        let presence = source.presence(file);
+        let is_touched = presence.is_gone() && source.object.gone_reason(file) == Some(EndReason::Touched);
+        Self { presence, is_unlisted: source.is_unlisted, is_touched, segment: source.segment, file }
     }
 
     /// Returns whether the row is always shown, because its file exists and the leader lists its object.

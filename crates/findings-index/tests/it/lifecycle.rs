@@ -7,7 +7,7 @@ use client::{
 };
 use findings::{
     Finding, FindingId,
-    Presence::{Carried, Current, Gone},
+    Presence::{self, Carried, Current, Gone, Kept},
 };
 use findings_index::{Filter, Triage};
 use store::Store;
@@ -87,34 +87,66 @@ fn only_inexact_triage_shows_on_other_members_with_the_same_name() {
     }
 }
 
-#[tokio::test]
-async fn file_that_was_touched_and_then_deleted_is_read_as_deleted() {
-    use EndReason::{Deleted, Excluded, Replaced, Touched};
-
+/// Returns the file, presence and reason of each finding in a pass, and whether its batch is the last of its object.
+async fn read(mut objects: Vec<Object>) -> Vec<(u32, Presence, Option<EndReason>, bool)> {
     let storage = tempdir().unwrap();
     let store = Store::open(&format!("file://{}", storage.path().display())).unwrap();
-    let mut objects = [Object::with_files(0, 4), Object::new("rules", "files", 1, 1, vec![finding(0, "rule")])];
-    (objects[0].listed.gone, objects[0].listed.carried) = (vec![0, 1, 2], vec![0, 1]);
-    objects[0].listed.gone_reasons = vec![Touched.to_byte(), Replaced.to_byte(), Excluded.to_byte()];
-    (objects[1].listed.gone, objects[1].listed.gone_reasons) = (vec![0], vec![Deleted.to_byte()]);
     for object in &mut objects {
         store.url().clone_into(&mut object.listed.storage_url);
         store.put(&storage_key(&object.listed).unwrap(), findings::encode(&object.findings).unwrap()).await.unwrap();
     }
     let cluster = Cluster::new(Vec::new(), Tenant::default());
-    let filter = client::findings::Filter { gone: true, ..Default::default() };
-    let mut pass = Pass::over(objects.map(|object| object.listed).into(), String::new(), &filter).unwrap();
+    let filter = client::findings::Filter { gone: true, kept: true, ..Default::default() };
+    let mut pass =
+        Pass::over(objects.into_iter().map(|object| object.listed).collect(), String::new(), &filter).unwrap();
     let (mut reader, mut rows) = (ObjectReader::new(&cluster), Vec::new());
     while let Some(batch) = pass.next(&mut reader).await.unwrap() {
         for row in &batch.findings {
             rows.push((row.file, batch.presence, row.gone_reason, batch.is_last));
         }
     }
+    rows
+}
+
+#[tokio::test]
+async fn file_that_was_touched_and_then_deleted_is_read_as_deleted() {
+    use EndReason::{Deleted, Excluded, Replaced, Touched};
+
+    let mut objects = [Object::with_files(0, 4), Object::new("rules", "files", 1, 1, vec![finding(0, "rule")])];
+    (objects[0].listed.gone, objects[0].listed.carried) = (vec![0, 1, 2], vec![0, 1]);
+    objects[0].listed.gone_reasons = vec![Touched.to_byte(), Replaced.to_byte(), Excluded.to_byte()];
+    (objects[1].listed.gone, objects[1].listed.gone_reasons) = (vec![0], vec![Deleted.to_byte()]);
     let expected = [
         (3, Current, None, false),
         (2, Gone, Some(Excluded), false),
         (0, Gone, Some(Deleted), true),
         (1, Carried, Some(Replaced), true),
     ];
-    assert_eq!(rows, expected);
+    assert_eq!(read(objects.into()).await, expected);
+}
+
+#[tokio::test]
+async fn file_that_was_touched_and_then_replaced_shows_the_later_reason() {
+    let objects = [(0, EndReason::Touched), (1, EndReason::Replaced)].map(|(segment, reason)| {
+        let mut object = Object::new("rules", "files", segment, 1, vec![finding(0, "rule")]);
+        (object.listed.gone, object.listed.carried) = (vec![0], vec![0]);
+        object.listed.gone_reasons = vec![reason.to_byte()];
+        object
+    });
+    let root = tempdir().unwrap();
+    let index = open(root.path(), &objects);
+    objects.iter().for_each(|object| object.add_to(&index));
+    let entry = index.snapshot().find(objects[0].findings[0].id()).unwrap().unwrap();
+    assert_eq!(entry.gone_reason, Some(EndReason::Replaced));
+    assert_eq!(read(objects.into()).await, [(0, Carried, Some(EndReason::Replaced), true)]);
+}
+
+#[tokio::test]
+async fn kept_member_is_read_although_another_with_its_name_is_current() {
+    let member = |content: u8| Some(Member::new(vec!["scan.bin".to_owned()], 1, Digest::of(&[content])));
+    let rows = [1, 2].map(|content| Finding { member: member(content), ..finding(0, "rule") });
+    let current = Object::new("rules", "files", 1, 1, rows[..1].to_vec());
+    let mut kept = Object::new("rules", "files", 0, 1, rows.into());
+    kept.listed.kept = current.findings[0].id().as_bytes().to_vec();
+    assert_eq!(read(vec![current, kept]).await, [(0, Current, None, true), (0, Kept, None, true)]);
 }

@@ -1,7 +1,7 @@
 //! `--format`: prints findings as CSV, OCSF, ECS or SARIF.
 
 use anyhow::Result;
-use findings::{Finding, Presence, Suppressed};
+use findings::{Finding, FindingId, Presence, Suppressed};
 use formats::{Decision, Problem, Report, ReportFormat, ReportOptions};
 use serde_json::Value;
 
@@ -63,16 +63,17 @@ impl Export {
         print(&self.0.finding(finding, decision), out)
     }
 
-    /// Like [`Self::finding`], for a finding in a cluster.
-    pub fn finding_in(
+    /// Like [`Self::finding`], for a finding in a cluster. `id` is the ID of the event.
+    pub fn finding_as(
         &mut self,
+        id: FindingId,
         finding: &Finding,
         decision: Option<Decision<'_>>,
         suppression: Option<Suppressed<'_>>,
         presence: Presence,
         out: &mut Out,
     ) -> Result<()> {
-        print(&self.0.finding_in(finding, decision, suppression, presence), out)
+        print(&self.0.finding_as(id, finding, decision, suppression, presence), out)
     }
 
     /// Records that a file or the whole run lacks results. `kind` is a stable name, such as `timed_out`.

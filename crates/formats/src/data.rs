@@ -5,7 +5,10 @@ use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
 
 use findings::{Enrichment, Finding, Lifecycle, Match, Presence, Suppressed};
 use serde_json::{Map, Value, json};
-use types::{Member, lifecycle::EndReason};
+use types::{
+    Member,
+    lifecycle::{EndReason, Transition},
+};
 
 use crate::{
     RetrohuntSummary,
@@ -142,12 +145,13 @@ fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
 }
 
 fn lifecycle_fields(event: &Event<'_>, finding: &Finding, lifecycle: Lifecycle) -> Map<String, Value> {
-    // An alert's `id` is its own, and a report's is the finding's. Each gets the other one here.
+    // An alert's `id` is its own, and a report's is normally the finding's. Each gets the other one here.
     let is_alert = event.discovery.is_some() || event.change.is_some();
+    let is_repeat = lifecycle.transition != Transition::Opened && event.id.as_bytes() != finding.id().as_bytes();
     fields([
         ("item_id", lifecycle.item_id.to_string().into()),
         ("transition", lifecycle.transition.as_str().into()),
-        ("version_id", is_alert.then(|| finding.id().to_string()).into()),
+        ("version_id", (is_alert || is_repeat).then(|| finding.id().to_string()).into()),
         ("alert_id", (!is_alert).then(|| lifecycle.alert_id.to_string()).into()),
         ("latest_id", (!is_alert).then(|| lifecycle.latest_id.to_string()).into()),
     ])

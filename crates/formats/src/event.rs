@@ -107,9 +107,14 @@ impl<'a> Event<'a> {
         }
     }
 
-    pub(crate) fn of_finding(finding: &'a Finding, decision: Option<Decision<'a>>, options: ReportOptions) -> Self {
+    pub(crate) fn of_finding(
+        id: FindingId,
+        finding: &'a Finding,
+        decision: Option<Decision<'a>>,
+        options: ReportOptions,
+    ) -> Self {
         Self {
-            id: finding.id().into(),
+            id: id.into(),
             kind: "finding",
             at: finding.first_found.unwrap_or(options.now),
             tenant: &finding.tenant,

@@ -1,6 +1,6 @@
 //! Renders a stream of findings as the lines of a file.
 
-use findings::{Finding, Presence, Suppressed};
+use findings::{Finding, FindingId, Presence, Suppressed};
 use serde_json::Value;
 use types::Timestamp;
 
@@ -58,7 +58,19 @@ impl Report {
         suppression: Option<Suppressed<'_>>,
         presence: Presence,
     ) -> String {
-        let event = Event { suppression, presence, ..Event::of_finding(finding, decision, self.options) };
+        self.finding_as(finding.id(), finding, decision, suppression, presence)
+    }
+
+    /// Like [`Self::finding_in`], with `id` as the ID by which collectors deduplicate events. CSV ignores it.
+    pub fn finding_as(
+        &mut self,
+        id: FindingId,
+        finding: &Finding,
+        decision: Option<Decision<'_>>,
+        suppression: Option<Suppressed<'_>>,
+        presence: Presence,
+    ) -> String {
+        let event = Event { suppression, presence, ..Event::of_finding(id, finding, decision, self.options) };
         let header = self.header();
         let text = match self.format {
             ReportFormat::Csv => csv::row(&event, finding),

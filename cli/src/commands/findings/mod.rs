@@ -104,6 +104,10 @@ pub struct Args {
 }
 
 impl Args {
+    fn is_incremental(&self) -> bool {
+        self.follow || self.cursor.is_some()
+    }
+
     fn reader<'a>(&self, cluster: &'a Cluster) -> ObjectReader<'a> {
         if self.through_leader { ObjectReader::through_leader(cluster) } else { ObjectReader::new(cluster) }
     }
@@ -133,7 +137,7 @@ impl Args {
 pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     let format = Format::resolve(args.format, out)?;
-    let is_incremental = args.follow || args.cursor.is_some();
+    let is_incremental = args.is_incremental();
     if is_incremental && format == Format::Sarif {
         let text = "a SARIF log is one complete document; with --follow or --cursor, use json, csv, ocsf or ecs";
         return Err(UsageError(text.to_owned()).into());

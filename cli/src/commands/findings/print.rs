@@ -39,6 +39,7 @@ pub(super) struct Printer {
     filter: Filter,
     /// Whether the finding was named with `--id`.
     is_lookup: bool,
+    is_incremental: bool,
     all_matches: bool,
     remaining: u64,
     decisions: Arc<Triage>,
@@ -54,6 +55,7 @@ impl Printer {
             suppressed: 0,
             filter: args.filter.filter(),
             is_lookup: args.id.is_some(),
+            is_incremental: args.is_incremental(),
             all_matches: args.matches,
             remaining: args.limit.map_or(u64::MAX, NonZeroU64::get),
             decisions: Arc::default(),
@@ -117,7 +119,16 @@ impl Printer {
         let suppression = |row: &Finding| matcher.verdict(row).suppression;
         if let Some(export) = &mut self.export {
             return rows.iter().try_for_each(|row| {
-                export.finding_in(row, decision(row).map(triage::exported), suppression(row), standing.presence, out)
+                // Collectors would drop a reopening that had the ID of the first event.
+                let id = if self.is_incremental { decisions.chains().cursor_id(row.id()) } else { row.id() };
+                export.finding_as(
+                    id,
+                    row,
+                    decision(row).map(triage::exported),
+                    suppression(row),
+                    standing.presence,
+                    out,
+                )
             });
         }
         if out.is_json() {

@@ -53,3 +53,14 @@ fn carried_finding_is_exported_as_gone_under_its_own_id() {
     assert_eq!(ecs["event"]["id"], row["id"]);
     assert_eq!((row["gone"].as_str(), ecs["dragnet"]["gone"].as_bool()), ("true", Some(true)));
 }
+
+#[test]
+fn streamed_reopening_has_the_id_of_its_alert() {
+    let id = reopened().lifecycle_or_opened().alert_id;
+    let export = |format| new_report(format).finding_as(id, &reopened(), None, None, Presence::Current);
+    let (ecs, ocsf) = (parse(&export(ReportFormat::Ecs)), parse(&export(ReportFormat::Ocsf)));
+    assert_eq!(ecs["event"]["id"], id.to_string());
+    assert_eq!(ocsf["finding_info"]["uid"], id.to_string());
+    assert_eq!(ecs["dragnet"]["version_id"], finding().id().to_string());
+    assert_eq!(csv_rows(&export(ReportFormat::Csv))[0]["id"], finding().id().to_string());
+}

@@ -5,6 +5,7 @@ mod filter;
 mod follow;
 mod interest;
 mod lifecycle;
+mod listing;
 mod print;
 mod since;
 mod sort;
@@ -17,7 +18,7 @@ use std::{collections::BTreeSet, num::NonZeroU64, ops::ControlFlow, path::PathBu
 use anyhow::Result;
 use client::{
     Cluster,
-    findings::{Filter, Glob, ObjectReader, Pass, ReadSummary, RuleNames, incomplete, read_indexed},
+    findings::{Filter, Glob, ObjectReader, Pass, ReadSummary, RuleNames, incomplete, read_pass},
 };
 use findings::{Finding, FindingId, Presence};
 use findings_index::RuleIndex;
@@ -194,16 +195,19 @@ fn disabled_note(rules: &[Glob], hunts: &[v1::Hunt], policy: &FindingPolicy) -> 
 
 async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer, out: &mut Out) -> Result<ReadSummary> {
     printer.refresh(cluster).await?;
+    let filter = args.filter.for_reading(printer.policy());
+    let objects = Box::pin(listing::list(cluster, &filter, printer)).await?;
     let filter = Filter {
         outlines: dirs::outlines(args.no_cache || !args.filter.uses_outlines()),
         interest: Some(printer.interest()),
-        ..args.filter.for_reading(printer.policy())
+        ..filter
     };
+    let pass = Pass::over(objects, cluster.tenant().to_string(), &filter)?;
     let mut sorted = args.sort.map(|Order::Severity| BySeverity::new(args.limit));
     let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
     let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));
     let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
-    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows, presence| {
+    let result = read_pass(args.reader(cluster), pass, rule_names, |rows, presence| {
         if let Some(sorted) = &mut sorted {
             rows.iter().filter(|row| printer.is_selected(row, presence)).for_each(|row| sorted.add(row, presence));
             return Ok(ControlFlow::Continue(()));

@@ -8,6 +8,7 @@ use client::{
     decisions::ids_of,
     findings::{Interest, RuleStatus},
     policy::Policy,
+    triage::TriageChanges,
 };
 use findings::{Finding, Presence};
 use findings_index::{Filter, Triage};
@@ -67,10 +68,24 @@ impl Printer {
     /// Reads the changes to triage and to the policy since the last call.
     pub(super) async fn refresh(&mut self, cluster: &Cluster) -> client::Result<()> {
         let changes = cluster.triage_changes(&self.triage_cursor).await?;
-        self.triage_cursor.clone_from(&changes.cursor);
-        Arc::make_mut(&mut self.decisions).apply(changes);
+        self.apply(changes);
         self.policy = cluster.refresh_policy(&self.policy).await?;
         Ok(())
+    }
+
+    /// Applies the changes since [`Self::triage_cursor`].
+    pub(super) fn apply(&mut self, changes: TriageChanges) {
+        self.triage_cursor.clone_from(&changes.cursor);
+        Arc::make_mut(&mut self.decisions).apply(changes);
+    }
+
+    pub(super) fn triage_cursor(&self) -> &str {
+        &self.triage_cursor
+    }
+
+    /// Returns whether findings are selected by their state or assignee.
+    pub(super) fn selects_by_triage(&self) -> bool {
+        self.filter.inbox || !self.filter.states.is_empty() || !self.filter.assignees.is_empty()
     }
 
     pub(super) fn triage(&self) -> &Triage {

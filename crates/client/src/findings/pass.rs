@@ -73,11 +73,7 @@ impl<'a> Pass<'a> {
     where
         'a: 'b,
     {
-        Box::pin(async move {
-            let tenant = cluster.tenant().to_string();
-            let objects = list(cluster, request(tenant.clone(), filter)).await?;
-            Self::over(objects, tenant, filter)
-        })
+        Box::pin(async move { Self::over(list_objects(cluster, filter).await?, cluster.tenant().to_string(), filter) })
     }
 
     /// Starts a pass over objects that were listed for `tenant`, which is empty for all tenants.
@@ -325,6 +321,11 @@ pub(super) fn request(tenant: String, filter: &Filter) -> v1::ListFindingsReques
     let [ruleset, corpus] =
         [&filter.ruleset, &filter.corpus].map(|name| name.as_ref().map(ToString::to_string).unwrap_or_default());
     v1::ListFindingsRequest { tenant, ruleset, corpus, kept: filter.kept, ..Default::default() }
+}
+
+/// Lists the objects of the client's tenant for [`Pass::over`].
+pub fn list_objects<'a>(cluster: &'a Cluster, filter: &Filter) -> BoxFuture<'a, Result<Vec<v1::FindingsObject>>> {
+    Box::pin(list(cluster, request(cluster.tenant().to_string(), filter)))
 }
 
 /// Reads a whole listing, so that a slow consumer does not depend on one leader staying up.

@@ -133,12 +133,22 @@ pub async fn read<E: From<Error>>(
 ///
 /// The callback's second argument applies to all findings of the call.
 pub async fn read_indexed<E: From<Error>>(
-    mut reader: ObjectReader<'_>,
+    reader: ObjectReader<'_>,
     filter: &Filter,
+    index: Option<&mut dyn RuleNames>,
+    on_segment: impl FnMut(&[Finding], Presence) -> Result<ControlFlow<()>, E>,
+) -> Result<ReadSummary, E> {
+    let pass = Pass::start(reader.cluster(), filter).await?;
+    Box::pin(read_pass(reader, pass, index, on_segment)).await
+}
+
+/// Like [`read_indexed`], for a pass that the caller has started.
+pub async fn read_pass<E: From<Error>>(
+    mut reader: ObjectReader<'_>,
+    mut pass: Pass<'_>,
     mut index: Option<&mut dyn RuleNames>,
     mut on_segment: impl FnMut(&[Finding], Presence) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
-    let mut pass = Pass::start(reader.cluster(), filter).await?;
     let (mut rows, mut segment, mut presence) = (Vec::new(), (0, 0), Presence::Current);
     while let Some(batch) = pass.next_with(&mut reader, &mut index, |_| false).await? {
         if (batch.segment, batch.presence) != (segment, presence)

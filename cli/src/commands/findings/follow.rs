@@ -31,7 +31,7 @@ pub(super) struct IncrementalPrinter<'a> {
     cluster: &'a Cluster,
     reader: ObjectReader<'a>,
     cursor: Cursor,
-    last_pass: LastPass,
+    last_pass: Option<LastPass>,
     /// The cache for the first pass. Later passes mostly read new objects.
     outlines: Option<Arc<dyn Outlines>>,
     printer: &'a mut Printer,
@@ -52,8 +52,7 @@ impl<'a> IncrementalPrinter<'a> {
         };
         // A cursor file already records which objects need not be read again.
         let outlines = dirs::outlines(args.no_cache || args.cursor.is_some() || !args.filter.uses_outlines());
-        let (reader, last_pass) = (args.reader(cluster), LastPass::default());
-        Ok(Self { args, cluster, reader, cursor, last_pass, outlines, printer, out })
+        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, last_pass: None, outlines, printer, out })
     }
 
     /// Prints the findings that are not yet recorded as printed. With `--follow`, continues until `--limit` is reached
@@ -126,7 +125,10 @@ impl<'a> IncrementalPrinter<'a> {
             outlines: self.outlines.take(),
             ..self.args.filter.for_reading(self.printer.policy())
         };
-        let mut unseen = UnseenReader::start(&self.reader, &filter, &self.last_pass).await?;
+        let (chains, triage_cursor) = (self.printer.triage().chains(), self.printer.triage_cursor());
+        let last =
+            self.last_pass.get_or_insert_with(|| LastPass::with_chains(chains.clone(), triage_cursor.to_owned()));
+        let mut unseen = UnseenReader::start(&self.reader, &filter, last).await?;
         while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
             // With outdated triage, `--open` would skip a finding that has just reopened, and never print it.
             let chains = self.printer.triage().chains();
@@ -138,7 +140,7 @@ impl<'a> IncrementalPrinter<'a> {
                 return Ok(unseen.stop());
             }
         }
-        let summary = unseen.finish(&mut self.cursor, &mut self.last_pass);
+        let summary = unseen.finish(&mut self.cursor, self.last_pass.get_or_insert_default());
         self.cursor.sync()?;
         Ok(summary)
     }

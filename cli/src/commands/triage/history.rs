@@ -1,7 +1,7 @@
 //! `dragnet triage history`: prints the decisions and versions of a finding as one timeline.
 
 use anyhow::Result;
-use client::triage::TimelineEntry;
+use client::{Cluster, triage::TimelineEntry};
 use findings::FindingId;
 use serde_json::{Value, json};
 use types::lifecycle::Link;
@@ -12,6 +12,9 @@ use crate::{
     render::{Align, Table, utc},
     report::notify,
 };
+
+/// Maximum number of timelines that are read to avoid reading all triage.
+const MAX_TIMELINES: usize = 16;
 
 pub(super) async fn run(id: FindingId, with_versions: bool, ctx: &mut Context) -> Result<()> {
     let entries = ctx.cluster.timeline(id).await?;
@@ -33,6 +36,27 @@ pub(super) async fn run(id: FindingId, with_versions: bool, ctx: &mut Context) -
         }
     }
     ctx.out.line(table)
+}
+
+/// Returns whether a few requests show that each ID names the latest version of its item.
+pub(super) async fn are_latest(ids: &[FindingId], cluster: &Cluster) -> bool {
+    if ids.len() > MAX_TIMELINES {
+        return false;
+    }
+    for id in ids {
+        if !cluster.timeline(*id).await.is_ok_and(|entries| is_latest(u128::from(*id), &entries)) {
+            return false;
+        }
+    }
+    true
+}
+
+fn is_latest(id: u128, timeline: &[TimelineEntry]) -> bool {
+    let latest = timeline.iter().find_map(|entry| match entry {
+        TimelineEntry::Version(link) => Some(link),
+        TimelineEntry::Decision(_) => None,
+    });
+    latest.is_none_or(|link| link.finding == id || link.alert == Some(id))
 }
 
 fn version_cells(link: &Link) -> [String; COLUMNS.len() - 1] {
@@ -65,6 +89,15 @@ mod tests {
     use types::{Timestamp, lifecycle::Transition};
 
     use super::*;
+
+    #[test]
+    fn only_the_newest_version_and_its_alert_are_latest() {
+        let link =
+            |finding: u128| Link { finding, alert: Some(finding * 10), transition: Transition::Reopened, at: None };
+        let timeline = [2, 1].map(link).map(TimelineEntry::Version);
+        assert_eq!([1, 10, 2, 20].map(|id| is_latest(id, &timeline)), [false, false, true, true]);
+        assert!(is_latest(1, &[]));
+    }
 
     #[test]
     fn reopening_names_its_alert_and_is_in_json_only_on_request() {

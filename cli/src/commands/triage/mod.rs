@@ -196,6 +196,9 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
 
 /// Returns a message unless closing these findings is known to have closed their latest versions.
 async fn check_closed(ids: &[FindingId], cluster: &Cluster) -> Option<String> {
+    if Box::pin(history::are_latest(ids, cluster)).await {
+        return None;
+    }
     match cluster.triage_changes("").await {
         Ok(changes) => {
             let mut triage = Triage::default();

@@ -34,6 +34,11 @@ struct CachedChains {
 }
 
 impl LastPass {
+    /// Starts from chains that the caller has read up to `triage_cursor`, so that a pass fetches only their changes.
+    pub fn with_chains(chains: Chains, triage_cursor: String) -> Self {
+        Self { chains: Arc::new(Mutex::new(CachedChains { chains, triage_cursor })), ..Self::default() }
+    }
+
     /// Reads the changes to the chains. This must follow each listing, or a listed finding that has just reopened would
     /// count as printed.
     async fn refresh_chains(&self, cluster: &Cluster) -> Result<()> {

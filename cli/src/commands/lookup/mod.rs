@@ -204,7 +204,7 @@ fn describe_place(place: &FilePlace) -> String {
     let times = [("first seen", place.first_seen), ("modified", place.modified_at)];
     let times = times.map(|(label, time)| time.map_or(String::new(), |time| format!("  {label} {}", utc(time.0))));
     let deleted = place.deleted_at.map_or(String::new(), |time| format!(" by {}", utc(time.0)));
-    let gone = if place.gone { format!("  (deleted or changed{deleted})") } else { String::new() };
+    let gone = if place.gone { format!("  (excluded, deleted or changed{deleted})") } else { String::new() };
     one_line(&format!("{}  {path}  {}{host}{}{gone}", place.corpus, bytes(place.size), times.concat()))
 }
 
@@ -293,7 +293,7 @@ mod tests {
         let expected = [
             "ab  3 places, 2 copies, first seen 1970-01-01 00:00:01Z or earlier",
             "    mail  /in/a.zip!/b.tar!/c  5 B  host ws  first seen 1970-01-01 00:00:01Z  \
-             modified 1970-01-01 00:00:00Z  (deleted or changed by 1970-01-01 00:00:02Z)",
+             modified 1970-01-01 00:00:00Z  (excluded, deleted or changed by 1970-01-01 00:00:02Z)",
             "    and 2 more",
         ];
         assert_eq!(describe_result(&result, &report), expected);

@@ -184,6 +184,6 @@ fn describe(result: &IndicatorResult) -> Vec<String> {
 fn describe_place(place: &ReportPlace) -> String {
     let path = [std::slice::from_ref(&place.path), place.member.as_slice()].concat().join(MEMBER_SEPARATOR);
     let host = place.host.as_ref().map_or(String::new(), |host| format!("{host}  "));
-    let gone = if place.gone { ", deleted or changed" } else { "" };
+    let gone = if place.gone { ", excluded, deleted or changed" } else { "" };
     one_line(&format!("{host}{}  {path}  (by {}{gone})", place.corpus, place.matched.name()))
 }

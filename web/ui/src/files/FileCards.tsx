@@ -86,7 +86,7 @@ export function LocationsCard({ file, lookup }: Props & { lookup: HashLookup }) 
             <Text value={fullPath(place.path, place.member)} />
             <div className="row wrap muted small">
               {place.corpus}
-              {place.gone && <Badge>Deleted</Badge>}
+              {place.gone && <Badge>Gone</Badge>}
               {place.member.length > 0 && place.file_sha256 && (
                 <Link className="link" to={filePage(place.file_sha256, place)}>
                   Open the archive

@@ -58,7 +58,7 @@ function Properties({ place }: { place: Schemas["FilePlace"] }) {
   return (
     <>
       <Notice tone="warning">This file has not been hashed: it is too large, unreadable or not scanned yet.</Notice>
-      <Card title="Properties" actions={gone && <Badge>Deleted</Badge>}>
+      <Card title="Properties" actions={gone && <Badge>Gone</Badge>}>
         <Facts
           items={[
             host ? ["Host", <HostLink host={host} />] : null,

@@ -16,7 +16,7 @@ type Place = Schemas["FilePlace"];
 export const PLACE_TIMES = [
   { key: "first_seen", label: "File first seen", meaning: "When Dragnet first listed the file in this place" },
   { key: "modified_at", label: "File modified", meaning: "The modification time in the file system" },
-  { key: "deleted_at", label: "File deleted", meaning: "When Dragnet noticed that the file was deleted or changed" },
+  { key: "deleted_at", label: "Gone since", meaning: "When Dragnet found the file excluded, deleted or changed" },
 ] as const;
 
 export function PlaceTable({ label, places }: { label: string; places: Place[] }) {
@@ -76,7 +76,7 @@ export function PlaceLink({ place, withHost }: { place: Place; withHost?: boolea
       </Link>
       {member.length > 0 && <Badge>In an archive</Badge>}
       {!sha256 && <Badge tone="warning">Not hashed</Badge>}
-      {gone && <Badge>Deleted</Badge>}
+      {gone && <Badge>Gone</Badge>}
       {withHost && place.host && <HostLink host={place.host} />}
     </div>
   );

@@ -125,7 +125,7 @@ function Places({ result, onOpen }: { result: Result; onOpen: () => void }) {
         <div key={index} className="row">
           {place.host && <HostLink host={place.host} />}
           <PlaceLink place={place} />
-          {place.gone && <Badge>Deleted</Badge>}
+          {place.gone && <Badge>Gone</Badge>}
         </div>
       ))}
       <button type="button" className="link small" aria-haspopup="dialog" onClick={onOpen}>
@@ -170,7 +170,7 @@ function PlacesDialog({ result, onClose }: { result: Result; onClose: () => void
               <th>Matched</th>
               <th className="num">File first seen</th>
               <th className="num">File modified</th>
-              {hasDeleted && <th className="num">File deleted</th>}
+              {hasDeleted && <th className="num">Gone since</th>}
             </tr>
           </thead>
           <tbody>

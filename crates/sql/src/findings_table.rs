@@ -1,11 +1,11 @@
 //! The columns of the table `findings`, and their values.
 
 use client::{
-    decisions::{Decisions, ids_of},
+    decisions::{Decisions, ids_of, in_inbox},
     text::{file_name, severity},
     triage::Decision,
 };
-use findings::{Finding, FindingId, Lifecycle, Matcher, Presence, Verdict, ndjson};
+use findings::{Chains, Finding, FindingId, Lifecycle, Matcher, Presence, Verdict, ndjson};
 use protocol::v1;
 use rusqlite::types::Value;
 use serde_json::json;
@@ -18,6 +18,7 @@ pub(crate) struct Row<'a> {
     verdict: Verdict<'a>,
     decision: Option<&'a Decision>,
     lifecycle: Lifecycle,
+    chains: &'a Chains,
 }
 
 impl<'a> Row<'a> {
@@ -29,7 +30,15 @@ impl<'a> Row<'a> {
     ) -> Self {
         let (id, shared) = ids_of(finding);
         let (decision, lifecycle) = (decisions.get(id, shared), decisions.chains().lifecycle(id));
-        Self { finding, id, presence, verdict: matcher.verdict(finding), decision, lifecycle }
+        Self {
+            finding,
+            id,
+            presence,
+            verdict: matcher.verdict(finding),
+            decision,
+            lifecycle,
+            chains: decisions.chains(),
+        }
     }
 
     /// Returns a field of the decision, unless it is empty.
@@ -69,7 +78,7 @@ const fn integer(name: &'static str, get: fn(&Row<'_>) -> Option<u64>) -> Column
     Column { name, getter: Getter::Integer(get) }
 }
 
-pub(crate) static COLUMNS: [Column; 40] = [
+pub(crate) static COLUMNS: [Column; 41] = [
     text("tenant", |row| Some(row.finding.tenant.clone())),
     text("ruleset", |row| Some(row.finding.ruleset.clone())),
     integer("version", |row| Some(row.finding.version.into())),
@@ -113,6 +122,9 @@ pub(crate) static COLUMNS: [Column; 40] = [
     text("latest_id", |row| Some(row.lifecycle.latest_id.to_string())),
     text("transition", |row| Some(row.lifecycle.transition.as_str().to_owned())),
     text("gone_reason", |row| row.finding.gone_reason.map(|reason| reason.as_str().to_owned())),
+    integer("in_inbox", |row| {
+        Some(u64::from(row.verdict.suppression.is_none() && in_inbox(row.chains, row.id, row.presence, row.decision)))
+    }),
 ];
 
 pub(crate) fn schema() -> v1::Table {

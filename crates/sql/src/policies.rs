@@ -8,7 +8,7 @@ use findings::{Finding, Matcher};
 use crate::{Result, database::Reads};
 
 /// The columns of `findings` that depend on the tenant's policy.
-const COLUMNS: [&str; 4] = ["severity_level", "suppressed", "suppression_id", "suppression_reason"];
+const COLUMNS: [&str; 5] = ["severity_level", "suppressed", "suppression_id", "suppression_reason", "in_inbox"];
 
 /// The policies of the tenants whose findings a query has loaded so far.
 #[derive(Clone)]
@@ -98,7 +98,7 @@ mod tests {
             .unwrap();
         let mut select = database.prepare(&format!("select json_array({}) from findings", COLUMNS.join(","))).unwrap();
         let cells: Vec<String> = select.query_map([], |row| row.get(0)).unwrap().map(|cell| cell.unwrap()).collect();
-        let suppressed = format!(r#"[null,1,"{id}","vendor"]"#);
-        assert_eq!(cells, ["[null,0,null,null]", suppressed.as_str(), r#"["low",1,null,"noisy"]"#]);
+        let suppressed = format!(r#"[null,1,"{id}","vendor",0]"#);
+        assert_eq!(cells, ["[null,0,null,null,1]", suppressed.as_str(), r#"["low",1,null,"noisy",0]"#]);
     }
 }

@@ -7,7 +7,7 @@ use client::{Cluster, decisions::Decisions};
 use crate::{Result, database::Reads, findings_table::COLUMNS};
 
 /// The columns that depend on chains, which are fetched with the decisions.
-const CHAIN_COLUMNS: [&str; 4] = ["item_id", "alert_id", "latest_id", "transition"];
+const CHAIN_COLUMNS: [&str; 5] = ["item_id", "alert_id", "latest_id", "transition", "in_inbox"];
 
 /// The triage of the tenants whose findings a query has loaded so far.
 #[derive(Clone)]
@@ -36,5 +36,21 @@ impl Triage {
     /// Returns a tenant's decisions, if they have been fetched.
     pub(crate) fn get(&self, tenant: &str) -> Option<&Decisions> {
         self.by_tenant.get(tenant).map(|decisions| &**decisions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::{Database, tables};
+
+    #[test]
+    fn triage_is_needed_only_for_its_columns() {
+        let is_needed = |column: &str| {
+            let reads = Database::new(tables(Vec::new())).unwrap().reads(&format!("select {column} from findings"));
+            Triage::new(&reads.unwrap()).is_needed
+        };
+        assert!(["item_id", "alert_id", "latest_id", "transition", "in_inbox"].into_iter().all(is_needed));
+        assert!(!is_needed("gone_reason"));
     }
 }

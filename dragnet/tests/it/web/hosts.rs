@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::{Client, Web};
-use crate::cluster::{eventually, stderr, stdout};
+use crate::cluster::{eventually, stderr, stdout, write_atomically};
 
 const T: &str = "/tenants/default";
 const RULE: &str = r#"rule needle { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
@@ -71,6 +71,28 @@ fn hosts_show_in_every_interface_without_a_rescan() {
     web.login("viewer", Some("default")).get(&format!("{T}/hosts")).error(403);
     assert_eq!(web.admin().get("/tenants/blue/hosts/WS-A").ok()["status"], "unknown");
     host_of_kept_finding_outlives_its_corpus(&web, &analyst);
+}
+
+#[test]
+fn changed_file_is_one_item_for_its_host_and_in_sql() {
+    let web = start();
+    web.cluster.ok(&["corpus", "set", "fleet", "--host-pattern", "case/{host}"]);
+    let rules = web.cluster.write_dir("rules", &[("words.yar", RULE)]).join("words.yar");
+    web.cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    let query = "select transition, gone_reason, in_inbox, alert_id = item_id as has_first_alert \
+                 from findings where host = 'WS-A' order by size";
+    let columns = ["/transition", "/gone_reason", "/in_inbox", "/has_first_alert"];
+    let versions = || rows(&web.cluster.objects(&["sql", query]).into(), &columns);
+    eventually("the file matches", || versions() == json!([["opened", null, 1, 1]]));
+
+    write_atomically(web.cluster.dir.path().join("fleet/case/WS-A/file"), "a needle and hay");
+    let expected = json!([["opened", "replaced", 0, 1], ["continued", null, 1, 1]]);
+    eventually("the new version continues the item", || versions() == expected);
+    let counts = |host: &Value| json!([host["findings"]["open"], host["findings"]["total"]]);
+    assert_eq!(counts(&web.cluster.objects(&["host", "show", "WS-A"])[0]), json!([1, 1]));
+    let admin = web.admin();
+    eventually("both versions are indexed", || get(&admin, "/findings?host=WS-A&gone=true")["total"] == 2);
+    assert_eq!(counts(&get(&admin, "/hosts/WS-A")), json!([1, 1]));
 }
 
 fn host_of_kept_finding_outlives_its_corpus(web: &Web, analyst: &Client) {

@@ -132,7 +132,7 @@ mod tests {
         ];
         for (index, (tenant, id, decided)) in (106..).zip(decisions) {
             let (tenant, user) = (tenant.parse().unwrap(), "ada".to_owned());
-            let set = SetTriage { tenant, findings: vec![id], state: decided, note: String::new(), user };
+            let set = SetTriage { tenant, findings: vec![id], state: decided, note: None, user };
             commit(&mut state, index, Command::SetTriage(set));
         }
         let bytes = |ids: &[u128]| ids.iter().flat_map(|id| id.to_be_bytes()).collect::<Vec<_>>();

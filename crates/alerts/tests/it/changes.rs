@@ -22,7 +22,7 @@ async fn change_twice(cluster: &Cluster) {
 
 fn triage(cluster: &Cluster, id: &str, state: TriageState) {
     let (findings, user) = (vec![u128::from_str_radix(id, 16).unwrap()], "ada".to_owned());
-    let set = SetTriage { tenant: Tenant::default(), findings, state, note: String::new(), user };
+    let set = SetTriage { tenant: Tenant::default(), findings, state, note: None, user };
     cluster.member.apply(Command::UpdateTriage(set.into()));
 }
 

@@ -5,7 +5,7 @@ use testkit::{
     asynchronous::eventually,
     receiver::{Behaviour, Receiver},
 };
-use types::{AlertFormat, DestinationSpec};
+use types::{AlertFormat, DestinationSpec, lifecycle::Change};
 
 use crate::cluster::{Cluster, sorted};
 
@@ -22,15 +22,15 @@ async fn live_alert_overtakes_the_stalled_alert_of_its_earlier_version() {
     let (mut cluster, receiver) = start(Behaviour::HangOn("retroactive")).await;
     let old = cluster.scan(0, &["a"; 2], &[]).await;
     eventually("the retrohunt stalls", async || (receiver.attempts() > 0).then_some(())).await;
-    cluster.replace(1);
-    let live = cluster.scan(1, &["a"], &[]).await;
+    cluster.scan_next_version(1, Change::SameMatches, false).await;
+    let item = vec![old.ids[1].clone()];
     cluster.receipt("hook", [1, 2, 0, 0]).await;
-    assert_eq!(receiver.ids(), live.ids);
+    assert_eq!(receiver.ids(), item);
 
     receiver.set_default(Behaviour::Accept);
     cluster.restart().await;
     cluster.receipt("hook", [3, 0, 0, 0]).await;
-    assert_eq!(receiver.ids(), sorted(&[&old.ids, &live.ids]));
+    assert_eq!(receiver.ids(), sorted(&[&old.ids, &item]));
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ pub use lifecycle::{Chains, Lifecycle};
 pub use parquet_file::{Error, decode, decode_stored, encode};
 pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict, check_scope, covers_corpus};
 pub use rule_failure::RuleFailureRecord;
-pub use selection::{Selection, decode_rules};
+pub use selection::{Selection, decode_files, decode_rules};
 pub use severity::{
     severity, severity_level, severity_of_rule, severity_of_word, stated_severity_level, states_severity,
 };

@@ -1,6 +1,6 @@
-//! Decodes only the findings of selected rules.
+//! Decodes only the findings of selected rules or files.
 //!
-//! The first pass selects rows by reading the rule, version and segment columns. The second pass decodes the other
+//! The first pass selects rows by reading only the columns that identify them. The second pass decodes the other
 //! columns for only those rows. For a rule with few findings, this skips most of the decoding.
 
 use std::collections::{BTreeSet, HashMap};
@@ -51,6 +51,29 @@ pub fn decode_rules(
         // Twins have the same rule, so the selection has all of them or none.
         mark_twins(&mut findings, &[]);
         Ok(Selection { findings, rows: pass.rows, rules: pass.rules.into_keys().collect() })
+    })
+}
+
+/// Decodes the findings in the files with these ordinals, in row order. Fails in the same cases as [`decode_rules`].
+pub fn decode_files(bytes: Bytes, files: &BTreeSet<u32>) -> Result<Vec<Finding>, Error> {
+    parquet_file::read_verified(bytes, |bytes| {
+        let file = parquet_file::open(bytes.clone())?;
+        let columns = ProjectionMask::columns(file.parquet_schema(), ["file"]);
+        let mut filters = Vec::new();
+        for batch in parquet_file::batches(file.with_projection(columns))? {
+            let batch = batch?;
+            let ordinals = batch.column_by_name("file").and_then(|it| it.as_any().downcast_ref::<UInt32Array>());
+            let ordinals = ordinals.ok_or(Error::Corrupt { reason: "a column is missing or has the wrong type" })?;
+            let filter: Vec<bool> = ordinals.values().iter().map(|ordinal| files.contains(ordinal)).collect();
+            filters.push(BooleanArray::from(filter));
+        }
+        let selection = RowSelection::from_filters(&filters);
+        if !selection.selects_any() {
+            return Ok(Vec::new());
+        }
+        let mut findings = parquet_file::read_rows(parquet_file::open(bytes)?.with_row_selection(selection))?;
+        mark_twins(&mut findings, &[]);
+        Ok(findings)
     })
 }
 

@@ -1,6 +1,6 @@
 //! Tests the IDs of archive members that have the same name.
 
-use findings::{Finding, decode, decode_rules, decode_stored, encode, mark_twins};
+use findings::{Finding, decode, decode_files, decode_rules, decode_stored, encode, mark_twins};
 use types::{Digest, Member};
 
 use crate::sample::finding;
@@ -26,6 +26,13 @@ fn first_member_keeps_the_shared_id_in_every_decoder() {
     assert_eq!(decode(encode(&expected).unwrap()).unwrap(), expected);
     assert_ne!(expected[2].id(), stored[2].id());
     assert_eq!(expected[2].shared_id(), stored[2].id());
+}
+
+#[test]
+fn selected_files_are_decoded_with_their_marks() {
+    let file = encode(&[finding(0, "a", "r1"), attachment("x"), attachment("yy"), finding(2, "a", "r1")]).unwrap();
+    assert_eq!(decode_files(file.clone(), &[1, 9].into()).unwrap(), [attachment("x"), marked("a", "yy")]);
+    assert!(decode_files(file, &[9].into()).unwrap().is_empty());
 }
 
 #[test]

@@ -6,7 +6,6 @@ use std::{
 };
 
 use findings::Finding;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::v1::{self, scan_client::ScanClient};
 use types::{
     Digest,
@@ -16,28 +15,25 @@ use types::{
 use super::{
     Error,
     draft::{Answers, History, Questions, Version},
+    reader::EntryReader,
 };
-use crate::job::{InputError, Runner, ScanJob, Target};
+use crate::job::{Runner, ScanJob, Target};
 
 /// Timeout for `FindEarlier`, which the leader serves from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of IDs, of hashes and of rules in one request.
 const MAX_PER_REQUEST: usize = 50_000;
-/// Number of findings objects that are read concurrently. Each is held in memory.
-const CONCURRENT_READS: usize = 8;
-
-/// The findings of some entries, by segment and file.
-type RowsByEntry = BTreeMap<(u32, u32), Vec<Finding>>;
 
 impl Runner {
     /// Loads the earlier versions of the files in `keys`, and the recorded namespaces of the rules in `rows`. Omits
-    /// the versions that are not scanned yet, or whose findings are lost.
+    /// the versions that are not scanned yet, or whose findings are lost or exceed the memory limit.
     pub(super) async fn load_history(
         &self,
         job: &ScanJob,
         target: &Target,
         keys: &BTreeMap<u32, &[u8]>,
         rows: &[Finding],
+        reader: &EntryReader,
     ) -> Result<History, Error> {
         let rules: BTreeSet<_> = rows.iter().map(|row| &row.rule).collect();
         let rules = rules.into_iter().take(MAX_PER_REQUEST).cloned().collect();
@@ -46,7 +42,7 @@ impl Runner {
         let response = self.find_earlier(job, target, request).await?;
         let endings = response.endings.into_iter().map(Ending::try_from).collect::<Result<Vec<_>, _>>()?;
         let endings = endings_before(job, keys, endings);
-        let mut stored = self.read_entries(&endings, response.objects.into_iter().collect()).await?;
+        let mut stored = reader.read(self.inputs.store(), &endings, response.objects.into_iter().collect()).await?;
 
         let mut history = History::default();
         for (successor, ending) in endings {
@@ -60,41 +56,6 @@ impl Runner {
             history.namespaces.entry(rule).or_default().insert(namespace);
         }
         Ok(history)
-    }
-
-    /// Reads the findings of ended entries, with one request per segment. `objects` holds the segments' storage keys.
-    async fn read_entries(
-        &self,
-        endings: &[(u32, Ending)],
-        objects: BTreeMap<u32, String>,
-    ) -> Result<RowsByEntry, InputError> {
-        let mut wanted: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        for (_, ending) in endings {
-            wanted.entry(ending.segment.0).or_default().push(ending.file.0);
-        }
-        let mut reads = Vec::new();
-        for (segment, key) in objects {
-            reads.extend(wanted.remove(&segment).map(|files| self.read_entries_of(segment, key, files)));
-        }
-        let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
-        let mut entries = RowsByEntry::new();
-        while let Some(read) = reads.try_next().await? {
-            entries.extend(read);
-        }
-        Ok(entries)
-    }
-
-    /// Reads the findings of some `files` of one segment. An empty `key` means that the segment has none.
-    async fn read_entries_of(&self, segment: u32, key: String, files: Vec<u32>) -> Result<RowsByEntry, InputError> {
-        let rows = if key.is_empty() { Some(Vec::new()) } else { self.inputs.findings(&key).await? };
-        let Some(rows) = rows else { return Ok(RowsByEntry::new()) };
-        let mut entries: RowsByEntry = files.into_iter().map(|file| ((segment, file), Vec::new())).collect();
-        for row in rows {
-            if let Some(entry) = entries.get_mut(&(segment, row.file)) {
-                entry.push(row);
-            }
-        }
-        Ok(entries)
     }
 
     /// Looks up IDs in the tenant's triage, and hashes in its suppressions. Sends no request if there are neither.

@@ -10,6 +10,7 @@ mod draft;
 mod earlier;
 mod ids;
 mod pair;
+mod reader;
 mod report;
 
 use std::{
@@ -31,11 +32,14 @@ use super::{
 };
 use crate::pool::TargetRules;
 use draft::{Draft, Scan};
+use reader::EntryReader;
 
 /// Maximum number of steps in the comparisons of one job. Further findings start new items.
 const MAX_STEPS: usize = 40_000;
 /// Maximum number of returned findings in one job. At 18 bytes each, they fit in a command of 24 MiB beside the steps.
 const MAX_RETURNED: usize = 1_000_000;
+/// Maximum size of the earlier findings that one job keeps. Further files have no predecessor.
+const MAX_EARLIER_BYTES: usize = 512 << 20;
 
 /// A failure to compare findings.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +71,7 @@ pub(super) struct ComparedSegment {
     manifest: Arc<Manifest>,
     hashes: Hashes,
     budget: Mutex<Budget>,
+    reader: EntryReader,
 }
 
 /// The room that is left in the job's result.
@@ -78,7 +83,8 @@ struct Budget {
 impl ComparedSegment {
     pub(super) fn new(scanned: &ScannedSegment) -> Self {
         let budget = Mutex::new(Budget { steps: MAX_STEPS, returned: MAX_RETURNED });
-        Self { manifest: Arc::clone(&scanned.files.manifest), hashes: scanned.hashes.clone(), budget }
+        let reader = EntryReader::new(MAX_EARLIER_BYTES);
+        Self { manifest: Arc::clone(&scanned.files.manifest), hashes: scanned.hashes.clone(), budget, reader }
     }
 
     /// Returns the keys of the files to compare, by ordinal. `changed` holds the files with new findings.
@@ -134,7 +140,7 @@ impl Runner {
         if keys.is_empty() && (done.unchanged || rows.is_empty()) {
             return Ok(());
         }
-        let history = self.load_history(job, target, &keys, rows).await?;
+        let history = self.load_history(job, target, &keys, rows, &segment.reader).await?;
         let incomplete = done.excepted.iter().chain(&done.partly_scanned).map(|it| it.file).collect();
         let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete };
         let draft = Draft::new(scan, rows, new, history);

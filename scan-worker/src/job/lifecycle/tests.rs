@@ -230,3 +230,20 @@ fn member_keeps_its_id_when_another_with_its_name_starts_to_match() {
     assert_eq!(rows[1].id(), old[0].id());
     assert_ne!(rows[0].id(), old[0].id());
 }
+
+#[tokio::test]
+async fn entry_beyond_the_memory_limit_is_omitted_and_not_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store::Store::open(&format!("file://{}", dir.path().display())).unwrap();
+    let large = Finding { path: vec![b'x'; 10_000], ..row("a", "old") };
+    store.put("old", findings::encode(&[large]).unwrap()).await.unwrap();
+    let mut endings = Vec::new();
+    for segment in (0..40).map(SegmentOrdinal) {
+        let ending = |file| Ending { sequence: 0, key_hash: 0, segment, file, is_interrupted: false };
+        endings.extend([0, 1].map(|file| (file, ending(FileOrdinal(file)))));
+    }
+    let objects = (0..40).map(|segment| (segment, "old".to_owned())).collect();
+    let entries = EntryReader::new(35_000).read(&store, &endings, objects).await.unwrap();
+    let counts = |file: u32| Vec::from_iter(entries.iter().filter(|(at, _)| at.1 == file).map(|(_, rows)| rows.len()));
+    assert_eq!((counts(0), counts(1)), (vec![1; 3], vec![0; 40]));
+}

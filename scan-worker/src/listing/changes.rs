@@ -17,7 +17,7 @@ use types::{Digest, FileOrdinal, Lock as _, SegmentOrdinal, lifecycle::Ended};
 const MAX_REPORTED_BYTES: usize = 1 << 20;
 
 /// The position of a stored file.
-type Position = (SegmentOrdinal, FileOrdinal);
+pub(super) type Position = (SegmentOrdinal, FileOrdinal);
 
 /// The fate of a changed file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +118,11 @@ impl Changes {
             ended.push(ended::replaced(&entry.key, *segment, *old));
         }
         (!found.files.is_empty()).then_some(Replaced { positions: found, ended })
+    }
+
+    /// Returns the old versions of all files that the job has replaced.
+    pub(super) fn replaced(&self) -> HashSet<Position> {
+        self.unreported.locked().replaced.values().copied().collect()
     }
 
     /// Returns the decisions since the last call, together with `replacements`. Returns `None` if there are neither.

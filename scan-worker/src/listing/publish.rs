@@ -12,7 +12,7 @@ use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOr
 
 use super::{
     Error, Job, Lister,
-    changes::{Decision, Replaced},
+    changes::{Decision, Position, Replaced},
     known::Stored,
     packer::{NewSegment, SegmentPacker},
     segments,
@@ -184,8 +184,9 @@ impl Job<'_> {
         lost: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     ) -> Result<usize, Error> {
         ended.sort_unstable_by_key(|it| (it.segment, it.file));
+        let replaced = self.changes.replaced();
         for chunk in ended.chunks(GONE_FILES_PER_APPEND) {
-            self.send(ended_message(chunk)).await?;
+            self.send(ended_message(chunk, &replaced)).await?;
         }
         for chunk in lost.chunks(GONE_FILES_PER_APPEND / MAX_SEGMENT_FILES) {
             let gone = chunk.iter().map(|(segment, files)| segment_files(*segment, files.iter().copied())).collect();
@@ -198,12 +199,14 @@ impl Job<'_> {
     }
 }
 
-/// Builds the message that reports entries as gone. They must be sorted by position.
-fn ended_message(ended: &[Ended]) -> v1::AppendSegments {
+/// Builds the message that reports entries as gone. They must be sorted by position. The `replaced` ones
+/// already ended when their successors were appended.
+fn ended_message(ended: &[Ended], replaced: &HashSet<Position>) -> v1::AppendSegments {
+    let unsent = ended.iter().filter(|it| !replaced.contains(&(it.segment, it.file)));
     let segments = ended.chunk_by(|a, b| a.segment == b.segment);
     v1::AppendSegments {
         gone: segments.map(|files| segment_files(files[0].segment, files.iter().map(|it| it.file))).collect(),
-        ended: ended.iter().copied().map(Into::into).collect(),
+        ended: unsent.copied().map(Into::into).collect(),
         ..Default::default()
     }
 }

@@ -26,7 +26,7 @@ async fn entry_ends_in_the_message_that_appends_its_successor() {
     let both = [ended(0, b"changed", EndReason::Replaced), ended(1, b"deleted", EndReason::Deleted)];
     let state = fixture.leader.state();
     let sent: Vec<_> = state.appends.iter().map(|it| (it.is_tracked, it.segments.len(), it.ended.as_slice())).collect();
-    assert_eq!(sent, [(true, 1, &both[..0]), (true, 1, &both[..1]), (true, 0, &both[..])]);
+    assert_eq!(sent, [(true, 1, &both[..0]), (true, 1, &both[..1]), (true, 0, &both[1..])]);
 }
 
 #[tokio::test]

@@ -27,7 +27,10 @@ use protocol::{
 use types::{FileOrdinal, Lock as _, lifecycle::Comparison};
 
 use super::{
-    InputError, Runner, ScanJob, Target, merge::Merged, prepare::PreparedTarget, scan::ScannedSegment,
+    InputError, Runner, ScanJob, Target,
+    merge::{Merged, is_reusable},
+    prepare::PreparedTarget,
+    scan::ScannedSegment,
     verdict::transient_failure,
 };
 use crate::pool::TargetRules;
@@ -103,22 +106,26 @@ impl ComparedSegment {
 /// One ruleset's rules, and its findings in the segment before the scan.
 pub(super) struct Baseline {
     rules: TargetRules,
-    /// The file and the ID of each finding. A merged segment can have one ID in several entries.
+    /// The file and the ID of each finding that is not reused. A merged segment can have one ID in several entries.
     prior: HashSet<(u32, FindingId)>,
 }
 
 impl Baseline {
     /// Returns `None` if the leader accepts no comparison.
     pub(super) fn new(prepared: &PreparedTarget) -> Option<Self> {
+        let is_rescanned = |row: &&Finding| !is_reusable(&prepared.target, &prepared.parts.delta, row.unit, row.file);
         prepared.target.lifecycle.compares.then(|| Self {
             rules: prepared.parts.clone(),
-            prior: prepared.prior.rows.iter().map(|row| (row.file, row.id())).collect(),
+            prior: prepared.prior.rows.iter().filter(is_rescanned).map(|row| (row.file, row.id())).collect(),
         })
     }
 
     /// Returns the positions of the `rows` that the scan added.
-    fn new_rows(&self, rows: &[Finding]) -> BTreeSet<usize> {
-        let is_new = |row: &Finding| self.prior.is_empty() || !self.prior.contains(&(row.file, row.id()));
+    fn new_rows(&self, target: &Target, rows: &[Finding]) -> BTreeSet<usize> {
+        let is_new = |row: &Finding| {
+            !is_reusable(target, &self.rules.delta, row.unit, row.file)
+                && (self.prior.is_empty() || !self.prior.contains(&(row.file, row.id())))
+        };
         (0..rows.len()).filter(|at| is_new(&rows[*at])).collect()
     }
 }
@@ -134,7 +141,7 @@ impl Runner {
         merged: &mut Merged,
     ) -> Result<(), Error> {
         let Merged { rows, done, rule_failures: _ } = merged;
-        let new = if done.unchanged { BTreeSet::new() } else { baseline.new_rows(rows) };
+        let new = if done.unchanged { BTreeSet::new() } else { baseline.new_rows(target, rows) };
         let changed = new.iter().map(|at| rows[*at].file).collect();
         let keys = segment.keys(job, target, &changed);
         if keys.is_empty() && (done.unchanged || rows.is_empty()) {

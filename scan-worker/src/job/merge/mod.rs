@@ -22,7 +22,8 @@ use crate::{
 };
 use incomplete::Incomplete;
 pub(super) use moves::{inherit, rebased, separate_ids, set_id_namespace};
-use prior::{Rescan, is_reusable};
+use prior::Rescan;
+pub(super) use prior::is_reusable;
 
 /// Context shared by all findings of a segment.
 pub struct SegmentContext<'a> {

@@ -112,6 +112,6 @@ impl TargetRules {
 }
 
 /// Returns whether the previous version's result for this unit and file can be reused.
-pub(super) fn is_reusable(target: &Target, delta: &AnalyzedRules, unit: Digest, file: u32) -> bool {
+pub(in crate::job) fn is_reusable(target: &Target, delta: &AnalyzedRules, unit: Digest, file: u32) -> bool {
     delta.reused_units.binary_search(&unit).is_ok() && !target.excepted.contains(&FileOrdinal(file))
 }

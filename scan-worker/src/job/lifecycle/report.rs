@@ -28,7 +28,7 @@ impl Draft<'_> {
         let mut comparison = Comparison { rules: self.unrecorded_rules(), ..Comparison::default() };
         let mut unchanged = BTreeSet::new();
         for (id, copies) in self.rows_to_report() {
-            match copies.iter().find_map(|at| self.step(*at, id)) {
+            match copies.iter().find_map(|at| self.step(*at, id, answers)) {
                 Some(step) if step.change == Change::SameContent && !step.has_returned => {
                     copies.iter().for_each(|at| self.rows[*at].first_found = step.earlier_found);
                     unchanged.insert(id);
@@ -73,17 +73,20 @@ impl Draft<'_> {
     }
 
     /// Returns the step from a finding's predecessor, which is its newest remaining partner.
-    fn step(&self, at: usize, id: u128) -> Option<Step> {
+    fn step(&self, at: usize, id: u128, answers: &Answers) -> Option<Step> {
         let partner = self.partners[at].iter().find(|it| !it.is_dissolved)?;
         let old = partner.finding(&self.history);
         let earlier = u128::from(old.id());
         let has_lost_id = partner.change == Change::SameContent && earlier != id;
+        // The scan that first took this step may itself have interrupted the ending, because of another rule.
+        let may_repeat =
+            earlier != id && answers.known.contains(&id) && !self.scan.may_have_returned(self.rows[at].file);
         Some(Step {
             id,
             earlier,
             earlier_found: old.first_found,
             change: if has_lost_id { Change::Other } else { partner.change },
-            has_returned: self.history.versions[partner.version].ending.is_interrupted,
+            has_returned: !may_repeat && self.history.versions[partner.version].ending.is_interrupted,
         })
     }
 

@@ -149,6 +149,17 @@ fn equal_content_after_an_interruption_has_returned() {
 }
 
 #[test]
+fn known_finding_of_a_restored_rule_has_not_returned() {
+    for is_fresh in [false, true] {
+        let mut case = Case::after(vec![vec![row("a", "old")]]);
+        case.history.versions[0].ending.is_interrupted = true;
+        case.target.lifecycle.is_fresh = is_fresh;
+        case.answers.known.insert(id("a", "new"));
+        assert_eq!(case.compare(&mut [row("a", "new")]).steps, step_from("old", Change::SameMatches, is_fresh));
+    }
+}
+
+#[test]
 fn only_a_complete_scan_rules_a_finding_out() {
     for (content, fate) in [("new", Fate::Touched), ("old", Fate::Interrupted)] {
         let case = || Case::after(vec![vec![row("former", content)]]);

@@ -51,6 +51,11 @@ impl Chains {
 
     fn apply_step(&mut self, step: &Step, handover: &mut Handover<'_>, now: Timestamp) -> Option<Due> {
         let chain = self.chain_of(step).cloned().unwrap_or_else(|| first_version(step));
+        if is_repeated(step, &chain, handover.triage()) {
+            let (alert, item, earlier_found) = (chain.alert(), chain.item(), step.earlier_found);
+            let (transition, notify) = (Transition::Continued, Notify::IfUndelivered);
+            return Some(Due { finding: step.id, alert, item, transition, notify, earlier_found });
+        }
         let (id, head, triage) = (step.id, chain.head(), handover.triage());
         // Pruning a closed item removes its chain and leaves a reset, but receivers still know its alert ID.
         let was_pruned = step.has_returned
@@ -74,6 +79,17 @@ impl Chains {
         }
         Some(Due { finding: id, alert, item, transition, notify, earlier_found: step.earlier_found })
     }
+}
+
+/// Returns whether the chain already has this step, as it does after a rule is removed and restored.
+///
+/// A false positive can return without becoming the head, so a step from one may be a new change of the file.
+fn is_repeated(step: &Step, chain: &Chain, triage: &Triage) -> bool {
+    !step.has_returned
+        && step.id == chain.head()
+        && step.id != step.earlier
+        && chain.links.iter().any(|link| link.finding == step.earlier)
+        && triage.get(step.earlier).is_none_or(|it| it.state != TriageState::FalsePositive)
 }
 
 /// Returns the chain of an earlier finding that has none stored.

@@ -157,6 +157,17 @@ fn open_work_follows_the_chain_and_its_first_id_closes_it() {
 }
 
 #[test]
+fn repeated_step_reopens_only_after_a_false_positive() {
+    let mut scenario = start();
+    replace(&mut scenario, 1, 2, Other);
+    set(&mut scenario, &[2], Some(Resolved));
+    assert_eq!(replace(&mut scenario, 1, 2, Other), (2, Transition::Continued, Notify::IfUndelivered));
+    assert_eq!(states(&scenario, [2]), [Resolved]);
+    set(&mut scenario, &[1], Some(FalsePositive));
+    assert_eq!(replace(&mut scenario, 1, 2, Other).1, Transition::Reopened);
+}
+
+#[test]
 fn false_positive_never_covers_other_content() {
     let mut scenario = start();
     set(&mut scenario, &[1], Some(FalsePositive));

@@ -84,6 +84,7 @@ impl From<Step> for v1::LifecycleStep {
         Self {
             id: id_bytes(step.id),
             earlier: id_bytes(step.earlier),
+            earlier_shared: step.earlier_shared.map(id_bytes),
             earlier_found: step.earlier_found.map(|time| time.0),
             change: v1::LifecycleChange::from(step.change).into(),
             has_returned: step.has_returned,
@@ -98,6 +99,7 @@ impl TryFrom<v1::LifecycleStep> for Step {
         Ok(Self {
             id: parse_id("id", &step.id)?,
             earlier: parse_id("earlier", &step.earlier)?,
+            earlier_shared: step.earlier_shared.map(|id| parse_id("earlier_shared", &id)).transpose()?,
             earlier_found: step.earlier_found.map(Timestamp),
             change: change(step.change)?,
             has_returned: step.has_returned,
@@ -185,7 +187,14 @@ mod tests {
     fn comparison_round_trips_and_rejects_partial_ids() {
         let earlier_found = Some(Timestamp(3));
         let comparison = Comparison {
-            steps: vec![Step { id: 1, earlier: 2, earlier_found, change: Change::SameMatches, has_returned: true }],
+            steps: vec![Step {
+                id: 1,
+                earlier: 2,
+                earlier_shared: Some(7),
+                earlier_found,
+                change: Change::SameMatches,
+                has_returned: true,
+            }],
             returned: vec![4, u128::MAX],
             unchanged: vec![5],
             fates: vec![(6, Fate::Carried)],

@@ -317,7 +317,14 @@ mod tests {
         let (index, segment) = (101 + 2 * u64::from(segment), SegmentOrdinal(segment));
         let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
         commit(state, index, Command::GrantSegments { grants: vec![grant] });
-        let step = Step { id: earlier + 1, earlier, earlier_found: None, change: Change::Other, has_returned: false };
+        let step = Step {
+            id: earlier + 1,
+            earlier,
+            earlier_shared: None,
+            earlier_found: None,
+            change: Change::Other,
+            has_returned: false,
+        };
         let comparison = Some(Box::new(Comparison { steps: vec![step], ..Comparison::default() }));
         let outcome = AttemptResult::Done(ScanDone { matched: 1, findings: 1, comparison, ..ScanDone::default() });
         let lease = LeaseId { index, slot: 0 };

@@ -57,7 +57,14 @@ async fn scan_is_compared_with_the_older_versions_that_it_can_read() {
     let (old, new) = (fixture.rows(1, 1, first).await.remove(0), fixture.rows_of(1, 1, second, 4).await.remove(0));
     let (id, earlier, earlier_found) = (new.id().into(), old.id().into(), old.first_found);
     let expected = Comparison {
-        steps: vec![Step { id, earlier, earlier_found, change: Change::SameMatches, has_returned: false }],
+        steps: vec![Step {
+            id,
+            earlier,
+            earlier_shared: None,
+            earlier_found,
+            change: Change::SameMatches,
+            has_returned: false,
+        }],
         fates: vec![(1, Fate::Empty), (0, Fate::Carried)],
         rules: vec![("r".to_owned(), "n".to_owned())],
         ..Comparison::default()

@@ -211,7 +211,14 @@ impl Cluster {
         let is_same = change == Change::SameContent;
         let edit = |row: Finding| if is_same { Finding { segment, ..old.clone() } } else { row };
         let id = u128::from(edit(finding(1, segment, 0, "a")).id());
-        let step = Step { id, earlier: old.id().into(), earlier_found: old.first_found, change, has_returned };
+        let step = Step {
+            id,
+            earlier: old.id().into(),
+            earlier_shared: None,
+            earlier_found: old.first_found,
+            change,
+            has_returned,
+        };
         let comparison = match is_same && !has_returned {
             true => Comparison { unchanged: vec![1], fates: self.fates(), ..Comparison::default() },
             false => Comparison { steps: vec![step], fates: self.fates(), ..Comparison::default() },

@@ -16,16 +16,22 @@ pub(crate) fn steps_of(done: &ScanDone) -> Vec<Step> {
         return Vec::new();
     };
     let change = Change::SameContent;
-    let returned =
-        comparison.returned.iter().map(|&id| Step { id, earlier: id, earlier_found: None, change, has_returned: true });
+    let returned = comparison.returned.iter().map(|&id| Step {
+        id,
+        earlier: id,
+        earlier_shared: None,
+        earlier_found: None,
+        change,
+        has_returned: true,
+    });
     let steps: BTreeMap<_, _> = returned.chain(comparison.steps.iter().copied()).map(|step| (step.id, step)).collect();
     steps.into_values().collect()
 }
 
 impl Chains {
-    /// Returns the findings whose triage a step reads or changes: the new one, and the head of its chain.
-    pub(crate) fn findings_of(&self, step: &Step) -> [u128; 2] {
-        [step.id, self.chain_of(step).map_or(step.earlier, Chain::head)]
+    /// Returns the findings whose triage a step reads or changes: the new one, its chain's head and the shared ID.
+    pub(crate) fn findings_of(&self, step: &Step) -> [u128; 3] {
+        [step.id, self.chain_of(step).map_or(step.earlier, Chain::head), step.earlier_shared.unwrap_or(step.id)]
     }
 
     /// Applies the steps of the findings in `object`, and returns their alerts in the same order.
@@ -40,6 +46,14 @@ impl Chains {
     ) -> Vec<Due> {
         let mut untriaged = Triage::new(now);
         let mut handover = Handover::new(triage.unwrap_or(&mut untriaged), object, now);
+        // This comes first, because another member's step may replace the shared decision.
+        for step in steps {
+            if let Some(shared) = step.earlier_shared
+                && self.chain_of(step).is_none_or(|chain| chain.head() == step.earlier)
+            {
+                handover.copy_shared(shared, step.earlier);
+            }
+        }
         let due = steps.iter().filter_map(|step| self.apply_step(step, &mut handover, now)).collect();
         handover.finish();
         due

@@ -14,6 +14,8 @@ const SYSTEM_USER: &str = "dragnet";
 enum Cause {
     /// Continues or reopens the decision with this revision.
     Follows(u64),
+    /// Copies the decision with this revision to a member with the same name.
+    Copies(u64),
     /// Resets a finding whose decision has moved.
     Superseded,
     /// Reopens a finding in a full table.
@@ -37,6 +39,15 @@ impl<'a> Handover<'a> {
 
     pub(crate) fn triage(&self) -> &Triage {
         self.triage
+    }
+
+    /// Stores under `id` the inexact decision that it shows from its `shared` ID, unless the table is full.
+    pub(crate) fn copy_shared(&mut self, shared: u128, id: u128) {
+        let shown = self.triage.entry(shared).filter(|(_, it)| !it.is_exact && !it.is_reset());
+        let Some((revision, decision)) = shown.map(|(revision, it)| (revision, it.clone())) else { return };
+        if self.triage.get(id).is_none() && self.make_room(id, &decision) {
+            self.store(id, Cause::Copies(revision), decision);
+        }
     }
 
     /// Gives `id` the open work and the history of `head`, or reopens it if either is closed. The two may be equal.

@@ -32,6 +32,9 @@ pub enum Fate {
 pub struct Step {
     pub id: u128,
     pub earlier: u128,
+    /// The ID that the predecessor shared with same-name archive members, if it differs from `earlier`.
+    #[serde(default)]
+    pub earlier_shared: Option<u128>,
     /// The predecessor's first-found time.
     pub earlier_found: Option<Timestamp>,
     pub change: Change,

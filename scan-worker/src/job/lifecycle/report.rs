@@ -84,6 +84,7 @@ impl Draft<'_> {
         Some(Step {
             id,
             earlier,
+            earlier_shared: (old.base_namespace() != old.namespace_in_id()).then(|| old.shared_id().into()),
             earlier_found: old.first_found,
             change: if has_lost_id { Change::Other } else { partner.change },
             has_returned: !may_repeat && self.history.versions[partner.version].ending.is_interrupted,

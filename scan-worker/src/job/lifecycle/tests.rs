@@ -118,7 +118,14 @@ fn only(fate: Fate) -> Comparison {
 }
 
 fn step_from(content: &str, change: Change, has_returned: bool) -> Vec<Step> {
-    vec![Step { id: id("a", "new"), earlier: id("a", content), earlier_found: THEN, change, has_returned }]
+    vec![Step {
+        id: id("a", "new"),
+        earlier: id("a", content),
+        earlier_shared: None,
+        earlier_found: THEN,
+        change,
+        has_returned,
+    }]
 }
 
 #[test]
@@ -232,6 +239,15 @@ fn same_name_members_pair_by_content_or_by_elimination() {
     };
     assert_eq!(partners(&["y", "z", "y"]), [Some(1), Some(0), Some(1)]);
     assert_eq!(partners(&["y", "z", "w"]), [Some(1), None, None]);
+}
+
+#[test]
+fn step_of_a_marked_member_names_the_shared_id() {
+    let old = members("old", &["x", "y"]);
+    let [first, second] = [0, 1].map(|at: usize| u128::from(old[at].id()));
+    let steps = Case::after(vec![old]).compare(&mut members("new", &["x", "y"])).steps;
+    let shared: BTreeMap<_, _> = steps.iter().map(|step| (step.earlier, step.earlier_shared)).collect();
+    assert_eq!(shared, BTreeMap::from([(first, None), (second, Some(first))]));
 }
 
 #[test]

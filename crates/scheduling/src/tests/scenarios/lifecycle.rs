@@ -60,7 +60,7 @@ fn scan(scenario: &mut Scenario, comparison: Comparison) -> Vec<Due> {
 }
 
 fn step(earlier: u128, id: u128, change: Change) -> Step {
-    Step { id, earlier, earlier_found: Some(Timestamp(5)), change, has_returned: false }
+    Step { id, earlier, earlier_shared: None, earlier_found: Some(Timestamp(5)), change, has_returned: false }
 }
 
 fn replace(scenario: &mut Scenario, earlier: u128, id: u128, change: Change) -> (u128, Transition, Notify) {
@@ -154,6 +154,26 @@ fn open_work_follows_the_chain_and_its_first_id_closes_it() {
     let changes = outbox.triage_entries().flat_map(|(_, entry)| &entry.changes);
     let events: Vec<_> = changes.map(|it| (it.findings.clone(), it.alerts.clone())).collect();
     assert_eq!(events, [(vec![1], vec![]), (vec![2], vec![(2, 1)])]);
+}
+
+#[test]
+fn same_name_members_both_follow_their_triage_from_before_the_upgrade() {
+    for (before, after, transition) in
+        [(Resolved, New, Transition::Reopened), (InProgress, InProgress, Transition::Continued)]
+    {
+        let (mut scenario, ..) = Scenario::with_segments(2);
+        set(&mut scenario, &[1], Some(before));
+        commit(&mut scenario, Command::EnableLifecycle);
+        (0..2).for_each(|_| scenario.scan_next(&found(1, 1, &[])));
+        scenario.accept(put_destination("hook", destination_spec(), true));
+        list(&mut scenario, &[]);
+        let steps = vec![step(1, 3, SameMatches), Step { earlier_shared: Some(1), ..step(2, 4, SameMatches) }];
+        let due = scan(&mut scenario, Comparison { steps, ..Comparison::default() });
+        assert_eq!([due[0].transition, due[1].transition], [transition; 2]);
+        assert_eq!(states(&scenario, [3, 4]), [after; 2]);
+        assert_eq!(triage(&scenario).get(4).unwrap().assignee, "bo");
+        assert!(!triage(&scenario).is_started(2));
+    }
 }
 
 #[test]

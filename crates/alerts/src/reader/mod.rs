@@ -26,7 +26,6 @@ use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item, root_path};
 pub(crate) use objects::ReadError;
 pub(crate) use plan::ReadPlan;
-use selection::Selection;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum total [`weight`] of the objects that one `Reader` reads concurrently, across all destinations: 64 small
@@ -103,7 +102,7 @@ impl Reader {
         }
         let (known, bytes) = try_join(try_join_all(previous), Box::pin(self.get(&key))).await?;
         let known: HashSet<_> = known.into_iter().chain(relisted).flatten().collect();
-        let selection = Arc::new(plan.replay_of(entry).unwrap_or(Selection::Result { known }));
+        let selection = Arc::new(plan.selection_of(entry, known));
         let (shared, filter) = (Arc::clone(entry), Arc::clone(&plan.filter));
         let (matcher, hosts) = (Arc::clone(&plan.matcher), Arc::clone(&plan.hosts));
         let select = move |bytes| {

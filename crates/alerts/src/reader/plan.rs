@@ -1,8 +1,11 @@
 //! Chooses the outbox entries to read next.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
-use findings::{HostPatterns, Matcher};
+use findings::{FindingId, HostPatterns, Matcher};
 use scheduling::{Corpus, Coverage, Cursor, FindingsObject, Outbox, OutboxEntry, Queued, State, TriageEntry};
 use types::{AlertFilter, CorpusKey, DestinationKey, DestinationSpec, RulesetKey, SegmentOrdinal, Tenant, Timestamp};
 
@@ -34,7 +37,7 @@ pub(crate) struct ReadPlan {
     pub(super) triage: Vec<(u64, Arc<TriageEntry>)>,
     /// The entries that may hold the files of lost manifests, by sequence number, with the lost segments' findings.
     pub(super) relisted: BTreeMap<u64, Vec<(SegmentOrdinal, FindingsObject)>>,
-    /// A snapshot of the state, if any entry is a replay.
+    /// A snapshot of the state, if any entry is a replay or the tenant has had chains.
     state: Option<Arc<State>>,
 }
 
@@ -103,13 +106,17 @@ impl ReadPlan {
         // Later results of a segment are compared with its own earlier ones.
         let relisted = self.entries.iter().filter(|it| it.live && it.replay_for.is_none()).filter_map(find).collect();
         let has_replays = self.entries.iter().any(|entry| entry.replay_for.is_some());
-        Self { relisted, state: has_replays.then(|| Arc::new(state.clone())), ..self }
+        let has_chains = state.chain_revisions(&self.tenant).1 > 0;
+        Self { relisted, state: (has_replays || has_chains).then(|| Arc::new(state.clone())), ..self }
     }
 
-    /// Returns the selection for `entry` if it is a replay.
-    pub(super) fn replay_of(&self, entry: &OutboxEntry) -> Option<Selection> {
-        let state = self.state.clone().filter(|_| entry.replay_for.is_some())?;
-        Some(Selection::Replay { state, tenant: self.tenant.clone() })
+    /// Returns the selection for `entry`. `known` has the findings of earlier results.
+    pub(super) fn selection_of(&self, entry: &OutboxEntry, known: HashSet<FindingId>) -> Selection {
+        let tenant = self.tenant.clone();
+        match self.state.clone() {
+            Some(state) if entry.replay_for.is_some() => Selection::Replay { state, tenant },
+            state => Selection::Result { known, state, tenant },
+        }
     }
 
     fn hunt_of<'s>(&self, state: &'s State, entry: &OutboxEntry) -> Option<(&'s Corpus, &'s Coverage)> {

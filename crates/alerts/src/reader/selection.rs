@@ -16,7 +16,7 @@ use crate::alerted::Previous;
 /// The rule that selects an entry's findings.
 pub(super) enum Selection {
     /// A scan result. `known` has the findings of earlier results.
-    Result { known: HashSet<FindingId> },
+    Result { known: HashSet<FindingId>, state: Option<Arc<State>>, tenant: Tenant },
     /// A replay. Its findings take their alert IDs from the chains in `state`.
     Replay { state: Arc<State>, tenant: Tenant },
 }
@@ -39,13 +39,14 @@ impl Selection {
     ) -> Option<Selected> {
         let plan = entry.plan.as_deref();
         match self {
-            Self::Result { known } => {
+            Self::Result { known, state, tenant } => {
                 if let Some(due) = plan.and_then(|plan| find_due(plan, id)) {
                     return Some(Selected::of(due));
                 }
                 let is_skipped =
                     known.contains(&id) || plan.is_some_and(|plan| skips(plan, offset, &finding.namespace));
-                (!is_skipped).then(Selected::default)
+                let lifecycle = || silent_continuation(state.as_deref()?, tenant, id);
+                (!is_skipped).then(|| Selected { lifecycle: lifecycle(), previous: None })
             }
             Self::Replay { state, tenant } => {
                 let is_carried = plan.is_some_and(|plan| plan.carried.binary_search(&finding.file).is_ok());
@@ -72,6 +73,15 @@ pub(super) fn lifecycle_of(state: &State, tenant: &Tenant, id: FindingId) -> Opt
     let mut chains = Chains::default();
     chains.apply(true, vec![chain]);
     Some(chains.lifecycle(id))
+}
+
+/// Returns the place of a chain's head that never alerted under its own ID. If a restored rule or corpus reports it
+/// again, receivers would take that ID for a new item.
+fn silent_continuation(state: &State, tenant: &Tenant, id: FindingId) -> Option<Lifecycle> {
+    let finding = u128::from(id);
+    let chain = state.chain(tenant, finding)?;
+    let is_silent = chain.head() == finding && chain.links.iter().all(|link| link.alert != Some(finding));
+    if is_silent { lifecycle_of(state, tenant, id) } else { None }
 }
 
 fn find_due(plan: &AlertPlan, id: FindingId) -> Option<&Due> {

@@ -77,6 +77,20 @@ async fn file_alerts_only_the_destination_that_missed_it() {
 }
 
 #[tokio::test]
+async fn continued_finding_that_is_reported_again_repeats_the_id_of_its_item() {
+    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
+    cluster.add("hook", &receiver);
+    let first = cluster.scan(0, &["a"], &[]).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    let second = cluster.scan_next_version(1, Change::SameMatches, false).await;
+    let sha256 = Digest::of(&1_u32.to_le_bytes());
+    let again = cluster.scan_with(2, &["a"], &[], |row| Finding { sha256, ..row }).await;
+    assert_eq!(again.ids, second.ids);
+    cluster.receipt("hook", [2, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), sorted(&[&first.ids, &first.ids]));
+}
+
+#[tokio::test]
 async fn pending_versions_alert_once() {
     let (cluster, receiver) = (Cluster::start(3).await, Receiver::start());
     let spec = cluster.spec(AlertFormat::Json, &receiver);

@@ -819,6 +819,9 @@ export interface paths {
          * Get a finding
          * @description Returns a finding with its matches, its rule's metadata, its dataset values and its triage state. If a change or
          *     the removal of its rule has ended the finding, returns its earlier result with an explanation.
+         *
+         *     An earlier version has the triage of the version that continues it, unless it is a false positive. If it is no
+         *     longer listed, returns the latest version.
          */
         get: operations["get_finding"];
         put?: never;
@@ -859,8 +862,8 @@ export interface paths {
         };
         /**
          * Get a finding's history
-         * @description Returns the current triage decision and up to 20 earlier ones that had notes, newest first. The list is empty if no
-         *     decision is recorded for the ID.
+         * @description Returns the current triage decision and the latest earlier ones that had notes or preceded a reopening. The timeline
+         *     adds the finding's first version and its latest ones. Both lists are empty if nothing is recorded for the ID.
          */
         get: operations["get_finding_history"];
         put?: never;
@@ -2795,6 +2798,21 @@ export interface components {
              */
             version: number;
         };
+        /** @description A triage decision about a finding, or one of its versions. */
+        FindingEvent: {
+            /** @description Null unless the version has an alert of its own. */
+            alert_id: string | null;
+            /** @description The ID of the version. Null for a decision. */
+            finding_id: string | null;
+            kind: components["schemas"]["FindingEventKind"];
+            time: components["schemas"]["Time"] | null;
+            triage: components["schemas"]["FindingTriage"] | null;
+        };
+        /**
+         * @description The transition of a version, or `triage` for a decision.
+         * @enum {string}
+         */
+        FindingEventKind: "opened" | "continued" | "reopened" | "triage";
         /**
          * @description Counts of findings by field. Each facet ignores the filter on its own field. For example, when filtering by one
          *     corpus, the corpus facet still has counts for the other corpora.
@@ -2953,6 +2971,15 @@ export interface components {
              */
             total: number;
         };
+        /** @description The history of a finding, newest first. */
+        FindingHistory: {
+            /** @description The triage decisions. */
+            items: components["schemas"]["FindingTriage"][];
+            /** @description Always null, because there is one page. */
+            next_cursor: string | null;
+            /** @description The triage decisions and, if the finding was continued or reopened, its versions. */
+            timeline: components["schemas"]["FindingEvent"][];
+        };
         /** @description One match of one pattern. */
         FindingMatch: {
             /** @description The matched bytes that the finding stores, in hex. */
@@ -3013,19 +3040,26 @@ export interface components {
         };
         /** @description A finding, without its matches. */
         FindingSummary: {
+            /** @description The ID of the alert that covers this version. It is accepted wherever a finding's ID is. */
+            alert_id: string;
             corpus: string;
             first_found: components["schemas"]["Time"] | null;
             /** @description Whether the file has since been deleted or changed. */
             gone: boolean;
+            gone_reason: components["schemas"]["GoneReason"] | null;
             /** @description The host that the path names, escaped like it. Null if the corpus has no host pattern, or if that does not match. */
             host: string | null;
             /** @description 32 hex digits. The ID stays the same across ruleset versions and rescans. */
             id: string;
+            /** @description The ID of the first version, which the findings of one rule at one place share as their file changes. */
+            item_id: string;
             /**
              * @description Whether the scan results no longer have the finding, which is kept until it is closed because work on it has
              *     started. `gone` is then false, because the file is no longer tracked for it.
              */
             kept: boolean;
+            /** @description The ID of the latest version. */
+            latest_id: string;
             member: components["schemas"]["FindingMember"] | null;
             namespace: string;
             /** @description The path of the stored file. Backslashes, control characters and invalid UTF-8 are escaped. */
@@ -3044,6 +3078,7 @@ export interface components {
             size: number;
             suppression: components["schemas"]["FindingSuppression"] | null;
             tags: string[];
+            transition: components["schemas"]["FindingTransition"];
             triage: components["schemas"]["FindingTriage"];
         };
         /** @description The reason why a finding does not alert. */
@@ -3053,6 +3088,11 @@ export interface components {
             id: string | null;
             reason: string;
         };
+        /**
+         * @description The relation of a finding to the previous one at its place: there was none, it was open, or it was closed.
+         * @enum {string}
+         */
+        FindingTransition: "opened" | "continued" | "reopened";
         /** @description A triage decision about a finding. */
         FindingTriage: {
             /** @description The person who handles the finding. Null if it is unassigned. */
@@ -3120,6 +3160,11 @@ export interface components {
             /** @description Whether the gap follows from the files themselves or from the corpus's scope. It then allows `not_seen`. */
             permanent: boolean;
         };
+        /**
+         * @description The reason why a version of a file ended. A touched file kept its content.
+         * @enum {string}
+         */
+        GoneReason: "touched" | "replaced" | "deleted" | "excluded";
         /** @description A count for each kind of hash. */
         HashCounts: {
             /** Format: int64 */
@@ -4020,21 +4065,6 @@ export interface components {
                 /** @description The header in which the token is sent, in lower case. */
                 token_header: string | null;
                 url: string;
-            }[];
-            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
-            next_cursor: string | null;
-        };
-        /** @description One page of a list. */
-        Page_FindingTriage: {
-            items: {
-                /** @description The person who handles the finding. Null if it is unassigned. */
-                assignee: string | null;
-                /** @description The user's note. Empty if there is no note. */
-                note: string;
-                state: components["schemas"]["TriageState"];
-                time: components["schemas"]["Time"] | null;
-                /** @description The user who made the decision. Null if the finding was never triaged. */
-                user: string | null;
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
@@ -5560,7 +5590,10 @@ export interface components {
              * @description Number of findings that were selected and now have the requested values.
              */
             updated: number;
-            /** @description Unknown names in the filter, or IDs that name no current finding. Absent if there are none. */
+            /**
+             * @description Unknown names in the filter, IDs that name no current finding, or newer versions that stay open. Absent if there
+             *     are none.
+             */
             warnings?: string[];
         };
         /**
@@ -11053,7 +11086,7 @@ export interface operations {
                  * @example default
                  */
                 tenant: string;
-                /** @description The finding's ID. */
+                /** @description The ID of the finding, or of one of its alerts. */
                 id: string;
             };
             cookie?: never;
@@ -11271,20 +11304,20 @@ export interface operations {
                  * @example default
                  */
                 tenant: string;
-                /** @description The finding's ID. */
+                /** @description The ID of the finding, or of one of its alerts. */
                 id: string;
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The decisions. */
+            /** @description The decisions and versions. */
             200: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Page_FindingTriage"];
+                    "application/json": components["schemas"]["FindingHistory"];
                 };
             };
             /** @description A parameter or the body is invalid */

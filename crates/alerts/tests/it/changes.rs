@@ -104,7 +104,7 @@ async fn pending_versions_alert_once() {
 
 #[tokio::test]
 async fn new_leader_repeats_nothing_for_a_destination_that_got_every_alert() {
-    let (mut cluster, receiver) = (Cluster::start(3).await, Receiver::start());
+    let (mut cluster, receiver) = (Cluster::start(4).await, Receiver::start());
     cluster.add("hook", &receiver);
     let added_at = findings::now();
     eventually("the destination is older than new findings", async || (findings::now() > added_at).then_some(())).await;
@@ -112,7 +112,6 @@ async fn new_leader_repeats_nothing_for_a_destination_that_got_every_alert() {
     cluster.receipt("hook", [1, 0, 0, 0]).await;
     cluster.restart().await;
     change_twice(&cluster).await;
-    cluster.list(1).await;
     let last = cluster.scan(3, &["b"], &[]).await;
     eventually("the last alert arrives", async || receiver.ids().contains(&last.ids[0]).then_some(())).await;
     cluster.receipt("hook", [2, 0, 0, 0]).await;

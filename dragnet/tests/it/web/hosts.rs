@@ -80,7 +80,7 @@ fn changed_file_is_one_item_for_its_host_and_in_sql() {
     let rules = web.cluster.write_dir("rules", &[("words.yar", RULE)]).join("words.yar");
     web.cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
     let query = "select transition, gone_reason, in_inbox, alert_id = item_id as has_first_alert \
-                 from findings where host = 'WS-A' order by size";
+                 from findings where host = 'WS-A' order by bytes";
     let columns = ["/transition", "/gone_reason", "/in_inbox", "/has_first_alert"];
     let versions = || rows(&web.cluster.objects(&["sql", query]).into(), &columns);
     eventually("the file matches", || versions() == json!([["opened", null, 1, 1]]));

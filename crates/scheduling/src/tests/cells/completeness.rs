@@ -79,7 +79,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_triage_events(),
             cell_with_verdicts(1),
             cell_with_verdicts(2),
-            into_cell(Scenario::with_chains()),
+            cell_with_replayed_chains(),
             into_cell(Scenario::with_shortened_chains()),
             into_cell(Scenario::with_partly_searched_report()),
         ])
@@ -155,6 +155,12 @@ fn random_cell(seed: u64) -> Scenario {
     }
     scenario.accept(join("source"));
     scenario
+}
+
+fn cell_with_replayed_chains() -> Scenario {
+    let mut scenario = Scenario::with_chains();
+    scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
+    into_cell(scenario)
 }
 
 fn into_cell(mut scenario: Scenario) -> Scenario {

@@ -79,6 +79,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_triage_events(),
             cell_with_verdicts(1),
             cell_with_verdicts(2),
+            into_cell(Scenario::with_chains()),
             cell_with_replayed_chains(),
             into_cell(Scenario::with_shortened_chains()),
             into_cell(Scenario::with_partly_searched_report()),
@@ -159,6 +160,9 @@ fn random_cell(seed: u64) -> Scenario {
 
 fn cell_with_replayed_chains() -> Scenario {
     let mut scenario = Scenario::with_chains();
+    // A new destination has room for the replay.
+    scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
+    scenario.accept(put_destination("hook", spec_with_header(), true));
     scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
     into_cell(scenario)
 }

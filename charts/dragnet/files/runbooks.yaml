@@ -2,7 +2,7 @@
 DragnetAlertsFailed: |
   What to look at
 
-  The leader logs the ID of each rejected alert, which is also its finding's ID, and the key of each lost object.
+  The leader logs the ID of each rejected alert, which also opens its finding, and the key of each lost object.
 
   kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet alerts show {{ $labels.destination }} --tenant {{ $labels.tenant }}
   kubectl -n {{ $labels.namespace }} logs -l app.kubernetes.io/component=orchestrator --tail=-1 | grep -E 'alert rejected|alerts lost'

@@ -89,7 +89,10 @@ fn without_corpus(indicators: usize) -> Evidence {
 fn notes(entries: &[&Entry], named: &[String], existing: &[String], lacks_times: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if entries.iter().any(|entry| entry.rule.is_some()) {
-        notes.push("Deleted files were not searched for text, only for hashes and file names.".to_owned());
+        notes.push(
+            "Excluded, deleted or replaced files were not searched for text, only for hashes and file names."
+                .to_owned(),
+        );
     }
     if lacks_times {
         notes.push("The times of some matching files could not be looked up, so a first time may be late.".to_owned());

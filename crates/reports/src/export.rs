@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::{IndicatorResult, ReportAnswer, ReportPlace};
 
-const COLUMNS: [&str; 17] = [
+const COLUMNS: [&str; 18] = [
     "kind",
     "indicator",
     "label",
@@ -26,6 +26,7 @@ const COLUMNS: [&str; 17] = [
     "file_first_seen",
     "file_modified",
     "file_deleted",
+    "gone_reason",
 ];
 
 /// The file format of an exported report.
@@ -74,7 +75,7 @@ fn csv(answer: &ReportAnswer) -> String {
     text
 }
 
-fn place_cells(place: &ReportPlace) -> [String; 11] {
+fn place_cells(place: &ReportPlace) -> [String; 12] {
     let time = |time: Option<Timestamp>| {
         let json = serialize_time(&time, serde_json::value::Serializer).unwrap_or_default();
         json.as_str().unwrap_or_default().to_owned()
@@ -91,5 +92,6 @@ fn place_cells(place: &ReportPlace) -> [String; 11] {
         time(place.first_seen),
         time(place.modified_at),
         time(place.deleted_at),
+        place.gone_reason.map(|reason| reason.as_str().to_owned()).unwrap_or_default(),
     ]
 }

@@ -8,7 +8,7 @@ use client::{
 use indicators::IndicatorKind;
 use protocol::{ConvertError, v1};
 use serde::{Serialize, Serializer};
-use types::{Digest, Name, RulesetKey, Timestamp};
+use types::{Digest, Name, RulesetKey, Timestamp, lifecycle::EndReason};
 use utoipa::ToSchema;
 
 use crate::{ReportIndicator, indicator::display_name};
@@ -150,8 +150,11 @@ pub struct ReportPlace {
     /// Size of the file or member in bytes.
     pub size: u64,
     pub matched: ReportMatch,
-    /// Whether the stored file has since been deleted or changed.
+    /// Whether the stored file has since been excluded, deleted or changed.
     pub gone: bool,
+    /// Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded.
+    #[schema(value_type = Option<String>, required)]
+    pub gone_reason: Option<EndReason>,
     /// The time of the scan that first hashed the stored file.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]

@@ -161,7 +161,7 @@ fn changed_and_deleted_files_lose_their_old_findings() {
     let text = cluster.ok(&["findings"]);
     assert!(text.contains("2 findings by 2 rules"), "{text}");
     assert!(text.contains("0x00000004  $needle  needle"), "expected the new offset: {text}");
-    assert!(text.contains("omitted: 3 findings in deleted or changed files"), "{text}");
+    assert!(text.contains("omitted: 3 findings in excluded, deleted or changed files"), "{text}");
     assert!(cluster.ok(&["findings", "--gone"]).contains("5 findings by 2 rules"));
     assert_eq!(cluster.objects(&["findings"]).len(), 1);
 }

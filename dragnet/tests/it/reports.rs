@@ -100,6 +100,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
     assert_eq!(answer.summary()["counts"], json!({"seen": 5, "not_seen": 2, "unknown": 1, "excluded": 2}));
     assert_eq!(answer.paths(&dropper), set(["ws-1/dropper"]));
     assert_eq!(answer.result(&dropper)["places"][0]["gone"], true);
+    assert_eq!(answer.result(&dropper)["places"][0]["gone_reason"], "deleted");
     assert_eq!(answer.paths("mothloader.exe"), set(["ws-1/MothLoader.EXE"]));
     assert!(answer.paths("moth.example.com").contains("ws-2/a.zip!beacon.cfg"));
     assert!(answer.result("moth.example.com")["first_seen"].is_string());
@@ -113,7 +114,11 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
 
     let name = answer.name();
     let shown = stderr(&fixture.run(&["report", "show", name]));
-    for part in ["5 of 8 indicators seen on 3 hosts", "left out cmd.exe", "Deleted files were not searched for text"] {
+    for part in [
+        "5 of 8 indicators seen on 3 hosts",
+        "left out cmd.exe",
+        "Excluded, deleted or replaced files were not searched for text",
+    ] {
         assert!(shown.contains(part), "{shown}");
     }
     let csv = fixture.ok(&["report", "export", name]);
@@ -121,6 +126,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
         csv.lines().any(|row| row.starts_with(r#""domain","moth.example.com""#) && row.contains(r#""ws-2""#)),
         "{csv}"
     );
+    assert!(csv.lines().any(|row| row.contains(&dropper) && row.ends_with(r#","deleted""#)), "{csv}");
     assert!(csv.contains(r#""excluded","a common file name""#), "{csv}");
 
     for list in [&["findings"][..], &["rules", "list"], &["hunt", "list"], &["sql", "select * from findings"]] {

@@ -35,7 +35,7 @@ test("goes from a pasted report to a deployed rule", async ({ page, cluster, sig
   );
   await expect(async () => {
     await text.press("Enter");
-    const expected = [/Hash/, /Seenkept\.txt.*UTC$/, /Seendeleted\.txtGone/, /UnknownNo MD5 for 5 files/];
+    const expected = [/Hash/, /Seenkept\.txt.*UTC$/, /Seendeleted\.txtDeleted/, /UnknownNo MD5 for 5 files/];
     await expect(rows).toHaveText(expected, { timeout: 2000 });
   }).toPass();
   await expect(page.getByText("Not looked up: 1 hexadecimal word")).toBeVisible();

@@ -142,7 +142,7 @@ test("triages by keyboard and in bulk, across a leader change", async ({
   await expect(page.getByRole("dialog").getByRole("alert")).toContainText("56");
   await page.getByRole("button", { name: "Update 56 findings" }).click();
   await expect(page.getByText("No findings match these filters")).toBeVisible();
-  await page.getByRole("button", { name: "Include deleted and changed files" }).click();
+  await page.getByRole("button", { name: "Include files that are gone" }).click();
   await expect(page).toHaveURL(/gone=true/);
   await expect(facet(page, "Resolved 57")).toBeVisible();
   await expect(facet(page, "In progress 1")).toBeVisible();

@@ -104,7 +104,7 @@ test("from a PDF report to hosts, related files and an alert", async ({
     await expect(indicator("fallback.heron-mirror.example.org")).toContainText("Not seen");
     const notes = page.getByRole("group", { name: "Notes" });
     await expect(notes).toContainText("Text search: 11 stored files");
-    await expect(notes).toContainText("Deleted files were not searched for text");
+    await expect(notes).toContainText("Excluded, deleted or replaced files were not searched for text");
     await checkAccessibility();
   });
   const address = page.url();

@@ -24,7 +24,7 @@ pub(super) fn remarks(finding: &Finding, presence: Presence) -> impl Iterator<It
     let file = match presence {
         Presence::Current => None,
         Presence::Gone | Presence::Carried => {
-            Some(format!("the file has since been {}", describe(finding.gone_reason)))
+            Some(format!("the file has since been {}", describe_gone(finding.gone_reason)))
         }
         Presence::Kept => Some("no longer in the scan results; kept until it is closed".to_owned()),
     };
@@ -32,13 +32,14 @@ pub(super) fn remarks(finding: &Finding, presence: Presence) -> impl Iterator<It
     [reopened, file, newer.map(|it| format!("the latest version is {}", it.latest_id))].into_iter().flatten()
 }
 
-fn describe(reason: Option<EndReason>) -> &'static str {
+/// Describes what became of a gone file.
+pub(in crate::commands) fn describe_gone(reason: Option<EndReason>) -> &'static str {
     match reason {
         Some(EndReason::Touched) => "touched, with no change of content",
         Some(EndReason::Replaced) => "replaced",
         Some(EndReason::Deleted) => "deleted",
         Some(EndReason::Excluded) => "excluded from the corpus",
-        None => "deleted or changed",
+        None => "excluded, deleted or changed",
     }
 }
 

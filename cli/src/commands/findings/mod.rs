@@ -25,6 +25,7 @@ use findings_index::RuleIndex;
 use protocol::v1;
 use types::FindingPolicy;
 
+pub(super) use self::lifecycle::describe_gone;
 use self::{
     filter::FilterArgs,
     follow::IncrementalPrinter,
@@ -123,7 +124,8 @@ impl Args {
             (false, true) => " of any state",
             (_, false) => " of any state and assignee",
         };
-        (read.gone > 0).then(|| format!("{findings}{any_state} in deleted or changed files; --gone shows them"))
+        (read.gone > 0)
+            .then(|| format!("{findings}{any_state} in excluded, deleted or changed files; --gone shows them"))
     }
 
     /// Reports omitted findings on standard error.

@@ -15,7 +15,7 @@ use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
 
 use self::input::Input;
-use super::Context;
+use super::{Context, findings::describe_gone};
 use crate::{
     render::{
         Out, bytes, count,
@@ -203,8 +203,8 @@ fn describe_place(place: &FilePlace) -> String {
     let host = place.host.as_ref().map_or(String::new(), |host| format!("  host {host}"));
     let times = [("first seen", place.first_seen), ("modified", place.modified_at)];
     let times = times.map(|(label, time)| time.map_or(String::new(), |time| format!("  {label} {}", utc(time.0))));
-    let deleted = place.deleted_at.map_or(String::new(), |time| format!(" by {}", utc(time.0)));
-    let gone = if place.gone { format!("  (excluded, deleted or changed{deleted})") } else { String::new() };
+    let deleted = place.deleted_at.map_or(String::new(), |time| format!(", noticed {}", utc(time.0)));
+    let gone = if place.gone { format!("  ({}{deleted})", describe_gone(place.gone_reason)) } else { String::new() };
     one_line(&format!("{}  {path}  {}{host}{}{gone}", place.corpus, bytes(place.size), times.concat()))
 }
 
@@ -252,7 +252,7 @@ fn check_paths(verdict: Verdict, gaps: &Coverage) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use types::{HashKind, Timestamp};
+    use types::{HashKind, Timestamp, lifecycle::EndReason};
 
     use super::*;
 
@@ -273,6 +273,7 @@ mod tests {
             modified_at: Some(Timestamp(0)),
             deleted_at: Some(Timestamp(2_000)),
             gone: true,
+            gone_reason: Some(EndReason::Replaced),
             segment: 0,
         };
         let result = HashResult {
@@ -293,7 +294,7 @@ mod tests {
         let expected = [
             "ab  3 places, 2 copies, first seen 1970-01-01 00:00:01Z or earlier",
             "    mail  /in/a.zip!/b.tar!/c  5 B  host ws  first seen 1970-01-01 00:00:01Z  \
-             modified 1970-01-01 00:00:00Z  (excluded, deleted or changed by 1970-01-01 00:00:02Z)",
+             modified 1970-01-01 00:00:00Z  (replaced, noticed 1970-01-01 00:00:02Z)",
             "    and 2 more",
         ];
         assert_eq!(describe_result(&result, &report), expected);

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use types::{MEMBER_SEPARATOR, Name, Timestamp};
 
 use crate::{
-    commands::{Context, rules::reads},
+    commands::{Context, findings::describe_gone, rules::reads},
     render::{Align, Out, Table, count, coverage::EXIT_UNKNOWN, one_line, plural, utc},
     report::{CheckFailed, notify},
 };
@@ -184,6 +184,6 @@ fn describe(result: &IndicatorResult) -> Vec<String> {
 fn describe_place(place: &ReportPlace) -> String {
     let path = [std::slice::from_ref(&place.path), place.member.as_slice()].concat().join(MEMBER_SEPARATOR);
     let host = place.host.as_ref().map_or(String::new(), |host| format!("{host}  "));
-    let gone = if place.gone { ", excluded, deleted or changed" } else { "" };
+    let gone = if place.gone { format!(", {}", describe_gone(place.gone_reason)) } else { String::new() };
     one_line(&format!("{host}{}  {path}  (by {}{gone})", place.corpus, place.matched.name()))
 }

@@ -196,7 +196,8 @@ mod tests {
         let coverage = coverage(&[deleted.clone().for_hash(Some(HashKind::Md5)), deleted]);
         assert_eq!(
             coverage.summarize("not seen".to_owned(), Some(HashKind::Md5)),
-            "not seen; 3 files deleted before being fully hashed; no MD5 for 3 files or members deleted earlier"
+            "not seen; 3 files excluded, deleted or changed before being fully hashed; \
+             no MD5 for 3 files or members excluded, deleted or changed earlier"
         );
     }
 

@@ -15,7 +15,9 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
     };
     let cause = match kind {
         // A file can lack both a hash and its list of members, so the two gaps need different words.
-        GapKind::DeletedFiles if hash.is_some() => format!("{} deleted earlier", without_hash(&files)),
+        GapKind::DeletedFiles if hash.is_some() => {
+            format!("{} excluded, deleted or changed earlier", without_hash(&files))
+        }
         GapKind::Unspecified => format!("{files} not covered"),
         GapKind::Suspended => "unapproved location".to_owned(),
         GapKind::ListingFailed => "listing failed".to_owned(),
@@ -35,15 +37,17 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::Unscanned => format!("{files} not fully searched for text"),
         GapKind::RuleFailed => format!("a rule failed on {files}"),
         GapKind::RuleDisabled => "a rule is disabled".to_owned(),
-        GapKind::DeletedContents => format!("{} not searched for text", plural(number, "deleted file")),
+        GapKind::DeletedContents => {
+            format!("{} not searched for text", plural(number, "excluded, deleted or changed file"))
+        }
         GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
         GapKind::UnopenedArchives | GapKind::ArchivesOff => {
             format!("{} not opened", plural(number, "possible archive"))
         }
         GapKind::TooLarge => format!("{files} above the size limit"),
         GapKind::ScanFailed => format!("{files} timed out or crashed before being fully hashed"),
-        GapKind::DeletedFiles => format!("{files} deleted before being fully hashed"),
-        GapKind::LostRecords => format!("lost records of {}", plural(number, "deleted or changed file")),
+        GapKind::DeletedFiles => format!("{files} excluded, deleted or changed before being fully hashed"),
+        GapKind::LostRecords => format!("lost records of {}", plural(number, "excluded, deleted or changed file")),
         GapKind::Excluded => format!("{files} excluded by patterns"),
         GapKind::Symlinks => format!("{} not followed", plural(number, "symbolic link")),
         GapKind::SpecialFiles => format!("{} skipped", plural(number, "special file")),

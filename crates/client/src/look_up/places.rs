@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet, hash_map::Entry};
 use corpus::display_key;
 use protocol::{ConvertError, look_up::name_key, v1};
 use serde::Serialize;
-use types::{ContentHashes, Digest, FileHash, HashKind, Timestamp};
+use types::{ContentHashes, Digest, FileHash, HashKind, Timestamp, lifecycle::EndReason};
 use utoipa::ToSchema;
 
 use crate::{coverage::Progress, locate, text::serialize_time};
@@ -47,8 +47,11 @@ pub struct FilePlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub deleted_at: Option<Timestamp>,
-    /// Whether the stored file has since been deleted or changed.
+    /// Whether the stored file has since been excluded, deleted or changed.
     pub gone: bool,
+    /// Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded.
+    #[schema(value_type = Option<String>, required)]
+    pub gone_reason: Option<EndReason>,
     #[serde(skip)]
     pub segment: u32,
 }
@@ -177,6 +180,7 @@ impl FoundPlace {
             modified_at: record.modified_at_ms.map(Timestamp),
             deleted_at: record.deleted_at_ms.map(Timestamp),
             gone: record.gone,
+            gone_reason: u8::try_from(record.gone_reason).ok().and_then(EndReason::from_byte),
             segment: record.segment,
         }
     }

@@ -47,7 +47,7 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
     let place = json!({
         "corpus": "files", "path": r"/a\xff", "member": [], "size": 7, "sha256": sha256(), "sha1": null,
         "md5": MD5.to_string(), "file_sha256": sha256(), "first_seen": time, "gone": false,
-        "host": null, "modified_at": null, "deleted_at": null,
+        "host": null, "modified_at": null, "deleted_at": null, "gone_reason": null,
     });
     let expected = json!([
         {
@@ -64,7 +64,8 @@ fn touched_file_is_one_existing_place_with_its_earliest_time() {
     assert_eq!(json!(report.results), expected);
     assert_eq!(
         report.describe_absence(HashKind::Md5),
-        "not seen; compared with 1,880 files; no MD5 for 120 files or members deleted earlier in corpus files"
+        "not seen; compared with 1,880 files; \
+         no MD5 for 120 files or members excluded, deleted or changed earlier in corpus files"
     );
     assert_eq!(report.describe_absence(HashKind::Sha256), "not seen; compared with 2,000 files");
     let file = report.results[0].places[0].stored_file().unwrap();
@@ -134,4 +135,12 @@ fn place_that_was_deleted_twice_has_the_times_of_its_last_version() {
     let place = found(vec![vec![version(10), version(30), version(20)]], "").file_at(b"/a").unwrap();
     let times = [place.first_seen, place.modified_at, place.deleted_at];
     assert_eq!(times.map(|time| time.unwrap().0), [10, 30, 31]);
+}
+
+#[test]
+fn gone_place_has_the_reason_of_its_last_version() {
+    let version = |at, gone_reason| v1::FilePlace { deleted_at_ms: Some(at), gone_reason, ..record(b"/a", None, true) };
+    let reason = |code| found(vec![vec![version(1, 1), version(2, code)]], "").file_at(b"/a").unwrap().gone_reason;
+    let reasons = [0, 2, 4, 259].map(reason);
+    assert_eq!(json!(reasons), json!([null, "replaced", "excluded", null]));
 }

@@ -393,5 +393,5 @@ fn restored_file_has_each_finding_once_in_every_reader() {
         assert_eq!(flags(&rules), expected, "{args:?}");
     }
     assert_eq!(run(&web, &incremental), [Value::Null; 0]);
-    assert!(web.cluster.ok(&["findings", "--tenant", "red"]).contains("omitted: 2 findings in deleted"));
+    assert!(web.cluster.ok(&["findings", "--tenant", "red"]).contains("omitted: 2 findings in excluded, deleted"));
 }

@@ -225,7 +225,7 @@ fn hashes_are_looked_up(setup: &Setup) {
         "sha256": sha256(MATCHING), "sha1": MATCHING_SHA1, "md5": MATCHING_MD5, "file_sha256": sha256(MATCHING),
         "first_seen": report["results"][0]["first_seen"].as_str().unwrap(), "gone": false,
         "host": null, "modified_at": report["results"][0]["places"][0]["modified_at"].as_str().unwrap(),
-        "deleted_at": null,
+        "deleted_at": null, "gone_reason": null,
     });
     assert_eq!(report["results"][0]["places"], json!([place]));
     assert_eq!(setup.find_paths(" /MATCH.t "), [place]);

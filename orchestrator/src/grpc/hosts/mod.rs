@@ -42,12 +42,14 @@ impl PathHosts {
         matches.iter_mut().for_each(|found| found.host = self.of(&found.corpus, &found.path));
     }
 
-    /// Sets the host and the time of deletion in each of a page's `places`, which are all in `corpus`.
+    /// Sets the host, and when and why the file went, in each of a page's `places`, which are all in `corpus`.
     pub(super) fn add_to_places(&self, corpus: &Corpus, places: &mut [v1::FilePlace]) {
         for place in places {
             place.host = self.of(&place.corpus, &place.path);
             let (segment, file) = (SegmentOrdinal(place.segment), place.file.filter(|_| place.gone));
             place.deleted_at_ms = file.and_then(|file| corpus.gone_at(segment, FileOrdinal(file))).map(|time| time.0);
+            let reason = file.and_then(|file| corpus.end_reason(segment, FileOrdinal(file)));
+            place.gone_reason = reason.map_or(0, |reason| reason.to_byte().into());
         }
     }
 }

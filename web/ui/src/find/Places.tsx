@@ -5,6 +5,7 @@ import "./find.css";
 import type { Schemas } from "../api/client";
 import { filePage, unhashedFilePage } from "../files/links";
 import { FilePath } from "../findings/FilePath";
+import { GoneBadge } from "../findings/Presence";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
 import { Badge, Link, Time } from "../ui";
@@ -76,7 +77,7 @@ export function PlaceLink({ place, withHost }: { place: Place; withHost?: boolea
       </Link>
       {member.length > 0 && <Badge>In an archive</Badge>}
       {!sha256 && <Badge tone="warning">Not hashed</Badge>}
-      {gone && <Badge>Gone</Badge>}
+      {gone && <GoneBadge reason={place.gone_reason} />}
       {withHost && place.host && <HostLink host={place.host} />}
     </div>
   );

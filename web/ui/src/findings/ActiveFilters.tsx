@@ -19,7 +19,7 @@ const LABELS = {
   path: "Path",
   note: "Note",
   text: "Path or note",
-  gone: "Deleted files",
+  gone: "Files that are gone",
   closed: "Closed and suppressed",
   suppressed: "Suppressed",
   assignee: "Assignee",

@@ -68,7 +68,7 @@ export function NoFindings({ coverage }: Props) {
       )}
       {params.get("gone") !== "true" && (
         <button type="button" className="link" onClick={() => update({ gone: "true" })}>
-          Include deleted and changed files
+          Include files that are gone
         </button>
       )}
     </EmptyState>

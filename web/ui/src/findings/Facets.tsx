@@ -21,7 +21,7 @@ export function Facets({ facets, loading }: { facets: Schemas["FindingFacets"] |
       {facets && <Assignees />}
       <div className="muted">
         <Flag name="suppressed" label="Only suppressed" />
-        <Flag name="gone" label="Include deleted files" />
+        <Flag name="gone" label="Include files that are gone" />
       </div>
     </section>
   );

@@ -10,12 +10,17 @@ const REASONS = {
   replaced: { label: "Replaced", text: "replaced" },
   deleted: { label: "Deleted", text: "deleted" },
   excluded: { label: "Excluded", text: "excluded from the corpus" },
-  unknown: { label: "Deleted", text: "deleted or changed" },
+  unknown: { label: "Gone", text: "excluded, deleted or changed" },
 };
+
+export function GoneBadge({ reason }: { reason: string | null }) {
+  const known = Object.entries(REASONS).find(([name]) => name === reason)?.[1];
+  return <Badge>{(known ?? REASONS.unknown).label}</Badge>;
+}
 
 export function Presence({ finding }: { finding: Schemas["FindingSummary"] }) {
   if (finding.kept) return <Badge>No longer reported</Badge>;
-  if (finding.gone) return <Badge>{REASONS[finding.gone_reason ?? "unknown"].label}</Badge>;
+  if (finding.gone) return <GoneBadge reason={finding.gone_reason} />;
   return isReopened(finding) ? <Badge tone="warning">Reopened</Badge> : null;
 }
 

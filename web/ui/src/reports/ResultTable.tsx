@@ -8,6 +8,7 @@ import { filePage, unhashedFilePage } from "../files/links";
 import { useSteps } from "../find/steps";
 import { VERDICT_NAMES, VerdictBadge } from "../find/Verdict";
 import { FilePath } from "../findings/FilePath";
+import { GoneBadge } from "../findings/Presence";
 import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
 import { visible } from "../lib/text";
@@ -125,7 +126,7 @@ function Places({ result, onOpen }: { result: Result; onOpen: () => void }) {
         <div key={index} className="row">
           {place.host && <HostLink host={place.host} />}
           <PlaceLink place={place} />
-          {place.gone && <Badge>Gone</Badge>}
+          {place.gone && <GoneBadge reason={place.gone_reason} />}
         </div>
       ))}
       <button type="button" className="link small" aria-haspopup="dialog" onClick={onOpen}>

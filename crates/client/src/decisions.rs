@@ -4,27 +4,70 @@ use std::collections::HashMap;
 
 use findings::{Chains, Finding, FindingId, Presence};
 
-use crate::triage::{Decision, TriageChanges};
+use crate::{
+    Cluster, Result,
+    findings::{Filter, Pass},
+    triage::{Decision, TriageChanges},
+};
 
 /// One tenant's decisions and chains at one point in time.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Decisions {
     decisions: Vec<Decision>,
     /// The position of each finding's decision in `decisions`.
     positions: HashMap<FindingId, usize>,
     chains: Chains,
+    cursor: String,
 }
 
 impl Decisions {
     /// Collects the result of a read without a cursor.
     pub fn new(changes: TriageChanges) -> Self {
         let mut all = Self::default();
-        for (position, (decision, ids)) in changes.decisions.into_iter().enumerate() {
-            all.positions.extend(ids.into_iter().map(|id| (id, position)));
-            all.decisions.push(decision);
-        }
-        all.chains.apply(true, changes.chains);
+        all.apply(changes);
         all
+    }
+
+    /// Starts a pass over the findings of the client's tenant, and returns the decisions that apply to them.
+    pub async fn with_pass<'a>(cluster: &Cluster, filter: &'a Filter) -> Result<(Self, Pass<'a>)> {
+        let mut decisions = Self::new(cluster.triage_changes("").await?);
+        let pass = Pass::start(cluster, filter).await?;
+        let changes = cluster.triage_changes(decisions.cursor()).await?;
+        decisions.apply_after_listing(changes);
+        Ok((decisions, pass))
+    }
+
+    /// Returns the position from which to read changes.
+    pub fn cursor(&self) -> &str {
+        &self.cursor
+    }
+
+    /// Applies the changes that were made while findings were listed.
+    ///
+    /// Older decisions would hide a finding that has reopened, and newer chains one whose successor is not listed.
+    /// With both reads, a concurrent commit can add an item's earlier versions, but cannot hide the item.
+    pub fn apply_after_listing(&mut self, changes: TriageChanges) {
+        self.chains.mark_unsettled(&changes.chains);
+        self.apply(changes);
+    }
+
+    fn apply(&mut self, changes: TriageChanges) {
+        if changes.is_full {
+            self.decisions.clear();
+            self.positions.clear();
+        }
+        for (decision, ids) in changes.decisions {
+            let position = self.decisions.len();
+            self.positions.extend(ids.into_iter().map(|id| (id, position)));
+            self.decisions.push(decision);
+        }
+        self.chains.apply(changes.is_full, changes.chains);
+        self.cursor = changes.cursor;
+    }
+
+    /// Returns whether a finding is an open item, ignoring suppressions.
+    pub fn in_inbox(&self, id: FindingId, shared: FindingId, presence: Presence) -> bool {
+        in_inbox(&self.chains, id, presence, self.get(id, shared))
     }
 
     pub fn chains(&self) -> &Chains {
@@ -67,4 +110,38 @@ pub fn in_inbox(chains: &Chains, id: FindingId, presence: Presence, decision: Op
 pub fn is_item(chains: &Chains, id: FindingId, presence: Presence, decision: Option<&Decision>) -> bool {
     let is_closed = decision.is_some_and(|it| !it.state.is_open());
     if is_closed { presence != Presence::Kept } else { in_inbox(chains, id, presence, decision) }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{
+        Timestamp,
+        lifecycle::{Chain, Link, Transition},
+    };
+
+    use super::*;
+    use crate::triage::TriageState;
+
+    fn chain(findings: [u128; 2]) -> Chain {
+        let links = findings.map(|finding| Link { finding, alert: None, transition: Transition::Continued, at: None });
+        Chain { links: links.to_vec(), is_trimmed: false }
+    }
+
+    /// Returns changes that give finding 5 a state.
+    fn changes(state: TriageState, chains: Vec<Chain>) -> TriageChanges {
+        let (note, user, assignee) = Default::default();
+        let decision = Decision { state, note, user, at: Timestamp(0), assignee, is_exact: true };
+        TriageChanges { decisions: vec![(decision, vec![5_u128.into()])], chains, ..TriageChanges::default() }
+    }
+
+    #[test]
+    fn commit_during_a_listing_hides_no_open_item() {
+        for (is_full, chains) in [(false, vec![chain([3, 4])]), (true, vec![chain([1, 2]), chain([3, 4])])] {
+            let mut decisions = Decisions::new(changes(TriageState::Resolved, vec![chain([1, 2])]));
+            decisions.apply_after_listing(TriageChanges { is_full, ..changes(TriageState::New, chains) });
+            let is_listed = |id: u128, presence| decisions.in_inbox(id.into(), id.into(), presence);
+            assert_eq!([1, 2, 3, 4, 5].map(|id| is_listed(id, Presence::Gone)), [false, true, true, true, true]);
+            assert!(!is_listed(3, Presence::Carried));
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! Relates findings to their items. The transitions themselves are decided in [`types::lifecycle`].
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 use types::lifecycle::{Chain, Transition};
@@ -38,6 +41,8 @@ impl Finding {
 pub struct Chains {
     /// Each chain, under all of its finding and alert IDs.
     by_id: HashMap<FindingId, Arc<Chain>>,
+    /// The findings of the chains that changed while findings were listed.
+    unsettled: HashSet<FindingId>,
 }
 
 impl Chains {
@@ -49,6 +54,17 @@ impl Chains {
         for chain in changed.into_iter().map(Arc::new) {
             self.remove(chain.item());
             self.by_id.extend(ids(&chain).map(|id| (id, Arc::clone(&chain))));
+        }
+    }
+
+    /// Notes the chains that changed while findings were listed. Call this before they are [applied](Self::apply).
+    ///
+    /// The listing may lack their heads, so they no longer keep earlier versions out of the inbox.
+    pub fn mark_unsettled(&mut self, latest: &[Chain]) {
+        for chain in latest {
+            if self.get(chain.item().into()) != Some(chain) {
+                self.unsettled.extend(ids(chain));
+            }
         }
     }
 
@@ -101,7 +117,7 @@ impl Chains {
     ///
     /// Earlier versions of an item are left out, but current findings and started work never are.
     pub fn in_inbox(&self, id: FindingId, presence: Presence, is_open: bool, is_started: bool) -> bool {
-        let is_latest = || presence != Presence::Carried && self.head(id) == id;
+        let is_latest = || presence != Presence::Carried && (self.head(id) == id || self.unsettled.contains(&id));
         is_open && (presence == Presence::Current || is_started || is_latest())
     }
 }

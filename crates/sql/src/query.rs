@@ -1,6 +1,6 @@
 //! Loads the tables that a query reads, and runs the query.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use client::{
     Cluster, Members,
@@ -47,6 +47,19 @@ fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::Rea
         kept: true,
         ..v1::ReadTablesRequest::default()
     }
+}
+
+/// Returns the tenants whose findings `request` may list.
+async fn tenants(cluster: &Cluster, members: &Members, request: &v1::ReadTablesRequest) -> Result<BTreeSet<String>> {
+    if !request.tenant.is_empty() {
+        return Ok(BTreeSet::from([request.tenant.clone()]));
+    }
+    let request = v1::ReadTablesRequest { tables: Vec::new(), ..request.clone() };
+    let (mut parts, mut tenants) = (member::read(cluster, members, request).await?.parts, BTreeSet::new());
+    while let Part::Findings(object) = member::next_part(&mut parts).await? {
+        tenants.extend(object.ruleset.map(|ruleset| ruleset.tenant));
+    }
+    Ok(tenants)
 }
 
 /// A validated query, with a snapshot of the tables that it reads.
@@ -100,9 +113,17 @@ impl Query {
         &mut self,
         cluster: &Cluster,
         members: &Members,
-        request: v1::ReadTablesRequest,
+        mut request: v1::ReadTablesRequest,
         reads: &Reads,
     ) -> Result<()> {
+        let mut triage = Triage::new(reads);
+        if reads.has_column("findings", "in_inbox") {
+            for tenant in Box::pin(tenants(cluster, members, &request)).await? {
+                triage.read_before_listing(cluster, tenant).await?;
+            }
+            // A follower's listing must not be older than the triage.
+            request.from_index = Members::find(cluster).await?.log_index;
+        }
         let tenant = request.tenant.clone();
         let member::Read { head, mut parts, missing_cells } = member::read(cluster, members, request).await?;
         (self.log_index, self.missing_cells) = (self.log_index.and(Some(head.log_index)), missing_cells);
@@ -117,7 +138,7 @@ impl Query {
                 Part::Tables(_) => return Err(Error::InvalidResponse),
             }
         }
-        Box::pin(self.load_findings(cluster, findings_objects, tenant.clone(), reads)).await?;
+        Box::pin(self.load_findings(cluster, findings_objects, tenant.clone(), triage, reads)).await?;
         if reads.has_column("exceptions", "name") {
             self.missing_names = match self.log_index {
                 Some(_) => names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?,
@@ -137,9 +158,10 @@ impl Query {
         cluster: &Cluster,
         objects: Vec<v1::FindingsObject>,
         tenant: String,
+        mut triage: Triage,
         reads: &Reads,
     ) -> Result<()> {
-        let (mut policies, mut triage) = (Policies::new(reads), Triage::new(reads));
+        let mut policies = Policies::new(reads);
         for object in &objects {
             let Some(ruleset) = &object.ruleset else { continue };
             policies.of(cluster, &ruleset.tenant).await?;

@@ -18,6 +18,7 @@ use std::{collections::BTreeSet, num::NonZeroU64, ops::ControlFlow, path::PathBu
 use anyhow::Result;
 use client::{
     Cluster,
+    decisions::Decisions,
     findings::{Filter, Glob, ObjectReader, Pass, ReadSummary, RuleNames, incomplete, read_pass},
 };
 use findings::{Finding, FindingId, Presence};
@@ -240,20 +241,25 @@ pub(super) async fn for_each_finding(
     filter: &Filter,
     mut visit: impl FnMut(&Finding),
 ) -> Result<()> {
-    for_each_with_presence(cluster, filter, |finding, _| visit(finding)).await
+    for_each_with_presence(cluster, filter, |finding, _, _| visit(finding)).await
 }
 
-/// Like [`for_each_finding`], for a filter that includes gone files.
+/// Like [`for_each_finding`], for a filter that includes gone files. Triage is read only for such a filter.
 pub(super) async fn for_each_with_presence(
     cluster: &Cluster,
     filter: &Filter,
-    mut visit: impl FnMut(&Finding, Presence),
+    mut visit: impl FnMut(&Finding, Presence, &Decisions),
 ) -> Result<()> {
     let hunts =
         incomplete::relevant_hunts(cluster.hunts(false).await?, filter.ruleset.as_ref(), filter.corpus.as_ref());
-    let (mut pass, mut reader) = (Pass::start(cluster, filter).await?, ObjectReader::new(cluster));
+    let (decisions, mut pass) = if filter.gone {
+        Box::pin(Decisions::with_pass(cluster, filter)).await?
+    } else {
+        (Decisions::default(), Pass::start(cluster, filter).await?)
+    };
+    let mut reader = ObjectReader::new(cluster);
     while let Some(batch) = pass.next(&mut reader).await? {
-        batch.findings.iter().for_each(|finding| visit(finding, batch.presence));
+        batch.findings.iter().for_each(|finding| visit(finding, batch.presence, &decisions));
     }
     let unfinished = incomplete::reasons(&hunts).join("; ");
     if !unfinished.is_empty() {

@@ -12,7 +12,6 @@ use client::{
     policy::Policy,
 };
 use findings::Presence;
-use findings_index::Triage;
 use protocol::v1;
 use serde_json::json;
 use types::Name;
@@ -104,17 +103,15 @@ pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Resul
 
 /// Counts a rule's findings. Also returns the number of suppressed ones in existing files.
 async fn count_findings(ruleset: &Name, rule: &str, policy: &Policy, cluster: &Cluster) -> Result<(RuleFindings, u64)> {
-    let mut triage = Triage::default();
-    triage.apply(cluster.triage_changes("").await?);
     let filter =
         Filter { ruleset: Some(ruleset.clone()), rule: rule.parse().ok(), gone: true, kept: true, ..Filter::default() };
     let (mut by_state, mut suppressed, mut open) = (BTreeMap::new(), 0, 0);
-    for_each_with_presence(cluster, &filter, |finding, presence| {
+    for_each_with_presence(cluster, &filter, |finding, presence, triage| {
         let (id, shared) = ids_of(finding);
         let is_suppressed = policy.matcher.verdict(finding).suppression.is_some();
         open += u64::from(triage.in_inbox(id, shared, presence) && !is_suppressed);
         if presence == Presence::Current {
-            let state = triage.decision_of(id, shared).map(|decision| decision.state).unwrap_or_default();
+            let state = triage.get(id, shared).map(|decision| decision.state).unwrap_or_default();
             *by_state.entry(state).or_insert(0_u64) += 1;
             suppressed += u64::from(is_suppressed);
         }

@@ -9,7 +9,6 @@ use client::{
     policy::Policy,
 };
 use findings::{Finding, Location, Matcher, Presence};
-use findings_index::Triage;
 use serde_json::json;
 use types::{SuppressionId, SuppressionTarget};
 
@@ -40,9 +39,7 @@ async fn for_each_covered(cluster: &Cluster, target: SuppressionTarget, mut visi
         findings_index::Filter { suppressed_by: Some(Arc::new(Matcher::of_target(target))), ..Default::default() };
     let filter =
         Filter { rule, gone: true, kept: true, condition: Some(Arc::new(covered)), outlines, ..Filter::default() };
-    let mut triage = Triage::default();
-    triage.apply(cluster.triage_changes("").await?);
-    for_each_with_presence(cluster, &filter, |finding, presence| {
+    for_each_with_presence(cluster, &filter, |finding, presence, triage| {
         if presence == Presence::Current || triage.in_inbox(finding.id(), finding.shared_id(), presence) {
             visit(finding);
         }

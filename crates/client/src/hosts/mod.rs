@@ -28,7 +28,7 @@ pub use self::report::{
 use crate::{
     Cluster, Error, Result,
     decisions::{Decisions, ids_of, is_item},
-    findings::{Filter, ObjectReader, Pass},
+    findings::{Filter, ObjectReader},
     names::key_name,
     next_message,
     text::count,
@@ -162,10 +162,9 @@ impl Cluster {
         Box::pin(async move {
             let policy = self.policy().await?;
             let filter = Filter { gone: true, kept: true, matcher: policy.matcher, ..Filter::default() };
-            let (mut pass, mut reader) = (Pass::start(self, &filter).await?, ObjectReader::new(self));
+            let (decisions, mut pass) = Box::pin(Decisions::with_pass(self, &filter)).await?;
             pass.retain(|object| survey.may_concern(object));
-            // Reading triage after the listing keeps a listed finding that has reopened from counting as closed.
-            let decisions = Decisions::new(self.triage_changes("").await?);
+            let mut reader = ObjectReader::new(self);
             let mut counts = FindingsByHost::default();
             while let Some(batch) = pass.next(&mut reader).await? {
                 for finding in batch.findings.iter().filter(|finding| policy.hosts.get(&finding.corpus).is_some()) {

@@ -1,14 +1,17 @@
 //! Reads the findings that have not been printed yet, according to a cursor.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex},
+};
 
 use findings::{Chains, Finding, FindingId, Presence};
 use futures::future::BoxFuture;
 use protocol::v1;
-use types::{Digest, Lock as _};
+use types::{Digest, Lock as _, Timestamp};
 
 use super::{Cursor, Filter, Listing, ObjectId, ObjectReader, Pass, ReadSummary, pass::request, read::sort};
-use crate::{Cluster, Result};
+use crate::{Cluster, Result, decisions::ids_of};
 
 /// Minimum number of changes after which the objects are listed in full. Only a full listing shows which objects a
 /// [`Cursor`] can forget.
@@ -53,10 +56,12 @@ impl LastPass {
     /// Removes the printed findings, and sets the life cycle of the others. Returns their IDs for the cursor.
     fn retain_unseen(&self, findings: &mut Vec<Finding>, cursor: &Cursor) -> Vec<FindingId> {
         let (cached, mut cursor_ids) = (self.chains.locked(), Vec::new());
+        let members = findings.iter().filter(|row| row.member.is_some()).map(|row| (ids_of(row), row.first_found));
+        let twins = printed_twins(members, cursor, &cached.chains);
         findings.retain_mut(|finding| {
             let id = finding.id();
             let cursor_id = cached.chains.cursor_id(id);
-            let is_unseen = !cursor.has_finding(&cursor_id);
+            let is_unseen = !cursor.has_finding(&cursor_id) && !twins.contains(&cursor_id);
             if is_unseen {
                 finding.lifecycle = Some(cached.chains.lifecycle(id));
                 cursor_ids.push(cursor_id);
@@ -65,6 +70,25 @@ impl LastPass {
         });
         cursor_ids
     }
+}
+
+/// Returns the same-name members that release 0.5 printed under their shared ID, given each row's IDs and time.
+///
+/// That release recorded the ID once per row. Members that were found together count as printed only if their number
+/// agrees, because a filter or `--limit` may have left some out.
+fn printed_twins(
+    rows: impl Iterator<Item = ((FindingId, FindingId), Option<Timestamp>)>,
+    cursor: &Cursor,
+    chains: &Chains,
+) -> HashSet<FindingId> {
+    let mut groups: HashMap<(FindingId, Option<u64>), Vec<FindingId>> = HashMap::new();
+    for ((id, shared), found) in rows {
+        if cursor.shared_rows(shared).is_some() && chains.cursor_id(shared) == shared {
+            groups.entry((shared, found.map(|time| time.0))).or_default().push(id);
+        }
+    }
+    groups.retain(|(shared, _), ids| ids.contains(shared) && cursor.shared_rows(*shared) == Some(ids.len()));
+    groups.into_values().flatten().collect()
 }
 
 /// One pass over the leader's list of findings objects, which yields the findings that have not been printed yet.
@@ -164,4 +188,31 @@ impl<'a> UnseenReader<'a> {
 
 fn object_id(key: &str, selection: &str) -> ObjectId {
     ObjectId::new(Digest::of_parts([key.as_bytes(), selection.as_bytes()]))
+}
+
+#[cfg(test)]
+mod tests {
+    use types::lifecycle::{Chain, Link, Transition};
+
+    use super::*;
+
+    #[test]
+    fn members_that_were_printed_under_a_shared_id_are_not_repeated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, shared) = (dir.path().join("cursor"), FindingId::from(1_u128));
+        std::fs::write(&path, format!("dragnet-cursor 1 since=\nf {shared}\nf {shared}\n")).unwrap();
+        let (cursor, mut chains) = (Cursor::open(&path, None).unwrap(), Chains::default());
+        let has_second = |rows: &[(u128, u64)], chains: &Chains| {
+            let rows = rows.iter().map(|&(id, time)| ((FindingId::from(id), shared), Some(Timestamp(time))));
+            printed_twins(rows, &cursor, chains).contains(&FindingId::from(2_u128))
+        };
+        assert!(has_second(&[(1, 5), (2, 5)], &chains));
+        assert!(!has_second(&[(1, 5), (2, 5), (3, 5)], &chains), "one was left out");
+        assert!(!has_second(&[(2, 5), (3, 5)], &chains), "the filter has changed");
+        assert!(!has_second(&[(1, 5), (2, 6)], &chains), "it was found later");
+
+        let links = vec![Link { finding: 1, alert: Some(9), transition: Transition::Reopened, at: None }];
+        chains.apply(true, vec![Chain { links, is_trimmed: false }]);
+        assert!(!has_second(&[(1, 5), (2, 5)], &chains), "the archive has returned");
+    }
 }

@@ -11,7 +11,7 @@
 //! ```
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     fs::{self, File, TryLockError},
     io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _},
     os::unix::fs::MetadataExt as _,
@@ -59,6 +59,8 @@ impl ObjectId {
 pub struct Cursor {
     since: Option<Timestamp>,
     findings: HashSet<FindingId>,
+    /// The number of further lines of each ID that the loaded file has more than once.
+    repeats: HashMap<FindingId, usize>,
     objects: HashSet<ObjectId>,
     journal: Option<Journal>,
 }
@@ -106,6 +108,11 @@ impl Cursor {
         self.findings.contains(id)
     }
 
+    /// Returns the number of rows that earlier runs printed under `id`, if there were several.
+    pub(super) fn shared_rows(&self, id: FindingId) -> Option<usize> {
+        self.repeats.get(&id).map(|repeats| repeats + 1)
+    }
+
     pub fn has_object(&self, id: &ObjectId) -> bool {
         self.objects.contains(id)
     }
@@ -137,7 +144,8 @@ impl Cursor {
         let header = self.header();
         let Some(journal) = &mut self.journal else { return Ok(()) };
         let result = if journal.obsolete_lines > MAX_OBSOLETE_LINES.max(self.findings.len() + self.objects.len()) {
-            journal.rewrite(&mut [header].into_iter().chain(lines(&self.findings, &self.objects)))
+            let repeats = self.repeats.iter().flat_map(|(id, count)| std::iter::repeat_n(id, *count));
+            journal.rewrite(&mut [header].into_iter().chain(lines(self.findings.iter().chain(repeats), &self.objects)))
         } else if journal.is_synced {
             Ok(())
         } else {
@@ -175,10 +183,17 @@ impl Cursor {
 
     fn load_line(&mut self, line: &str) -> Option<()> {
         match line.split_once(' ')? {
-            ("f", id) => self.findings.insert(id.parse().ok()?),
-            ("o", id) => self.objects.insert(ObjectId(id.parse().ok()?)),
+            ("f", id) => {
+                let id: FindingId = id.parse().ok()?;
+                if !self.findings.insert(id) {
+                    *self.repeats.entry(id).or_default() += 1;
+                }
+            }
+            ("o", id) => {
+                self.objects.insert(ObjectId(id.parse().ok()?));
+            }
             _ => return None,
-        };
+        }
         Some(())
     }
 }

@@ -108,7 +108,7 @@ impl TryFrom<v1::LifecycleStep> for Step {
 }
 
 impl From<Comparison> for v1::LifecycleComparison {
-    fn from(Comparison { steps, returned, unchanged, fates, rules }: Comparison) -> Self {
+    fn from(Comparison { steps, returned, unchanged, fates, rules, relisted }: Comparison) -> Self {
         let fates = fates
             .into_iter()
             .map(|(sequence, fate)| v1::LifecycleEndingFate { sequence, fate: v1::LifecycleFate::from(fate).into() });
@@ -117,6 +117,7 @@ impl From<Comparison> for v1::LifecycleComparison {
             returned: returned.into_iter().flat_map(u128::to_be_bytes).collect(),
             unchanged,
             fates: fates.collect(),
+            relisted: relisted.into_iter().collect(),
             rules: rules.into_iter().map(|(rule, namespace)| v1::RuleRef { rule, namespace }).collect(),
         }
     }
@@ -126,14 +127,17 @@ impl TryFrom<v1::LifecycleComparison> for Comparison {
     type Error = ConvertError;
 
     fn try_from(comparison: v1::LifecycleComparison) -> Result<Self, ConvertError> {
-        let v1::LifecycleComparison { steps, returned, unchanged, fates, rules } = comparison;
+        let v1::LifecycleComparison { steps, returned, unchanged, fates, rules, relisted } = comparison;
         let fates = fates.into_iter().map(|ending| fate(ending.fate).map(|fate| (ending.sequence, fate)));
+        let mut relisted = Vec::from_iter(relisted);
+        relisted.sort_unstable();
         Ok(Self {
             steps: steps.into_iter().map(Step::try_from).collect::<Result<_, _>>()?,
             returned: returned.chunks(16).map(|id| parse_id("returned", id)).collect::<Result<_, _>>()?,
             unchanged,
             fates: fates.collect::<Result<_, _>>()?,
             rules: rules.into_iter().map(|rule| (rule.rule, rule.namespace)).collect(),
+            relisted,
         })
     }
 }
@@ -198,6 +202,7 @@ mod tests {
             returned: vec![4, u128::MAX],
             unchanged: vec![5],
             fates: vec![(6, Fate::Carried)],
+            relisted: vec![(1, 6), (2, 0)],
             rules: vec![("rule".to_owned(), "namespace".to_owned())],
         };
         let mut message = v1::LifecycleComparison::from(comparison.clone());

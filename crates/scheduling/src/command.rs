@@ -718,9 +718,9 @@ fn estimated_append_size(segments: &[SegmentDescriptor], gone: &[(SegmentOrdinal
     segments.len() * 80 + gone.iter().map(|(_, files)| 16 + files.len() * 5).sum::<usize>()
 }
 
-fn estimated_comparison_size(Comparison { steps, returned, unchanged, fates, rules }: &Comparison) -> usize {
+fn estimated_comparison_size(Comparison { steps, returned, unchanged, fates, rules, relisted }: &Comparison) -> usize {
     let rules: usize = rules.iter().map(|(rule, namespace)| 8 + rule.len() + namespace.len()).sum();
-    80 + steps.len() * 104 + returned.len() * 18 + unchanged.len() * 2 + fates.len() * 22 + rules
+    96 + steps.len() * 104 + returned.len() * 18 + unchanged.len() * 2 + fates.len() * 22 + relisted.len() * 15 + rules
 }
 
 /// Estimates the encoded size of a segment's archive records, in bytes.

@@ -32,17 +32,23 @@ pub(super) fn find(
     // Another tenant's lease is indistinguishable from one that has ended.
     let not_live = || Status::failed_precondition(Rejection::LeaseNotLive.to_string());
     let id = RulesetId(request.ruleset_id);
-    let (corpus, _) = state.lease(lease).and_then(|it| scanned_by(&it.work, id)).ok_or_else(not_live)?;
+    let (corpus, segment) = state.lease(lease).and_then(|it| scanned_by(&it.work, id)).ok_or_else(not_live)?;
     let ruleset = state.ruleset(id).filter(|it| scope.is_none_or(|own| *own == it.key.tenant)).ok_or_else(not_live)?;
     let tenant = &ruleset.key.tenant;
 
     let mut response = endings(state, corpus, id, &request.key_hashes).ok_or_else(not_live)?;
     response.rules = namespaces(ruleset, &request.rules);
+    if ids.is_empty()
+        && let Some(corpus) = state.corpus(corpus)
+    {
+        response.arrivals = corpus.arrivals(segment).filter_map(|(file, at)| Some((file, at?.0))).collect();
+    }
     let triage = state.triage(tenant);
     for id in ids {
         let decision = triage.and_then(|it| it.get(id));
         if decision.is_some() || state.chain(tenant, id).is_some() {
             response.known.extend(id.to_be_bytes());
+            response.resolved_at.push(decision.filter(|it| it.state == TriageState::Resolved).map_or(0, |it| it.at.0));
         }
         if decision.is_some_and(|it| it.state == TriageState::FalsePositive) {
             response.false_positives.extend(id.to_be_bytes());
@@ -68,13 +74,17 @@ fn endings(state: &State, corpus: CorpusId, ruleset: RulesetId, key_hashes: &[u6
     endings.sort_unstable_by_key(|ending| Reverse(ending.sequence));
     let segments: BTreeSet<_> = endings.iter().map(|ending| ending.segment).collect();
     let is_leased = |segment| state.leases().any(|(_, it)| scanned_by(&it.work, ruleset) == Some((corpus, segment)));
+    let running = segments.iter().filter(|it| coverage.done_version(**it).is_none() && is_leased(**it));
+    let running = running.map(|it| it.0).collect();
+    let successors_due =
+        endings.iter().filter_map(|it| Some((it.key_hash, coverage.successor_due(it.key_hash)?.0))).collect();
     let objects = segments.into_iter().filter_map(|segment| match coverage.findings_of(segment) {
         Some(it) => Some((segment.0, keys::findings(ruleset_key, it.version, corpus_key, segment, it.lease))),
         // A running scan may still commit findings for the old file.
         None => (coverage.done_version(segment).is_some() && !is_leased(segment)).then(|| (segment.0, String::new())),
     });
     let endings = endings.into_iter().map(v1::LifecycleEnding::from).collect();
-    Some(v1::FindEarlierResponse { endings, objects: objects.collect(), ..Default::default() })
+    Some(v1::FindEarlierResponse { endings, objects: objects.collect(), successors_due, running, ..Default::default() })
 }
 
 /// Returns the namespaces that the IDs of these rules' findings have used.
@@ -141,6 +151,16 @@ mod tests {
         assert_eq!(found.endings.iter().map(|it| it.key_hash).collect::<Vec<_>>(), [7]);
         assert_eq!(found.objects[&0], "findings/red/things/v1/things/0-101-0.parquet");
         assert_eq!((found.known, found.false_positives), (bytes(&[1, 2]), bytes(&[2])));
+    }
+
+    #[test]
+    fn scan_learns_that_an_earlier_version_is_being_scanned() {
+        let (mut state, request) = replaced();
+        assert!(find(&state, None, &request, Timestamp(1)).unwrap().running.is_empty());
+        let (lease, segment) = (LeaseId { index: 103, slot: 0 }, SegmentOrdinal(1));
+        let ended = vec![Ended { segment, file: FileOrdinal(0), key_hash: 8, reason: EndReason::Replaced }];
+        commit(&mut state, 106, Command::AppendTracked { lease, segments: Vec::new(), gone: Vec::new(), ended });
+        assert_eq!(find(&state, None, &request, Timestamp(1)).unwrap().running, [1]);
     }
 
     #[test]

@@ -89,12 +89,22 @@ impl Planning {
             backfills,
             large_segments,
             object_versions,
+            compares,
             watches: _,
             scoped_manifests: _,
         } = capabilities;
         self.planner.set_capabilities(
             session,
-            Capabilities { incremental, index_format, yara_x, identities, backfills, large_segments, object_versions },
+            Capabilities {
+                incremental,
+                index_format,
+                yara_x,
+                identities,
+                backfills,
+                large_segments,
+                object_versions,
+                compares,
+            },
         );
         self.identities.attach(session, capabilities);
         self.planner.dedicate(session, tenant.clone());

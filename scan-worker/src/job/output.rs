@@ -100,11 +100,15 @@ impl Runner {
         baseline: Option<Baseline>,
         mut merged: Merged,
     ) -> Verdict {
-        if let Err(error) = Box::pin(self.inherit_findings(job, target, &mut merged.rows)).await {
-            return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
-        }
+        let inherited = match Box::pin(self.inherit_findings(job, target, &mut merged.rows)).await {
+            Ok(files) => files,
+            Err(error) => {
+                return transient_failure(job, "failed to load the earlier findings of the segment's files", &error);
+            }
+        };
         if let Some(baseline) = baseline
-            && let Err(error) = Box::pin(self.compare_versions(job, target, segment, &baseline, &mut merged)).await
+            && let Err(error) =
+                Box::pin(self.compare_versions(job, target, segment, &baseline, inherited, &mut merged)).await
         {
             return error.verdict(job);
         }

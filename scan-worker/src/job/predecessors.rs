@@ -3,7 +3,7 @@
 //! A lost manifest leaves no record of its files' names, so first-seen times are matched by content. Findings are
 //! matched by path, content and rule. Records that are lost too are skipped.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use corpus::Identities;
 use findings::Finding;
@@ -44,27 +44,29 @@ impl Runner {
     }
 
     /// Gives the new findings of `target` the ID and `first_found` that they have in the job's predecessors. Tracked
-    /// segments are left to [`super::lifecycle`].
+    /// segments are left to [`super::lifecycle`]. Returns the files that had findings with the same content.
     pub(super) async fn inherit_findings(
         &self,
         job: &ScanJob,
         target: &Target,
         rows: &mut [Finding],
-    ) -> Result<(), InputError> {
+    ) -> Result<BTreeSet<u32>, InputError> {
         let is_own = |key: &&String| Attempt::parse(key).is_some_and(|attempt| attempt.ruleset == target.key);
         let reads: Vec<_> =
             job.predecessor_findings.iter().filter(is_own).map(|key| self.inputs.findings(key)).collect();
         // Only the segment's first findings inherit. Later scans carry them over, and may follow further moves.
         if reads.is_empty() || rows.is_empty() || target.prior.is_some() || target.lifecycle.is_tracked {
-            return Ok(());
+            return Ok(BTreeSet::new());
         }
         let contents: HashSet<Digest> = rows.iter().map(|row| row.sha256).collect();
-        let mut earlier = Vec::new();
+        let mut earlier: Vec<Finding> = Vec::new();
         let mut objects = stream::iter(reads).buffered(CONCURRENT_READS);
         while let Some(old) = objects.try_next().await? {
             earlier.extend(old.into_iter().flatten().filter(|row| contents.contains(&row.sha256)));
         }
+        let known: HashSet<_> = earlier.iter().map(|row| (&row.key, row.sha256)).collect();
+        let files = rows.iter().filter(|row| known.contains(&(&row.key, row.sha256))).map(|row| row.file).collect();
         merge::inherit(rows, earlier);
-        Ok(())
+        Ok(files)
     }
 }

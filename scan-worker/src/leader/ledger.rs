@@ -87,6 +87,7 @@ impl Ledger {
                 backfills: true,
                 large_segments: true,
                 object_versions: true,
+                compares: true,
             }),
         })
     }

@@ -245,3 +245,14 @@ async fn only_the_last_version_of_an_alert_closes_its_ticket() {
     cluster.receipt("hook", [3, 0, 0, 0]).await;
     assert_eq!(Vec::from_iter(receiver.values(PATH, "/data/finding_id")), ids);
 }
+
+#[tokio::test]
+async fn resolved_finding_that_returns_without_a_comparison_alerts_under_its_id() {
+    let ((cluster, ids), receiver) = (start_with_old_finding().await, Receiver::start());
+    triage(&cluster, &ids[0], TriageState::Resolved);
+    cluster.add("hook", &receiver);
+    let sha256 = Digest::of(&0_u32.to_le_bytes());
+    cluster.scan_with(1, &["a"], &[], |row| Finding { sha256, ..row }).await;
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), ids);
+}

@@ -30,6 +30,7 @@ pub(super) fn check(step: &Step<'_>) {
                 backfills: true,
                 large_segments: true,
                 object_versions: true,
+                compares: true,
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());

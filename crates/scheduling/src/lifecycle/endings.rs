@@ -1,11 +1,14 @@
 //! Tracks the ended entries whose findings a later scan of the same key may continue.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{
-    FileOrdinal, SegmentOrdinal,
+    FileOrdinal, SegmentOrdinal, Timestamp,
     lifecycle::{EndReason, Ended, Ending, Fate},
 };
 
@@ -35,6 +38,20 @@ struct StoredEndings {
     endings: PagedMap<u64, Ending>,
     /// The ended files whose findings all have successors.
     carried: PagedMap<SegmentOrdinal, RoaringBitmap>,
+    /// The hashes of the keys whose last entry was replaced by a version that the listing did not store.
+    #[serde(default)]
+    successors: Arc<BTreeMap<u64, Successor>>,
+}
+
+/// The wait for the new version of a file whose change a listing only confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Successor {
+    /// The confirming listing is running.
+    Deferred,
+    /// The next listing stores the file if it still exists.
+    Expected,
+    /// That listing ended at this time.
+    DueBy(Timestamp),
 }
 
 impl From<StoredEndings> for Endings {
@@ -63,6 +80,36 @@ impl Endings {
 
     pub(crate) fn carried(&self) -> &PagedMap<SegmentOrdinal, RoaringBitmap> {
         &self.stored.carried
+    }
+
+    pub(crate) fn get(&self, sequence: u64) -> Option<&Ending> {
+        self.stored.endings.get(sequence)
+    }
+
+    /// Returns whether the end of a listing must be [recorded](Self::end_listing).
+    pub(crate) fn awaits_listing(&self) -> bool {
+        self.stored.successors.values().any(|it| !matches!(it, Successor::DueBy(_)))
+    }
+
+    /// Advances the waits for successors after a complete listing, and drops those of keys without an ending.
+    pub(crate) fn end_listing(&mut self, now: Timestamp) {
+        let advance = |successor: Successor| match successor {
+            Successor::Deferred => Successor::Expected,
+            Successor::Expected => Successor::DueBy(now),
+            Successor::DueBy(_) => successor,
+        };
+        let kept = self.stored.successors.iter().filter(|(key, _)| !self.of_key(**key).is_empty());
+        let advanced = kept.map(|(key, successor)| (*key, advance(*successor))).collect();
+        self.stored.successors = Arc::new(advanced);
+    }
+
+    /// Replaces the times after `to` with `to`.
+    pub(crate) fn rewind(&mut self, to: Timestamp) {
+        for successor in Arc::make_mut(&mut self.stored.successors).values_mut() {
+            if let Successor::DueBy(at) = successor {
+                *at = to.min(*at);
+            }
+        }
     }
 
     /// Applies a scan's conclusion about an ending. Returns the ending, or `None` if it no longer exists.
@@ -109,7 +156,7 @@ impl Endings {
 
     /// Returns whether the endings from another cell are consistent, and belong to files of `corpus`.
     pub(crate) fn is_valid(&self, corpus: &Corpus) -> bool {
-        let StoredEndings { sequence, endings, carried } = &self.stored;
+        let StoredEndings { sequence, endings, carried, successors: _ } = &self.stored;
         *sequence <= MAX_IMPORTED_COUNTER
             && endings
                 .iter()
@@ -139,6 +186,12 @@ impl Endings {
     fn interrupt(&mut self, sequence: u64) {
         if let Some(ending) = self.stored.endings.get_mut(sequence) {
             ending.is_interrupted = true;
+        }
+    }
+
+    fn interrupt_key(&mut self, key_hash: u64) {
+        for sequence in self.of_key(key_hash) {
+            self.interrupt(sequence);
         }
     }
 
@@ -192,16 +245,29 @@ impl Coverage {
         self.ended.carried().get(segment).into_iter().flatten().collect()
     }
 
+    /// Returns the time by which a changed file was listed again if it still existed. A later arrival is a return.
+    pub fn successor_due(&self, key_hash: u64) -> Option<Timestamp> {
+        let Successor::DueBy(at) = self.ended.stored.successors.get(&key_hash)? else { return None };
+        Some(*at)
+    }
+
     /// Adds an ending for each entry that may have findings. A running scan may yet commit some.
-    pub(crate) fn end_entries(&mut self, entries: &[Ended], corpus: &Corpus) {
+    pub(crate) fn end_entries(&mut self, entries: &[Ended], has_successors: bool, corpus: &Corpus) {
         for entry in entries {
+            let key = entry.key_hash;
+            if self.successor_due(key).is_some_and(|due| corpus.arrival(entry.segment, entry.file) > Some(due)) {
+                self.ended.interrupt_key(key);
+            }
             if self.findings_of(entry.segment).is_some() || corpus.leased.contains(entry.segment.0) {
                 self.ended.add(entry);
             }
             if entry.reason == EndReason::Deleted {
-                for sequence in self.ended.of_key(entry.key_hash) {
-                    self.ended.interrupt(sequence);
-                }
+                self.ended.interrupt_key(key);
+            }
+            if entry.reason == EndReason::Replaced && !has_successors && !self.ended.of_key(key).is_empty() {
+                Arc::make_mut(&mut self.ended.stored.successors).insert(key, Successor::Deferred);
+            } else if self.ended.stored.successors.contains_key(&key) {
+                Arc::make_mut(&mut self.ended.stored.successors).remove(&key);
             }
         }
         self.ended.evict();

@@ -9,6 +9,7 @@ use types::{
     lifecycle::{EndReason, Ended},
 };
 
+use super::arrivals::Arrivals;
 use crate::{Corpus, compaction::Layout, paged::PagedMap};
 
 /// The listings' reports about ended entries. A record is dropped with its segment.
@@ -18,11 +19,13 @@ pub(crate) struct EntryRecords {
     reasons: PagedMap<SegmentOrdinal, Arc<BTreeMap<u8, RoaringBitmap>>>,
     /// The segments whose listing reported ended entries.
     tracked: Arc<RoaringBitmap>,
+    #[serde(default, skip_serializing_if = "Arrivals::is_empty")]
+    pub(crate) arrivals: Arrivals,
 }
 
 impl EntryRecords {
     pub(crate) fn is_empty(&self) -> bool {
-        self.reasons.is_empty() && self.tracked.is_empty()
+        self.reasons.is_empty() && self.tracked.is_empty() && self.arrivals.is_empty()
     }
 
     /// Returns the segments whose reasons differ from those in `other`.
@@ -32,6 +35,7 @@ impl EntryRecords {
 
     /// Removes the records of a segment.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
+        self.arrivals.forget(segment);
         if self.reasons.get(segment).is_some() {
             self.reasons.remove(segment);
         }
@@ -43,6 +47,7 @@ impl EntryRecords {
     /// Returns whether every record belongs to a file of `corpus`.
     pub(crate) fn is_within(&self, corpus: &Corpus) -> bool {
         self.tracked.is_subset(&corpus.live())
+            && self.arrivals.is_within(corpus)
             && self.reasons.iter().all(|(segment, it)| it.values().all(|files| corpus.has_files(segment, files)))
     }
 
@@ -92,6 +97,7 @@ impl Corpus {
 
     /// Copies the records of a merge's sources to the merged segment, which must be the last one.
     pub(crate) fn copy_entry_records(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        self.copy_arrivals(layout, merged);
         for part in layout.parts() {
             let Some(reasons) = self.entries.reasons.get(part.ordinal()).cloned() else { continue };
             for (reason, files) in &*reasons {

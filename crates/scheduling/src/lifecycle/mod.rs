@@ -3,6 +3,7 @@
 //! A listing records an *ending* for a file's old entry. The next scan of that key compares the old findings with the
 //! new ones, and its result extends their *chains*. A finding that no comparison mentions costs no state.
 
+mod arrivals;
 mod chains;
 mod endings;
 mod entries;

@@ -45,13 +45,17 @@ impl Chains {
         });
     }
 
-    /// Removes the chains whose heads are among `findings`.
-    pub(crate) fn forget(&mut self, findings: &[u128]) {
+    /// Removes the chains whose heads are among `findings`. Returns their findings, each after its chain's head.
+    pub(crate) fn forget(&mut self, findings: &[u128]) -> Vec<(u128, u128)> {
+        let mut versions = Vec::new();
         for finding in findings {
-            if let Some(item) = self.with_head(*finding).map(Chain::item) {
+            if let Some(chain) = self.with_head(*finding) {
+                versions.extend(chain.links.iter().map(|link| (*finding, link.finding)));
+                let item = chain.item();
                 self.remove(item);
             }
         }
+        versions
     }
 
     fn with_head(&self, finding: u128) -> Option<&Chain> {

@@ -245,7 +245,13 @@ impl Model {
         if let Some(chains) = self.triage.chains.get_mut(&tenant) {
             chains.address(&mut reported, &silent);
             if forget {
-                chains.forget(&findings);
+                for (head, version) in chains.forget(&findings) {
+                    if rows.findings.len() < MAX_TRIAGED_FINDINGS
+                        && let Some(reset) = rows.findings.get(&head).cloned()
+                    {
+                        rows.findings.entry(version).or_insert(reset);
+                    }
+                }
             }
         }
         if let Some(alerts) = self.alerts.tenants.get_mut(&tenant).filter(|_| !reported.is_empty()) {

@@ -24,6 +24,8 @@ pub struct Capabilities {
     pub large_segments: bool,
     /// Whether the worker records and keeps the version IDs of objects, which a gated corpus needs.
     pub object_versions: bool,
+    /// Whether the worker compares findings with earlier ones, and so detects that a resolved file has returned.
+    pub compares: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -50,6 +52,18 @@ impl Fleet {
 
     pub(super) fn of(&self, session: SessionId) -> Capabilities {
         self.sessions.get(&session).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a session could miss a returned file in `corpus` that another one would detect.
+    pub(super) fn leaves_scans(
+        &self,
+        session: SessionId,
+        corpus: &Corpus,
+        can_scan: impl Fn(SessionId) -> bool,
+    ) -> bool {
+        !corpus.entries.arrivals.is_empty()
+            && !self.of(session).compares
+            && self.sessions.iter().any(|(other, worker)| worker.compares && can_scan(*other))
     }
 
     pub(super) fn can_run(&self, session: SessionId, corpus: &Corpus, work: &Work) -> bool {

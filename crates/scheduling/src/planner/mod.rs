@@ -198,7 +198,7 @@ impl Planner {
         let dataset_waits = DatasetWaits::new(state, &datasets, &dedicated, &fleet, &archive_formats);
         let avoids = |session, id, work: Option<&Work>| {
             let Some(corpus) = state.corpus(id) else { return false };
-            let can_serve = |session| {
+            let can_run = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
                     && (!corpus.spec.is_gated() || fleet.of(session).object_versions)
                     && archive_formats.can_run(session, corpus, work)
@@ -208,6 +208,8 @@ impl Planner {
                         None => !yara_x_only.contains(&id) || fleet.of(session).yara_x,
                     }
             };
+            let can_serve =
+                |session| can_run(session) && (work.is_some() || !fleet.leaves_scans(session, corpus, can_run));
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
         };
         let (mut grants, sessions) = match kind {

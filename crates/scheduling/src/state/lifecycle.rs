@@ -59,10 +59,30 @@ impl State {
     /// Records the entries that a listing ended when it appended the segments from `first` onward.
     pub(super) fn end_entries(&mut self, id: CorpusId, first: SegmentOrdinal, mut ended: Vec<Ended>) {
         let Some(corpus) = self.corpus_mut(id) else { return };
+        let has_successors = first < corpus.next_ordinal();
         corpus.track_from(first);
         ended.retain(|entry| corpus.end_entry(entry));
         if !ended.is_empty() {
-            self.update_coverage(id, |_, _, coverage, corpus| coverage.end_entries(&ended, corpus));
+            self.update_coverage(id, |_, _, coverage, corpus| coverage.end_entries(&ended, has_successors, corpus));
+        }
+    }
+
+    /// Records the arrival of the segments from `first` onward, if it may follow a resolution.
+    pub(super) fn record_arrivals(&mut self, id: CorpusId, first: SegmentOrdinal) {
+        let now = self.now;
+        if self.has_lifecycle
+            && self.corpus(id).is_some_and(|it| self.triage.contains_key(&it.key.tenant))
+            && let Some(corpus) = self.corpus_mut(id)
+        {
+            corpus.stamp_arrivals(first, now);
+        }
+    }
+
+    /// Records a complete listing in the hunts that wait for the new version of a file.
+    pub(super) fn advance_successors(&mut self, id: CorpusId) {
+        let now = self.now;
+        if self.coverage_of(id).any(|(_, coverage)| coverage.ended.awaits_listing()) {
+            self.update_coverage(id, |_, _, coverage, _| coverage.ended.end_listing(now));
         }
     }
 
@@ -83,6 +103,7 @@ impl State {
         let (key, ruleset) = (stored.key.clone(), ruleset.key.name.clone());
         let object = Pin { corpus: key.name, segment, ruleset, version: target.to, lease };
         self.record_namespaces(target.ruleset, &comparison.rules);
+        self.inherit_arrivals(corpus, target.ruleset, segment, &comparison.relisted);
         self.apply_fates(corpus, target.ruleset, &comparison.fates);
         let due = self.apply_steps(&key.tenant, &steps_of(done), &object);
         AlertPlan { due, unchanged: comparison.unchanged.clone(), ..AlertPlan::default() }
@@ -94,6 +115,19 @@ impl State {
             if ruleset.namespaces.accepts(rule, namespace) {
                 Arc::make_mut(ruleset).namespaces.insert(rule, namespace);
             }
+        }
+    }
+
+    fn inherit_arrivals(&mut self, id: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal, relisted: &[(u32, u64)]) {
+        let arrival = |sequence: u64| {
+            let ending = self.coverage(id, ruleset)?.ended.get(sequence)?;
+            self.corpus(id)?.arrival(ending.segment, ending.file)
+        };
+        let earlier: Vec<_> = relisted.iter().map(|&(file, sequence)| (file, arrival(sequence))).collect();
+        if !earlier.is_empty()
+            && let Some(corpus) = self.corpus_mut(id)
+        {
+            corpus.backdate_arrivals(segment, &earlier);
         }
     }
 

@@ -51,6 +51,7 @@ impl State {
             self.end_entries(id, first, ended);
         }
         if count > 0 {
+            self.record_arrivals(id, first);
             self.update_progress(id);
         }
         let count = u32::try_from(count).unwrap_or(u32::MAX);
@@ -81,6 +82,9 @@ impl State {
         let (now, cost_ms) = (self.now, self.now.0.saturating_sub(job.granted_at.0));
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
         let is_settled = corpus.settle(lease, result, cost_ms, now);
+        if is_settled && corpus.listing.failed == 0 && corpus.listing.last_done_at == Some(now) {
+            self.advance_successors(id);
+        }
         self.take_lease(lease, events);
         if is_settled {
             self.update_progress(id);

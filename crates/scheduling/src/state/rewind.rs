@@ -22,6 +22,7 @@ impl State {
         Arc::make_mut(&mut self.approvals.locations).values_mut().for_each(|approval| clamp(&mut approval.at));
         self.corpora.values_mut().for_each(|corpus| Arc::make_mut(corpus).visit_times(&clamp));
         self.coverage.values_mut().for_each(|coverage| Arc::make_mut(coverage).visit_times(&clamp));
+        self.coverage.values_mut().for_each(|coverage| Arc::make_mut(coverage).ended.rewind(to));
         self.alerts.values_mut().for_each(|alerts| Arc::make_mut(alerts).visit_times(&clamp));
         self.triage.values_mut().for_each(|triage| Arc::make_mut(triage).rewind(to));
         self.chains.values_mut().for_each(|chains| Arc::make_mut(chains).rewind(to));
@@ -63,6 +64,7 @@ impl Corpus {
         Arc::make_mut(&mut self.compaction.backoffs).values_mut().for_each(|backoff| visit(&mut backoff.until));
         Arc::make_mut(&mut self.index.backoffs).values_mut().for_each(|backoff| visit(&mut backoff.until));
         Arc::make_mut(&mut self.expiry).values_mut().for_each(|expiry| visit(&mut expiry.stamped_at));
+        self.entries.arrivals.visit_times(visit);
         self.gone_times.visit_times(visit);
         self.verdicts.queues.values_mut().flat_map(VerdictQueue::times).for_each(visit);
     }

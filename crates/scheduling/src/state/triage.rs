@@ -79,8 +79,9 @@ impl State {
         let mut changes = result?;
         if let Some(chains) = self.chains.get_mut(&command.tenant) {
             chains.address(&mut changes, &silent);
-            if command.forget {
-                Arc::make_mut(chains).forget(&command.findings);
+            let versions = if command.forget { Arc::make_mut(chains).forget(&command.findings) } else { Vec::new() };
+            if let Some(triage) = self.triage.get_mut(&command.tenant).map(Arc::make_mut) {
+                versions.into_iter().for_each(|(head, version)| triage.share_reset(head, version));
             }
         }
         if let Some(alerts) = alerts.filter(|_| !changes.is_empty()) {

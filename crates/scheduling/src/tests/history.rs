@@ -178,6 +178,7 @@ impl Leader {
                     identities,
                     large_segments: identities,
                     object_versions: identities,
+                    compares: false,
                 },
             );
         }

@@ -355,6 +355,14 @@ impl Triage {
         }
     }
 
+    /// Gives an untriaged version the reset of its pruned `head` if it fits, so that its return gets a new alert ID.
+    pub(crate) fn share_reset(&mut self, head: u128, version: u128) {
+        let Some((revision, reset)) = self.entry(head).map(|(revision, it)| (revision, it.clone())) else { return };
+        if self.get(version).is_none() && self.has_room(version, 0) {
+            self.put(version, revision, reset);
+        }
+    }
+
     /// Copies the current decision about `from` into the history of `to`, unless it is a reset.
     pub(super) fn archive(&mut self, from: u128, to: u128) {
         if let Some(&revision) = self.findings.get(from)

@@ -55,4 +55,7 @@ pub struct Comparison {
     pub fates: Vec<(u64, Fate)>,
     /// The pairs of rule name and ID namespace that the state has not recorded yet.
     pub rules: Vec<(String, String)>,
+    /// The files that were only listed again, each with the sequence of its earlier entry's ending, or 0 if it has none.
+    #[serde(default)]
+    pub relisted: Vec<(u32, u64)>,
 }

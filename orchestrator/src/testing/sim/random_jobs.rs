@@ -36,6 +36,7 @@ impl Workload for Shared {
             backfills: is_new,
             large_segments: false,
             object_versions: false,
+            compares: false,
         }
     }
 }

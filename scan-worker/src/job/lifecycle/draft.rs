@@ -19,6 +19,8 @@ pub(super) struct Scan<'a> {
     pub(super) hashes: &'a Hashes,
     /// The files without a complete result.
     pub(super) incomplete: BTreeSet<u32>,
+    /// The files of an untracked segment that had findings with the same content in its predecessors.
+    pub(super) inherited: BTreeSet<u32>,
 }
 
 impl Scan<'_> {
@@ -45,6 +47,14 @@ pub(super) struct History {
     pub(super) versions: Vec<Version>,
     /// The namespaces that finding IDs have used, by rule name.
     pub(super) namespaces: BTreeMap<String, BTreeSet<String>>,
+    /// The time in milliseconds at which each file's content was listed, if that may follow a resolution.
+    pub(super) arrivals: BTreeMap<u32, u64>,
+}
+
+impl History {
+    pub(super) fn arrived_after(&self, file: u32, time: Option<u64>) -> bool {
+        self.arrivals.get(&file).zip(time).is_some_and(|(arrival, time)| *arrival > time)
+    }
 }
 
 /// An earlier version of a file.
@@ -76,6 +86,8 @@ pub(super) struct Questions {
 pub(super) struct Answers {
     /// The IDs with a triage entry or a chain.
     pub(super) known: BTreeSet<u128>,
+    /// The time in milliseconds at which each resolved ID was resolved.
+    pub(super) resolved_at: BTreeMap<u128, u64>,
     pub(super) false_positives: BTreeSet<u128>,
     pub(super) suppressed: BTreeSet<Digest>,
 }
@@ -121,14 +133,26 @@ impl<'a> Draft<'a> {
         draft
     }
 
+    /// Returns whether [`Self::is_back`] can hold for a finding in `file`.
+    pub(super) fn may_return(&self, file: u32) -> bool {
+        self.scan.may_have_returned(file) || self.history.arrivals.contains_key(&file)
+    }
+
+    /// Returns whether the known finding `id` is new in `file` because its content has returned.
+    pub(super) fn is_back(&self, file: u32, id: u128, answers: &Answers) -> bool {
+        let follows_resolution = self.history.arrived_after(file, answers.resolved_at.get(&id).copied());
+        self.scan.may_have_returned(file) || (follows_resolution && !self.scan.inherited.contains(&file))
+    }
+
     /// Returns the IDs and hashes to look up for [`Self::finish`].
     pub(super) fn questions(&self) -> Questions {
         let mut questions = Questions::default();
         for (at, (row, partners)) in self.rows.iter().zip(&self.partners).enumerate() {
-            let may_return = self.scan.may_have_returned(row.file) && self.new.contains(&at);
+            let may_return = self.may_return(row.file) && self.new.contains(&at);
             if may_return || !partners.is_empty() || self.former_ids.contains_key(&at) {
                 questions.ids.insert(u128::from(row.id()));
             }
+            questions.ids.extend(partners.iter().map(|it| u128::from(it.finding(&self.history).id())));
             questions.hashes.extend(partners.iter().flat_map(|it| changed_hashes(it.finding(&self.history), row)));
         }
         questions.ids.extend(self.former_ids.values().flat_map(BTreeMap::keys));

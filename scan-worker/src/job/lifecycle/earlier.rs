@@ -23,6 +23,10 @@ use crate::job::{Runner, ScanJob, Target};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of IDs, of hashes and of rules in one request.
 const MAX_PER_REQUEST: usize = 50_000;
+/// Interval between requests while the earlier version of a matched file is being scanned.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum number of such intervals. It limits the delay of the job's alerts to 10s.
+const MAX_POLLS: u32 = 40;
 
 impl Runner {
     /// Loads the earlier versions of the files in `keys`, and the recorded namespaces of the rules in `rows`. Omits
@@ -39,13 +43,29 @@ impl Runner {
         let rules = rules.into_iter().take(MAX_PER_REQUEST).cloned().collect();
         let key_hashes: BTreeSet<_> = keys.values().copied().map(key_hash).collect();
         let request = v1::FindEarlierRequest { key_hashes: Vec::from_iter(key_hashes), rules, ..Default::default() };
-        let response = self.find_earlier(job, target, request).await?;
-        let endings = response.endings.into_iter().map(Ending::try_from).collect::<Result<Vec<_>, _>>()?;
-        let endings = endings_before(job, keys, endings);
+        let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
+        let mut polls = 0;
+        let (response, endings) = loop {
+            let mut response = self.find_earlier(job, target, request.clone()).await?;
+            let endings = std::mem::take(&mut response.endings)
+                .into_iter()
+                .map(Ending::try_from)
+                .collect::<Result<Vec<_>, _>>()?;
+            let endings = endings_before(job, keys, endings);
+            let must_wait =
+                endings.iter().any(|(file, it)| matched.contains(file) && response.running.contains(&it.segment.0));
+            if !must_wait || polls == MAX_POLLS {
+                break (response, endings);
+            }
+            polls += 1;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
         let mut stored = reader.read(self.inputs.store(), &endings, response.objects.into_iter().collect()).await?;
 
-        let mut history = History::default();
-        for (successor, ending) in endings {
+        let mut history = History { arrivals: response.arrivals.into_iter().collect(), ..History::default() };
+        for (successor, mut ending) in endings {
+            ending.is_interrupted |=
+                history.arrived_after(successor, response.successors_due.get(&ending.key_hash).copied());
             let Some(rows) = stored.remove(&(ending.segment.0, ending.file.0)) else { continue };
             // Different keys can have the same hash.
             if rows.iter().all(|row| row.key == keys[&successor]) {
@@ -75,6 +95,8 @@ impl Runner {
             };
             let response = self.find_earlier(job, target, request).await?;
             answers.known.extend(split::<16>(&response.known).map(u128::from_be_bytes));
+            let times = split::<16>(&response.known).map(u128::from_be_bytes).zip(response.resolved_at);
+            answers.resolved_at.extend(times.filter(|(_, at)| *at > 0));
             answers.false_positives.extend(split::<16>(&response.false_positives).map(u128::from_be_bytes));
             answers.suppressed.extend(split::<32>(&response.suppressed).map(Digest::from_bytes));
         }

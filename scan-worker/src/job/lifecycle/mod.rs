@@ -138,6 +138,7 @@ impl Runner {
         target: &Target,
         segment: &ComparedSegment,
         baseline: &Baseline,
+        inherited: BTreeSet<u32>,
         merged: &mut Merged,
     ) -> Result<(), Error> {
         let Merged { rows, done, rule_failures: _ } = merged;
@@ -149,7 +150,7 @@ impl Runner {
         }
         let history = self.load_history(job, target, &keys, rows, &segment.reader).await?;
         let incomplete = done.excepted.iter().chain(&done.partly_scanned).map(|it| it.file).collect();
-        let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete };
+        let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete, inherited };
         let draft = Draft::new(scan, rows, new, history);
         let answers = self.load_answers(job, target, draft.questions()).await?;
 

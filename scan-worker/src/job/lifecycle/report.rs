@@ -28,11 +28,17 @@ impl Draft<'_> {
         let mut comparison = Comparison { rules: self.unrecorded_rules(), ..Comparison::default() };
         let mut unchanged = BTreeSet::new();
         for (id, copies) in self.rows_to_report() {
+            let is_back = copies.iter().any(|at| self.is_back(self.rows[*at].file, id, answers));
             match copies.iter().find_map(|at| self.step(*at, id, answers)) {
                 Some(step) if step.change == Change::SameContent && !step.has_returned => {
                     copies.iter().for_each(|at| self.rows[*at].first_found = step.earlier_found);
                     unchanged.insert(id);
                 }
+                // A restored rule repeats a step. The state detects that, unless the predecessor is a false positive.
+                Some(step)
+                    if !is_back
+                        && answers.resolved_at.contains_key(&id)
+                        && answers.false_positives.contains(&step.earlier) => {}
                 Some(step) if *steps_left > 0 => {
                     *steps_left -= 1;
                     comparison.steps.push(step);
@@ -41,12 +47,17 @@ impl Draft<'_> {
                     for at in &copies {
                         self.partners[*at].iter_mut().for_each(|partner| partner.is_dissolved = true);
                     }
-                    let may_return = step.is_some() || self.scan.may_have_returned(self.rows[copies[0]].file);
+                    let may_return = step.is_some() || is_back;
                     comparison.returned.extend((may_return && answers.known.contains(&id)).then_some(id));
                 }
             }
         }
-        Comparison { unchanged: bitmap(self.rows, &unchanged), fates: self.fates(), ..comparison }
+        Comparison {
+            unchanged: bitmap(self.rows, &unchanged),
+            fates: self.fates(),
+            relisted: self.relisted(),
+            ..comparison
+        }
     }
 
     /// Separates findings in trusted content from those in other content. Otherwise, restoring a trusted file would
@@ -65,7 +76,7 @@ impl Draft<'_> {
     fn rows_to_report(&self) -> BTreeMap<u128, Vec<usize>> {
         let mut positions: BTreeMap<u128, Vec<usize>> = BTreeMap::new();
         for &at in &self.new {
-            if !self.partners[at].is_empty() || self.scan.may_have_returned(self.rows[at].file) {
+            if !self.partners[at].is_empty() || self.may_return(self.rows[at].file) {
                 positions.entry(u128::from(self.rows[at].id())).or_default().push(at);
             }
         }
@@ -79,8 +90,7 @@ impl Draft<'_> {
         let earlier = u128::from(old.id());
         let has_lost_id = partner.change == Change::SameContent && earlier != id;
         // The scan that first took this step may itself have interrupted the ending, because of another rule.
-        let may_repeat =
-            earlier != id && answers.known.contains(&id) && !self.scan.may_have_returned(self.rows[at].file);
+        let may_repeat = earlier != id && answers.known.contains(&id) && !self.is_back(self.rows[at].file, id, answers);
         Some(Step {
             id,
             earlier,
@@ -89,6 +99,21 @@ impl Draft<'_> {
             change: if has_lost_id { Change::Other } else { partner.change },
             has_returned: !may_repeat && self.history.versions[partner.version].ending.is_interrupted,
         })
+    }
+
+    /// Returns the files whose content is older than their arrival, as in [`Comparison::relisted`].
+    fn relisted(&self) -> Vec<(u32, u64)> {
+        let mut files: BTreeMap<u32, u64> = self.scan.inherited.iter().map(|file| (*file, 0)).collect();
+        // The newest version with findings decides.
+        for Version { ending, successor, rows } in self.history.versions.iter().rev() {
+            let Some(old) = rows.first() else { continue };
+            if !ending.is_interrupted && self.scan.hashes.get(FileOrdinal(*successor)) == Some(old.sha256) {
+                files.insert(*successor, ending.sequence);
+            } else {
+                files.remove(successor);
+            }
+        }
+        files.into_iter().filter(|(file, _)| self.history.arrivals.contains_key(file)).collect()
     }
 
     fn fates(&self) -> Vec<(u64, Fate)> {

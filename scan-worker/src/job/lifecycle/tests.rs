@@ -72,6 +72,7 @@ struct Case {
     history: History,
     answers: Answers,
     incomplete: BTreeSet<u32>,
+    inherited: BTreeSet<u32>,
     steps_left: usize,
 }
 
@@ -90,7 +91,23 @@ impl Case {
             history.versions.push(Version::new(ending, 0, rows));
         }
         let target = Target::from_wire(target).unwrap();
-        Self { target, history, answers: Answers::default(), incomplete: BTreeSet::new(), steps_left: 9 }
+        Self {
+            target,
+            history,
+            answers: Answers::default(),
+            incomplete: BTreeSet::new(),
+            inherited: BTreeSet::new(),
+            steps_left: 9,
+        }
+    }
+
+    /// Makes the scan a later one, of an untracked file that arrived at time 5 and whose finding is resolved.
+    fn resolved_at(mut self, time: u64) -> Self {
+        (self.target.lifecycle.is_tracked, self.target.lifecycle.is_fresh) = (false, false);
+        self.history.arrivals.insert(0, 5);
+        self.answers.known.insert(id("a", "new"));
+        self.answers.resolved_at.insert(id("a", "new"), time);
+        self
     }
 
     fn compare(mut self, rows: &mut [Finding]) -> Comparison {
@@ -100,12 +117,19 @@ impl Case {
         let delta = Arc::new(AnalyzedRules::new(String::new(), None, self.target.to.digest, program));
         let (rules, mut hashes) = (TargetRules { delta, full: None }, Hashes::unknown(1));
         hashes.set(FileOrdinal(0), Digest::of(b"new"));
-        let scan = Scan { target: &self.target, rules: &rules, hashes: &hashes, incomplete: self.incomplete };
+        let scan = Scan {
+            target: &self.target,
+            rules: &rules,
+            hashes: &hashes,
+            incomplete: self.incomplete,
+            inherited: self.inherited,
+        };
         let new = (0..rows.len()).collect();
         let draft = Draft::new(scan, rows, new, self.history);
         let questions = draft.questions();
         let answers = Answers {
             known: &self.answers.known & &questions.ids,
+            resolved_at: self.answers.resolved_at,
             false_positives: &self.answers.false_positives & &questions.ids,
             suppressed: &self.answers.suppressed & &questions.hashes,
         };
@@ -273,4 +297,26 @@ async fn entry_beyond_the_memory_limit_is_omitted_and_not_empty() {
     let entries = EntryReader::new(35_000).read(&store, &endings, objects).await.unwrap();
     let counts = |file: u32| Vec::from_iter(entries.iter().filter(|(at, _)| at.1 == file).map(|(_, rows)| rows.len()));
     assert_eq!((counts(0), counts(1)), (vec![1; 3], vec![0; 40]));
+}
+
+#[test]
+fn file_that_arrived_after_its_resolution_has_returned_unless_it_was_relisted() {
+    let outcome = |case: Case| {
+        let comparison = case.compare(&mut [row("a", "new")]);
+        (comparison.returned.len(), comparison.relisted)
+    };
+    assert_eq!(outcome(Case::after(Vec::new()).resolved_at(4)), (1, vec![]));
+    assert_eq!(outcome(Case::after(Vec::new()).resolved_at(6)), (0, vec![]));
+    assert_eq!(outcome(Case::after(vec![vec![row("a", "new")]]).resolved_at(4)), (0, vec![(0, 9)]));
+    let repaired = Case { inherited: BTreeSet::from([0]), ..Case::after(Vec::new()) };
+    assert_eq!(outcome(repaired.resolved_at(4)), (0, vec![(0, 0)]));
+}
+
+#[test]
+fn restored_rule_repeats_no_step_from_a_false_positive() {
+    for (time, steps) in [(6, 0), (4, 1)] {
+        let mut case = Case::after(vec![vec![row("a", "old")]]).resolved_at(time);
+        case.answers.false_positives.insert(id("a", "old"));
+        assert_eq!(case.compare(&mut [row("a", "new")]).steps.len(), steps);
+    }
 }

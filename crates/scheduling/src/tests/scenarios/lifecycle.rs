@@ -12,7 +12,7 @@ use types::{
 
 use super::disabled_rules::commit;
 use crate::{
-    AttemptResult, Command, FindingsJournal, RescanScope, ScanDone, Triage,
+    AttemptResult, Capabilities, Command, FindingsJournal, RescanScope, ScanDone, Triage,
     TriageState::{self, FalsePositive, InProgress, New, Resolved},
     UpdateTriage,
     tests::harness::{Scenario, destination_spec, found, put_destination},
@@ -46,6 +46,14 @@ fn list(scenario: &mut Scenario, ended: &[(u32, u32, u64, EndReason)]) {
     let gone = ended.iter().map(|it| (it.segment, vec![it.file])).collect();
     let (listing, segments) = (scenario.start_listing(CORPUS), vec![scenario.segment(10)]);
     commit(scenario, Command::AppendTracked { lease: listing.lease, segments, gone, ended });
+    scenario.finish_listing(&listing);
+}
+
+/// Ends an entry with the key hash 7 as replaced, and stores no new version.
+fn confirm_change(scenario: &mut Scenario) {
+    let (listing, ended) = (scenario.start_listing(CORPUS), ended_entries(&[(0, 5, 7, Replaced)]));
+    let gone = vec![(SegmentOrdinal(0), vec![FileOrdinal(5)])];
+    commit(scenario, Command::AppendTracked { lease: listing.lease, segments: Vec::new(), gone, ended });
     scenario.finish_listing(&listing);
 }
 
@@ -109,6 +117,7 @@ impl Scenario {
             unchanged: vec![4],
             fates: vec![(1, Fate::Carried)],
             rules: vec![("shell".to_owned(), "web.yar".to_owned())],
+            relisted: vec![(0, 1)],
         };
         scan(&mut scenario, comparison);
         set(&mut scenario, &[11], Some(InProgress));
@@ -120,6 +129,7 @@ impl Scenario {
         let mut scenario = Self::with_chains();
         replace(&mut scenario, 11, 12, SameMatches);
         set(&mut scenario, &[20], None);
+        confirm_change(&mut scenario);
         scenario
     }
 }
@@ -333,4 +343,58 @@ fn commands_with_100_000_endings_or_steps_are_applied() {
         ..ScanDone::default()
     }));
     assert_eq!(scenario.state.triage_owner(&Tenant::default(), 99_999), 199_999);
+}
+
+#[test]
+fn arrivals_follow_touches_and_merges() {
+    let mut scenario = start();
+    set(&mut scenario, &[1], Some(Resolved));
+    list(&mut scenario, &[]);
+    scan(&mut scenario, Comparison::default());
+    scenario.wait_ms(1);
+    list(&mut scenario, &[(2, 0, 7, Replaced)]);
+    scan(&mut scenario, Comparison { relisted: vec![(1, 1), (2, 0), (99, 0)], ..Comparison::default() });
+    scenario.merge(CORPUS, &[2, 3]);
+    let corpus = scenario.state.corpus(CORPUS).unwrap();
+    let [old, touched, repaired, new] =
+        [0, 11, 12, 13].map(|file| corpus.arrival(SegmentOrdinal(4), FileOrdinal(file)));
+    assert!(old.is_some() && old < new);
+    assert_eq!((touched, repaired), (old, None));
+}
+
+#[test]
+fn confirmed_change_is_a_deletion_if_the_next_listing_lacks_the_file() {
+    for (successor, was_deleted) in [(2, false), (3, true)] {
+        let mut scenario = start();
+        set(&mut scenario, &[1], Some(Resolved));
+        confirm_change(&mut scenario);
+        for is_due in [false, true] {
+            assert_eq!(scenario.coverage(CORPUS, RULES).successor_due(7).is_some(), is_due);
+            scenario.wait_ms(1);
+            list(&mut scenario, &[]);
+        }
+        list(&mut scenario, &[(successor, 0, 7, Replaced)]);
+        assert_eq!(endings(&scenario, 7), [(0, 5, was_deleted)]);
+    }
+}
+
+#[test]
+fn possible_return_is_left_to_a_worker_that_compares() {
+    let mut scenario = start();
+    set(&mut scenario, &[1], Some(Resolved));
+    list(&mut scenario, &[]);
+    let session = scenario.session("upgraded");
+    scenario.planner.set_capabilities(session, Capabilities { compares: true, ..Capabilities::default() });
+    assert!(scenario.grant_to("scanner").is_none());
+    assert!(scenario.grant_to("upgraded").is_some());
+}
+
+#[test]
+fn untriaged_version_of_a_pruned_item_returns_under_a_new_alert_id() {
+    let mut scenario = start();
+    replace(&mut scenario, 1, 2, Other);
+    set(&mut scenario, &[2], Some(Resolved));
+    set(&mut scenario, &[2], None);
+    let due = bring_back(&mut scenario, 1).unwrap();
+    assert_eq!((due.transition, [1, 2].contains(&due.alert)), (Transition::Reopened, false));
 }

@@ -136,3 +136,20 @@ fn tampered_false_positive_alerts_and_stays_open_when_the_file_is_restored() {
     assert_eq!(fixture.table("--open", &["/id", "/gone"]), json!([[tampered, true]]));
     assert_eq!(receiver.ids().len(), 2);
 }
+
+#[test]
+fn restored_rule_reopens_a_returned_file_but_not_a_touched_one() {
+    let (fixture, receiver) = start(&[("shell", "needle 1"), ("tool", "needle 2")]);
+    let [shell, tool] = fixture.current_ids();
+    fixture.ok(&format!("triage set resolved {shell} {tool}"));
+    fixture.touch("tool");
+    fixture.settle();
+    fixture.push_as("first", "rule other { condition: false }");
+    fixture.delete("shell");
+    fixture.settle();
+    fixture.put("shell", "needle 1");
+    fixture.settle();
+    fixture.push_as("first", NEEDLE);
+    assert_eq!(fixture.table("", &["/id", "/triage/state"]), json!([[shell, "new"], [tool, "resolved"]]));
+    expect_alerts(&receiver, "shell", &["opened", "reopened"]);
+}

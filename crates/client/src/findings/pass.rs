@@ -251,7 +251,7 @@ impl<'a> Pass<'a> {
     /// Lists the objects again, and continues with the new ones if they replace a lost object. Counts the other lost
     /// objects as skipped.
     async fn find_replacements(&mut self, cluster: &Cluster) -> Result<()> {
-        let newer = with_keys(list(cluster, self.request.clone()).await?)?;
+        let mut newer = with_keys(list(cluster, self.request.clone()).await?)?;
         self.relists += 1;
         let hunt = |object: &v1::FindingsObject| {
             [&object.ruleset, &object.corpus].map(|key| key.clone().map(|key| (key.tenant, key.name)))
@@ -273,6 +273,9 @@ impl<'a> Pass<'a> {
             }
         }
         if has_replacements {
+            if self.filter.kept && self.phase < Presence::Carried {
+                keep_carried(&self.objects, &mut newer);
+            }
             (self.objects, self.next, self.plans) = (newer, 0, Plans::default());
         }
         Ok(())
@@ -314,6 +317,18 @@ impl<'a> Pass<'a> {
         let has_more = self.filter.gone && (awaits_gone || awaits_carried);
         let segment = (object.corpus_id, object.segment.as_ref().map_or(0, |segment| segment.ordinal));
         Batch { key, segment, findings, presence: self.phase, is_last: !has_more }
+    }
+}
+
+/// Limits the carried files of a newer listing to those of the older one, for a pass that lists open items.
+///
+/// The pass may miss the successors of the others, or the caller's triage may still have them closed.
+fn keep_carried(older: &[(String, v1::FindingsObject)], newer: &mut [(String, v1::FindingsObject)]) {
+    let results = older.iter().filter(|(_, object)| !object.carried.is_empty());
+    let carried: HashMap<&str, &[u32]> = results.map(|(key, it)| (key.as_str(), it.carried.as_slice())).collect();
+    for (key, object) in newer {
+        let known = carried.get(key.as_str()).copied().unwrap_or_default();
+        object.carried.retain(|file| known.binary_search(file).is_ok());
     }
 }
 
@@ -365,4 +380,17 @@ fn decode(
         index.insert(object, selection.rules);
     }
     Ok(selection.findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn second_listing_carries_no_further_files() {
+        let object = |key: &str, carried| (key.to_owned(), v1::FindingsObject { carried, ..Default::default() });
+        let mut newer = [object("same", vec![1, 2]), object("merged", vec![1])];
+        keep_carried(&[object("same", vec![1])], &mut newer);
+        assert_eq!(newer.map(|(_, it)| it.carried), [vec![1], vec![]]);
+    }
 }

@@ -1,4 +1,5 @@
 //! `cargo xtask upgrade`: runs orchestrators from an earlier release and from this checkout in one Raft cluster.
+//! It also upgrades a local cluster of the last release, and checks its triage and alerts.
 
 use std::fs;
 
@@ -34,9 +35,15 @@ pub(crate) fn is_last_release_built() -> bool {
 /// Tests an upgrade from each commit to the last build of this checkout.
 pub(crate) fn test(commits: &[&str]) -> Result<()> {
     commits.iter().try_for_each(|commit| {
-        let previous = format!("{}/orchestrator", build(commit, &["orchestrator"])?);
-        let test = test_steps::nextest(&["--profile", "upgrade", "--run-ignored", "only"])?;
-        test.with_env("DRAGNET_FORMER_ORCHESTRATOR", &previous).run()
+        // The `dragnet` package's test uses commands that older releases lack. Each package is named after its program.
+        let programs: &[&str] =
+            if *commit == last_release() { &["orchestrator", "dragnet"] } else { &["orchestrator"] };
+        let dir = build(commit, programs)?;
+        let filter = programs.iter().map(|name| format!("package({name})")).collect::<Vec<_>>().join(" | ");
+        test_steps::nextest(&["--profile", "upgrade", "--run-ignored", "only", "-E", &filter])?
+            .with_env("DRAGNET_FORMER_ORCHESTRATOR", &format!("{dir}/orchestrator"))
+            .with_env("DRAGNET_FORMER_PROGRAM", &format!("{dir}/dragnet"))
+            .run()
     })
 }
 

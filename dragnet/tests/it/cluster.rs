@@ -69,8 +69,13 @@ impl Cluster {
 
     /// Starts `up` and waits until it reports that it is ready.
     pub(crate) fn up(&mut self, flags: &[&str]) {
-        let mut command = dragnet(&[&["up", "--json", "--dir", self.data().to_str().unwrap()], flags].concat());
-        command.current_dir(self.dir.path()).envs(self.env.iter().copied());
+        self.up_with_program(PROGRAM, flags);
+    }
+
+    /// Like [`Cluster::up`], but the servers run `program`, which may be another release.
+    pub(crate) fn up_with_program(&mut self, program: &str, flags: &[&str]) {
+        let mut command = isolated_command(program, &["up", "--json", "--dir", self.data().to_str().unwrap()]);
+        command.args(flags).current_dir(self.dir.path()).envs(self.env.iter().copied());
         if !self.has_scrub {
             command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         }
@@ -166,7 +171,12 @@ impl Drop for Suspended {
 }
 
 pub(crate) fn dragnet(args: &[&str]) -> Command {
-    let mut command = Command::new(PROGRAM);
+    isolated_command(PROGRAM, args)
+}
+
+/// Returns a command that ignores the developer's cluster and tenant.
+fn isolated_command(program: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(args).env_remove("DRAGNET_TENANT").env("DRAGNET_CLUSTER", "127.0.0.1:1");
     // Keeps the CLI's caches in the build directory, and out of the developer's own.
     command.env("XDG_CACHE_HOME", env!("CARGO_TARGET_TMPDIR"));

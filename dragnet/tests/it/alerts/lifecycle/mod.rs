@@ -4,6 +4,7 @@ mod model;
 mod returns;
 mod seeded;
 mod twins;
+mod upgrade;
 mod versions;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};

@@ -1,0 +1,58 @@
+//! Tests findings that the last release reported, after an upgrade.
+
+use std::env;
+
+use serde_json::{Value, json};
+use testkit::free_ports;
+
+use super::{file_name, hunt, text};
+use crate::cluster::Cluster;
+
+/// Environment variable with the path of the last release's `dragnet`.
+const LAST_RELEASE_ENV: &str = "DRAGNET_FORMER_PROGRAM";
+
+#[test]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
+fn upgrade_reopens_and_alerts_only_when_a_resolved_file_returns() {
+    let previous = env::var(LAST_RELEASE_ENV).unwrap_or_else(|_| panic!("{LAST_RELEASE_ENV} is not set"));
+    let mut cluster = Cluster::unstarted(free_ports(3));
+    let port = cluster.port.to_string();
+    let flags = ["--port", &port, "--scanners", "1", "--orchestrators", "1", "--no-web"];
+    cluster.up_with_program(&previous, &flags);
+    let files = ["deleted-after", "deleted-before", "open", "resolved", "trusted"].map(|name| (name, "needle"));
+    let (mut fixture, receiver) = hunt(cluster, &files);
+    let [after, before, open, resolved, trusted] = fixture.current_ids();
+    fixture.ok(&format!("triage set resolved {after} {before} {resolved}"));
+    fixture.ok(&format!("triage set false_positive {trusted}"));
+    fixture.delete("deleted-before");
+    fixture.settle();
+    let first_alerts = receiver.ids();
+    assert_eq!(first_alerts.len(), files.len());
+
+    assert!(fixture.cluster.stop().success());
+    fixture.cluster.up(&flags);
+    let assert_unchanged = |step: &str| {
+        fixture.settle();
+        assert_eq!(fixture.table("--open", &["/id"]), json!([[open]]), "{step}");
+        assert_eq!(receiver.ids(), first_alerts, "{step}");
+    };
+    assert_unchanged("after the upgrade");
+    for name in ["open", "resolved", "trusted"] {
+        fixture.touch(name);
+    }
+    fixture.delete("deleted-after");
+    assert_unchanged("after a scan of the same content");
+
+    for name in ["deleted-after", "deleted-before"] {
+        fixture.put(name, "needle");
+        fixture.settle();
+    }
+    assert_eq!(
+        fixture.table("", &["/id", "/triage/state"]),
+        json!([[after, "new"], [before, "new"], [open, "new"], [resolved, "resolved"], [trusted, "false_positive"]])
+    );
+    let alerts = receiver.alerts("/hook").split_off(files.len());
+    let summary = alerts.iter().map(|alert| json!([file_name(&alert["data"]["path"]), alert["data"]["transition"]]));
+    assert_eq!(summary.collect::<Value>(), json!([["deleted-after", "reopened"], ["deleted-before", "reopened"]]));
+    assert!(alerts.iter().all(|alert| !first_alerts.contains(&text(&alert["id"]))), "{alerts:#?}");
+}

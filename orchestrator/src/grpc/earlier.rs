@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use protocol::{ConvertError, v1};
-use scheduling::{Rejection, Ruleset, State, TriageState, Work};
+use scheduling::{Decision, Rejection, Ruleset, State, TriageState, Work};
 use store::keys;
 use tonic::Status;
 use types::{CorpusId, Digest, LeaseId, RulesetId, SegmentOrdinal, SuppressionTarget, Tenant, Timestamp};
@@ -48,7 +48,7 @@ pub(super) fn find(
         let decision = triage.and_then(|it| it.get(id));
         if decision.is_some() || state.chain(tenant, id).is_some() {
             response.known.extend(id.to_be_bytes());
-            response.resolved_at.push(decision.filter(|it| it.state == TriageState::Resolved).map_or(0, |it| it.at.0));
+            response.resolved_at.push(decision.and_then(Decision::resolved_at).map_or(0, |at| at.0));
         }
         if decision.is_some_and(|it| it.state == TriageState::FalsePositive) {
             response.false_positives.extend(id.to_be_bytes());

@@ -41,8 +41,17 @@ fn client_and_cluster_agree_on_which_findings_are_started() {
     for (state, client_state) in states {
         for (note, assignee) in [("", ""), ("why", ""), ("", "ada"), ("why", "ada")] {
             let (note, assignee, user) = (note.to_owned(), assignee.to_owned(), "bob".to_owned());
-            let stored = scheduling::Decision { state, note, user, at: types::Timestamp(1), assignee, is_exact: true };
-            let scheduling::Decision { state: _, note, user, at, assignee, is_exact } = stored.clone();
+            let stored = scheduling::Decision {
+                state,
+                note,
+                user,
+                at: types::Timestamp(1),
+                assignee,
+                is_exact: true,
+                resolved_since: None,
+            };
+            let scheduling::Decision { state: _, note, user, at, assignee, is_exact, resolved_since: _ } =
+                stored.clone();
             let read = client::triage::Decision { state: client_state, note, user, at, assignee, is_exact };
             assert_eq!(read.is_started(), stored.is_started(), "{stored:?}");
         }

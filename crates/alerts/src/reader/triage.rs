@@ -105,7 +105,7 @@ fn of_entry(
 }
 
 fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>, others: u64, has_note: bool) -> Alert {
-    let scheduling::Decision { state, note, user, at, assignee, is_exact: _ } = change.decision.clone();
+    let scheduling::Decision { state, note, user, at, assignee, .. } = change.decision.clone();
     let state = match state {
         TriageState::New => formats::TriageState::New,
         TriageState::InProgress => formats::TriageState::InProgress,

@@ -57,6 +57,6 @@ impl TriageEntry {
 
     /// Returns every stored time.
     pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
-        [&mut self.at].into_iter().chain(self.changes.iter_mut().map(|change| &mut change.decision.at))
+        [&mut self.at].into_iter().chain(self.changes.iter_mut().flat_map(|change| change.decision.times()))
     }
 }

@@ -53,8 +53,8 @@ impl Model {
         times.extend(self.cell.tenancies.values_mut().map(|tenancy| &mut tenancy.since));
         for rows in self.triage.tenants.values_mut() {
             times.push(&mut rows.started_at);
-            times.extend(rows.findings.values_mut().map(|(_, decision)| &mut Arc::make_mut(decision).at));
-            times.extend(rows.history.values_mut().map(|decision| &mut Arc::make_mut(decision).at));
+            times.extend(rows.findings.values_mut().flat_map(|(_, decision)| Arc::make_mut(decision).times()));
+            times.extend(rows.history.values_mut().flat_map(|decision| Arc::make_mut(decision).times()));
         }
         for policy in self.policies.values_mut().map(Arc::make_mut) {
             times.extend(policy.suppressions.values_mut().map(|row| &mut row.at));

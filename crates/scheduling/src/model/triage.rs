@@ -126,7 +126,10 @@ impl TriageRows {
     /// Sets a finding's decision at the current revision.
     fn replace(&mut self, finding: u128, new: &Arc<Decision>, keeps_history: bool) {
         let Some((revision, old)) = self.findings.insert(finding, (self.revision, Arc::clone(new))) else { return };
-        if keeps_history && !old.note.is_empty() && (Decision { at: new.at, ..Decision::clone(&old) }) != **new {
+        if keeps_history
+            && !old.note.is_empty()
+            && (Decision { at: new.at, resolved_since: new.resolved_since, ..Decision::clone(&old) }) != **new
+        {
             self.history.insert((finding, revision), old);
             self.trim_history(finding, MAX_HISTORY_PER_FINDING);
         }
@@ -212,7 +215,9 @@ impl Model {
                 (note.clone().unwrap_or(kept.0), state.unwrap_or(kept.1), assignee.clone().unwrap_or(kept.2), is_exact);
             let is_repeat = old.as_ref() == Some(&new) && rows.findings[&finding].1.user == user;
             if (old.is_some() || new != untriaged) && !(is_reported && is_repeat) {
-                changes.insert((new, finding));
+                let stays_resolved = self.triage.has_lifecycle && new.1 == TriageState::Resolved;
+                let since = rows.findings.get(&finding).and_then(|(_, it)| it.resolved_at());
+                changes.insert(((new, since.filter(|at| stays_resolved && *at < self.now)), finding));
             }
             if forget {
                 rows.trim_history(finding, 0);
@@ -220,8 +225,16 @@ impl Model {
         }
         for group in Vec::from_iter(changes).chunk_by(|(first, _), (second, _)| first == second) {
             rows.revision += 1;
-            let (note, state, assignee, is_exact) = group[0].0.clone();
-            let decision = Arc::new(Decision { state, note, user: user.clone(), at: self.now, assignee, is_exact });
+            let ((note, state, assignee, is_exact), resolved_since) = group[0].0.clone();
+            let decision = Arc::new(Decision {
+                state,
+                note,
+                user: user.clone(),
+                at: self.now,
+                assignee,
+                is_exact,
+                resolved_since,
+            });
             group.iter().for_each(|(_, finding)| rows.replace(*finding, &decision, keeps_history && !forget));
             if is_reported {
                 let findings = group.iter().map(|(_, finding)| *finding).collect();

@@ -96,7 +96,15 @@ impl<'a> Handover<'a> {
 
     fn new_decision(&self, user: &str, assignee: &str) -> Decision {
         let (user, assignee) = (user.to_owned(), assignee.to_owned());
-        Decision { state: TriageState::New, note: String::new(), user, at: self.now, assignee, is_exact: true }
+        Decision {
+            state: TriageState::New,
+            note: String::new(),
+            user,
+            at: self.now,
+            assignee,
+            is_exact: true,
+            resolved_since: None,
+        }
     }
 
     /// Returns whether the table has room for a decision and a reset. Purges it at most once per result.

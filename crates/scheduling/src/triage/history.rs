@@ -138,7 +138,7 @@ impl History {
 
     /// Replaces the times after `to` with `to`.
     pub(super) fn rewind(&mut self, to: Timestamp) {
-        self.decisions.values_mut().for_each(|stored| stored.decision.at = stored.decision.at.min(to));
+        self.decisions.values_mut().flat_map(|stored| stored.decision.times()).for_each(|at| *at = to.min(*at));
     }
 
     fn is_within_limits(&self) -> bool {

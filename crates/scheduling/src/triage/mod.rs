@@ -80,6 +80,9 @@ pub struct Decision {
     /// any of them. Added in log format 14.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exact: bool,
+    /// The time at which the findings became resolved, if an earlier decision resolved them. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resolved_since: Option<Timestamp>,
 }
 
 /// A decision with the findings that it was made for.
@@ -142,6 +145,19 @@ impl From<SetTriage> for UpdateTriage {
 }
 
 impl Decision {
+    /// Returns the time at which the findings became resolved, or `None` if they have another state.
+    pub fn resolved_at(&self) -> Option<Timestamp> {
+        (self.state == TriageState::Resolved).then_some(self.resolved_since.unwrap_or(self.at))
+    }
+
+    pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
+        self.resolved_since.iter_mut().chain([&mut self.at])
+    }
+
+    pub(crate) fn needs_lifecycle_format(&self) -> bool {
+        self.is_exact || self.resolved_since.is_some()
+    }
+
     /// Returns whether the decision resets its findings to the untriaged state: `New`, with no note and no assignee.
     pub(crate) fn is_reset(&self) -> bool {
         self.state == TriageState::New && self.note.is_empty() && self.assignee.is_empty()

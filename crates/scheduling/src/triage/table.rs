@@ -198,7 +198,8 @@ impl Triage {
 
     /// Returns whether storing the table requires [`LIFECYCLE_FORMAT`](crate::LIFECYCLE_FORMAT).
     pub(crate) fn needs_lifecycle_format(&self) -> bool {
-        self.decisions.iter().any(|(_, it)| it.decision.is_exact) || self.history.rows().any(|(_, it)| it.is_exact)
+        self.decisions.iter().any(|(_, it)| it.decision.needs_lifecycle_format())
+            || self.history.rows().any(|(_, it)| it.needs_lifecycle_format())
     }
 
     /// Returns the decisions made after `revision`, oldest first. Each comes with a sorted list of the findings that it
@@ -247,9 +248,9 @@ impl Triage {
         now: Timestamp,
         keeps_history: bool,
         is_reported: bool,
-        is_exact: bool,
+        has_lifecycle: bool,
     ) -> Result<Vec<TriageChange>, Rejection> {
-        let (mut changes, mut reported) = (self.plan(command, now, is_exact), Vec::new());
+        let (mut changes, mut reported) = (self.plan(command, now, has_lifecycle), Vec::new());
         if is_reported {
             changes.retain_mut(|(decision, findings)| {
                 findings.retain(|finding| !self.get(*finding).is_some_and(|old| old.is_repeated_by(decision)));
@@ -290,19 +291,21 @@ impl Triage {
 
     /// Returns the decisions that `command` produces, sorted by note, state and assignee. There can be several, because
     /// findings keep the values that the command does not set.
-    fn plan(&self, command: &UpdateTriage, at: Timestamp, is_exact: bool) -> Changes {
-        let mut groups: BTreeMap<(&str, TriageState, &str, bool), BTreeSet<u128>> = BTreeMap::new();
+    fn plan(&self, command: &UpdateTriage, at: Timestamp, has_lifecycle: bool) -> Changes {
+        let mut groups: BTreeMap<_, BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {
             let old = self.get(finding).filter(|_| !command.forget);
             let note = command.note.as_ref().or(old.map(|old| &old.note)).map_or("", String::as_str);
             let state = command.state.or(old.map(|old| old.state)).unwrap_or(TriageState::New);
             let assignee = command.assignee.as_ref().or(old.map(|old| &old.assignee)).map_or("", String::as_str);
-            let is_exact = old.filter(|_| command.state.is_none()).map_or(is_exact, |old| old.is_exact);
-            groups.entry((note, state, assignee, is_exact)).or_default().insert(finding);
+            let is_exact = old.filter(|_| command.state.is_none()).map_or(has_lifecycle, |old| old.is_exact);
+            let stays_resolved = has_lifecycle && state == TriageState::Resolved;
+            let resolved_since = old.and_then(Decision::resolved_at).filter(|since| stays_resolved && *since < at);
+            groups.entry((note, state, assignee, is_exact, resolved_since)).or_default().insert(finding);
         }
-        let changes = groups.into_iter().map(|((note, state, assignee, is_exact), mut findings)| {
+        let changes = groups.into_iter().map(|((note, state, assignee, is_exact, resolved_since), mut findings)| {
             let (note, assignee) = (note.to_owned(), assignee.to_owned());
-            let decision = Decision { state, note, user: command.user.clone(), at, assignee, is_exact };
+            let decision = Decision { state, note, user: command.user.clone(), at, assignee, is_exact, resolved_since };
             findings.retain(|finding| !decision.is_reset() || self.findings.get(*finding).is_some());
             (decision, findings)
         });
@@ -399,7 +402,7 @@ impl Triage {
         self.started_at = self.started_at.min(to);
         self.history.rewind(to);
         if self.decisions.iter().any(|(_, stored)| stored.decision.at > to) {
-            self.decisions.values_mut().for_each(|stored| stored.decision.at = stored.decision.at.min(to));
+            self.decisions.values_mut().flat_map(|stored| stored.decision.times()).for_each(|at| *at = to.min(*at));
             self.revision += 1;
             self.purged_at = self.revision;
         }

@@ -81,6 +81,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_verdicts(2),
             into_cell(Scenario::with_chains()),
             cell_with_replayed_chains(),
+            cell_with_edited_resolution(),
             into_cell(Scenario::with_shortened_chains()),
             into_cell(Scenario::with_partly_searched_report()),
         ])
@@ -164,6 +165,17 @@ fn cell_with_replayed_chains() -> Scenario {
     scenario.accept(Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
     scenario.accept(put_destination("hook", spec_with_header(), true));
     scenario.accept(Command::Alerts(AlertCommand::Replay { key: destination_key("hook") }));
+    into_cell(scenario)
+}
+
+fn cell_with_edited_resolution() -> Scenario {
+    let mut scenario = Scenario::with_chains();
+    for note in ["removed", "removed from all hosts"] {
+        let (tenant, findings, user) = (Tenant::default(), vec![999], "ada".to_owned());
+        let set = SetTriage { tenant, findings, state: TriageState::Resolved, note: Some(note.to_owned()), user };
+        scenario.accept(Command::UpdateTriage(set.into()));
+        scenario.wait_ms(1);
+    }
     into_cell(scenario)
 }
 

@@ -398,3 +398,18 @@ fn untriaged_version_of_a_pruned_item_returns_under_a_new_alert_id() {
     let due = bring_back(&mut scenario, 1).unwrap();
     assert_eq!((due.transition, [1, 2].contains(&due.alert)), (Transition::Reopened, false));
 }
+
+#[test]
+fn edits_keep_the_time_of_a_resolution() {
+    let mut scenario = start();
+    let [first, second, third, open, again] = [Resolved, Resolved, Resolved, New, Resolved].map(|state| {
+        scenario.wait_ms(1);
+        let (tenant, findings, user) = (Tenant::default(), vec![1], "ada".to_owned());
+        let (state, note) = (Some(state), Some(scenario.state.now().0.to_string()));
+        let update = UpdateTriage { tenant, findings, state, note, assignee: None, forget: false, user };
+        commit(&mut scenario, Command::UpdateTriage(update));
+        triage(&scenario).get(1).unwrap().resolved_at()
+    });
+    assert_eq!([second, third, open], [first, first, None]);
+    assert!(first.is_some() && again > first);
+}

@@ -130,7 +130,8 @@ fn replay_repeats_the_current_decisions_with_their_revisions_and_times() {
 #[test]
 fn replay_is_split_into_entries_of_at_most_10000_findings() {
     let (note, user, assignee) = Default::default();
-    let decision = Decision { state: Resolved, note, user, at: Timestamp(1), assignee, is_exact: false };
+    let decision =
+        Decision { state: Resolved, note, user, at: Timestamp(1), assignee, is_exact: false, resolved_since: None };
     let change = |findings| TriageChange {
         revision: 1,
         decision: decision.clone(),

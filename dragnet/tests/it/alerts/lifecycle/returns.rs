@@ -149,6 +149,7 @@ fn restored_rule_reopens_a_returned_file_but_not_a_touched_one() {
     fixture.settle();
     fixture.put("shell", "needle 1");
     fixture.settle();
+    fixture.ok(&format!("triage assign ada {shell} {tool}"));
     fixture.push_as("first", NEEDLE);
     assert_eq!(fixture.table("", &["/id", "/triage/state"]), json!([[shell, "new"], [tool, "resolved"]]));
     expect_alerts(&receiver, "shell", &["opened", "reopened"]);

@@ -41,6 +41,7 @@ pub(super) fn find(
     if ids.is_empty()
         && let Some(corpus) = state.corpus(corpus)
     {
+        response.corpus_added_at = corpus.created_at.0;
         response.arrivals = corpus.arrivals(segment).filter_map(|(file, at)| Some((file, at?.0))).collect();
     }
     let triage = state.triage(tenant);

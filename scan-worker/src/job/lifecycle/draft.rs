@@ -49,9 +49,20 @@ pub(super) struct History {
     pub(super) namespaces: BTreeMap<String, BTreeSet<String>>,
     /// The time in milliseconds at which each file's content was listed, if that may follow a resolution.
     pub(super) arrivals: BTreeMap<u32, u64>,
+    /// The time in milliseconds at which the corpus was added.
+    pub(super) corpus_added_at: u64,
+    /// The time in milliseconds of the last change of each file with new findings, if its storage reports one.
+    pub(super) changed_at: BTreeMap<u32, u64>,
 }
 
 impl History {
+    /// Returns whether a file got its content after a resolution. Every file of a corpus that was added again since
+    /// then has a later arrival, so its change time decides.
+    fn follows_resolution(&self, file: u32, time: u64) -> bool {
+        let is_unchanged = time <= self.corpus_added_at && self.changed_at.get(&file).is_some_and(|at| *at < time);
+        self.arrived_after(file, Some(time)) && !is_unchanged
+    }
+
     pub(super) fn arrived_after(&self, file: u32, time: Option<u64>) -> bool {
         self.arrivals.get(&file).zip(time).is_some_and(|(arrival, time)| *arrival > time)
     }
@@ -140,7 +151,8 @@ impl<'a> Draft<'a> {
 
     /// Returns whether the known finding `id` is new in `file` because its content has returned.
     pub(super) fn is_back(&self, file: u32, id: u128, answers: &Answers) -> bool {
-        let follows_resolution = self.history.arrived_after(file, answers.resolved_at.get(&id).copied());
+        let follows_resolution =
+            answers.resolved_at.get(&id).is_some_and(|at| self.history.follows_resolution(file, *at));
         self.scan.may_have_returned(file) || (follows_resolution && !self.scan.inherited.contains(&file))
     }
 

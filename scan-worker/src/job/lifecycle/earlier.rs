@@ -62,7 +62,11 @@ impl Runner {
         };
         let mut stored = reader.read(self.inputs.store(), &endings, response.objects.into_iter().collect()).await?;
 
-        let mut history = History { arrivals: response.arrivals.into_iter().collect(), ..History::default() };
+        let mut history = History {
+            arrivals: response.arrivals.into_iter().collect(),
+            corpus_added_at: response.corpus_added_at,
+            ..History::default()
+        };
         for (successor, mut ending) in endings {
             ending.is_interrupted |=
                 history.arrived_after(successor, response.successors_due.get(&ending.key_hash).copied());

@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use corpus::{Hashes, Manifest};
+use corpus::{Ctimes, Hashes, Manifest};
 use findings::{Finding, FindingId};
 use protocol::{
     ConvertError,
@@ -33,7 +33,7 @@ use super::{
     scan::ScannedSegment,
     verdict::transient_failure,
 };
-use crate::pool::TargetRules;
+use crate::{origin::Origin, pool::TargetRules};
 use draft::{Draft, Scan};
 use reader::EntryReader;
 
@@ -72,6 +72,8 @@ impl Error {
 /// The inputs and limits that the comparisons of one job share.
 pub(super) struct ComparedSegment {
     manifest: Arc<Manifest>,
+    source: Origin,
+    ctimes: Option<Arc<Ctimes>>,
     hashes: Hashes,
     budget: Mutex<Budget>,
     reader: EntryReader,
@@ -87,7 +89,25 @@ impl ComparedSegment {
     pub(super) fn new(scanned: &ScannedSegment) -> Self {
         let budget = Mutex::new(Budget { steps: MAX_STEPS, returned: MAX_RETURNED });
         let reader = EntryReader::new(MAX_EARLIER_BYTES);
-        Self { manifest: Arc::clone(&scanned.files.manifest), hashes: scanned.hashes.clone(), budget, reader }
+        let (source, ctimes) = (scanned.files.source.clone(), scanned.files.ctimes.clone());
+        Self {
+            manifest: Arc::clone(&scanned.files.manifest),
+            source,
+            ctimes,
+            hashes: scanned.hashes.clone(),
+            budget,
+            reader,
+        }
+    }
+
+    /// Returns a file's change time (ctime) or an object's upload time, in milliseconds. Users cannot set either back.
+    fn changed_at(&self, file: u32) -> Option<u64> {
+        if matches!(self.source, Origin::Directory(_)) {
+            let ns = self.ctimes.as_ref()?.get(FileOrdinal(file))?;
+            return u64::try_from(ns / 1_000_000).ok().filter(|ms| *ms > 0);
+        }
+        // `LastModified` is rounded down to a second.
+        Some(self.source.object_reads(self.manifest.files.get(file as usize)?).modified_at?.plus_ms(999).0)
     }
 
     /// Returns the keys of the files to compare, by ordinal. `changed` holds the files with new findings.
@@ -143,12 +163,13 @@ impl Runner {
     ) -> Result<(), Error> {
         let Merged { rows, done, rule_failures: _ } = merged;
         let new = if done.unchanged { BTreeSet::new() } else { baseline.new_rows(target, rows) };
-        let changed = new.iter().map(|at| rows[*at].file).collect();
+        let changed: BTreeSet<u32> = new.iter().map(|at| rows[*at].file).collect();
         let keys = segment.keys(job, target, &changed);
         if keys.is_empty() && (done.unchanged || rows.is_empty()) {
             return Ok(());
         }
-        let history = self.load_history(job, target, &keys, rows, &segment.reader).await?;
+        let mut history = self.load_history(job, target, &keys, rows, &segment.reader).await?;
+        history.changed_at = changed.iter().filter_map(|&file| Some((file, segment.changed_at(file)?))).collect();
         let incomplete = done.excepted.iter().chain(&done.partly_scanned).map(|it| it.file).collect();
         let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete, inherited };
         let draft = Draft::new(scan, rows, new, history);

@@ -320,3 +320,13 @@ fn restored_rule_repeats_no_step_from_a_false_positive() {
         assert_eq!(case.compare(&mut [row("a", "new")]).steps.len(), steps);
     }
 }
+
+#[test]
+fn change_time_decides_only_if_the_corpus_was_added_after_the_resolution() {
+    for (added_at, changed_at, returned) in [(4, Some(2), 0), (4, Some(4), 1), (4, None, 1), (1, Some(2), 1)] {
+        let mut case = Case::after(Vec::new()).resolved_at(3);
+        case.history.corpus_added_at = added_at;
+        case.history.changed_at.extend(changed_at.map(|at| (0, at)));
+        assert_eq!(case.compare(&mut [row("a", "new")]).returned.len(), returned);
+    }
+}

@@ -154,3 +154,17 @@ fn restored_rule_reopens_a_returned_file_but_not_a_touched_one() {
     assert_eq!(fixture.table("", &["/id", "/triage/state"]), json!([[shell, "new"], [tool, "resolved"]]));
     expect_alerts(&receiver, "shell", &["opened", "reopened"]);
 }
+
+#[test]
+fn corpus_that_is_added_again_reopens_only_returned_files() {
+    let (fixture, _receiver) = start(&[("shell", "needle 1"), ("tool", "needle 2")]);
+    let [shell, tool] = fixture.current_ids();
+    fixture.delete("shell");
+    fixture.ok(&format!("triage set resolved {shell} {tool}"));
+    fixture.settle();
+    fixture.ok("corpus remove files");
+    fixture.put("shell", "needle 1");
+    fixture.ok("corpus add files files --list-every 100ms");
+    fixture.settle();
+    assert_eq!(fixture.table("", &["/id", "/triage/state"]), json!([[shell, "new"], [tool, "resolved"]]));
+}

@@ -241,7 +241,7 @@ impl Outbox {
     pub(crate) fn needs_lifecycle_format(&self) -> bool {
         let mut changes = self.triage_entries().flat_map(|(_, entry)| &entry.changes);
         self.entries().any(|entry| entry.plan.is_some())
-            || changes.any(|it| it.decision.is_exact || !it.alerts.is_empty())
+            || changes.any(|it| it.decision.needs_lifecycle_format() || !it.alerts.is_empty())
     }
 
     /// Returns whether an outbox from another cell is consistent.

@@ -2648,8 +2648,10 @@ export interface components {
              * @description The time of the scan that first hashed the stored file, if it is known.
              */
             first_seen: string | null;
-            /** @description Whether the stored file has since been deleted or changed. */
+            /** @description Whether the stored file has since been excluded, deleted or changed. */
             gone: boolean;
+            /** @description Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded. */
+            gone_reason: string | null;
             /** @description The host that the stored file's path names. Null if there is none. */
             host: string | null;
             /** @description Null if it is not stored. */
@@ -4624,8 +4626,10 @@ export interface components {
              * @description The time of the scan that first hashed the stored file.
              */
             first_seen: string | null;
-            /** @description Whether the stored file has since been deleted or changed. */
+            /** @description Whether the stored file has since been excluded, deleted or changed. */
             gone: boolean;
+            /** @description Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded. */
+            gone_reason: string | null;
             host: string | null;
             matched: components["schemas"]["ReportMatch"];
             /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */

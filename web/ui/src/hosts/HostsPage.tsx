@@ -95,8 +95,8 @@ function WithoutHost({ list }: { list: Schemas["HostList"] }) {
   const corpus = data?.map(({ name }) => name).filter((name) => !others.includes(name));
   return (
     <Notice tone="warning">
-      {files > 0 ? plural(files, "file") : "Some former files"} {files === 1 ? "belongs" : "belong"} to no host,
-      because the host pattern does not match {files === 1 ? "its path" : "their paths"}.{" "}
+      {files > 0 ? plural(files, "file") : "Some former files"} {files === 1 ? "belongs" : "belong"} to no host, because
+      the host pattern does not match {files === 1 ? "its path" : "their paths"}.{" "}
       {findings > 0 && !isPending && (
         <Link className="link" to={inboxLink({ no_host: "true", corpus, closed: "true", gone: "true" })}>
           Show {plural(findings, "finding")}

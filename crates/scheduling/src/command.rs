@@ -350,8 +350,10 @@ impl Command {
             {
                 REUSED_FILES_FORMAT
             }
+            Self::Alerts(AlertCommand::Put { spec, .. }) if spec.role_arn.is_some() => crate::GATES_FORMAT,
+            Self::Verdicts { command, .. } => command.format(),
             Self::EnableFormat13 => 13,
-            Self::Verdicts { .. } | Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
+            Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
             Self::Alerts(AlertCommand::Put { spec, .. }) if spec.receives_verdicts() => VERDICTS_FORMAT,
             Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
                 if spec.is_gated() =>

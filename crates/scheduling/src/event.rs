@@ -6,7 +6,7 @@ use types::{
 };
 
 use crate::{
-    MAX_DESTINATIONS, MAX_FEEDS, MAX_OVERRIDES, MAX_REPORTS, MAX_SUPPRESSIONS,
+    MAX_DESTINATIONS, MAX_FEEDS, MAX_OVERRIDES, MAX_RELEASES, MAX_REPORTS, MAX_SUPPRESSIONS,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS},
 };
@@ -244,6 +244,10 @@ pub enum Rejection {
     TooManyReports,
     #[error("ruleset {name} belongs to a report; change it with `dragnet report`")]
     IsReport { name: Name },
+    #[error("the corpus has no gating ruleset")]
+    NotGated,
+    #[error("a corpus can have at most {MAX_RELEASES} releases; withdraw one first")]
+    TooManyReleases,
 }
 
 fn not_here_message(moved_to: Option<&Name>) -> String {

@@ -149,7 +149,7 @@ pub use triage::{
 };
 pub use unit_changes::{UNIT_CHANGES_FORMAT, UnitChanges};
 pub use verdicts::{
-    Evidence, Gate, GatingHunt, HandledVerdicts, QueuedVerdicts, SegmentVerdicts, VERDICTS_FORMAT, VerdictCause,
-    VerdictCommand, VerdictCounts, VerdictQueue, Verdicts,
+    Evidence, FileRelease, GATES_FORMAT, Gate, GatingHunt, HandledVerdicts, MAX_RELEASES, QueuedVerdicts,
+    SegmentVerdicts, VERDICTS_FORMAT, VerdictCause, VerdictCommand, VerdictCounts, VerdictQueue, Verdicts,
 };
 pub use view::{Backlog, HuntState, HuntView, Retries, WorkClass, WorkerShare};

@@ -25,6 +25,8 @@ pub enum Cause {
     Failed,
     /// No rule ran that can report a match.
     NoRules,
+    /// The corpus never scans a file with this key. Only a request for a verdict returns it.
+    Excluded,
 }
 
 /// The facts about the scan of a file, or of a group of files.
@@ -70,7 +72,7 @@ impl Cause {
     /// Explains [`Self::NoRules`] to people.
     pub const NO_RULES_TEXT: &str = "no rule ran, because all are disabled or private";
 
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::NotFound,
         Self::Encrypted,
         Self::Unsupported,
@@ -82,6 +84,7 @@ impl Cause {
         Self::Crashed,
         Self::Failed,
         Self::NoRules,
+        Self::Excluded,
     ];
 
     /// Parses a code. One from a later release becomes [`Self::Failed`].
@@ -94,10 +97,17 @@ impl Cause {
         causes.iter().map(Self::to_string).collect()
     }
 
+    /// Returns whether the cause lies in the file's content, so that another scan with the same settings has it too.
+    pub const fn is_lasting(self) -> bool {
+        matches!(self, Self::Encrypted | Self::Unsupported | Self::Damaged | Self::TooLarge)
+    }
+
     /// Returns the term of a hunt's receipt that counts the file.
     pub const fn exception(self) -> Exception {
         match self {
-            Self::Encrypted | Self::Unsupported | Self::Damaged | Self::Unreadable => Exception::Unreadable,
+            Self::Encrypted | Self::Unsupported | Self::Damaged | Self::Unreadable | Self::Excluded => {
+                Exception::Unreadable
+            }
             Self::TooLarge => Exception::TooLarge,
             Self::NotFound | Self::Changed => Exception::Gone,
             Self::TimedOut => Exception::TimedOut,
@@ -121,6 +131,7 @@ impl From<Cause> for &str {
             Cause::Crashed => "crashed",
             Cause::Failed => "failed",
             Cause::NoRules => "no_rules",
+            Cause::Excluded => "excluded",
         }
     }
 }

@@ -114,6 +114,8 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         Rejection::TooManyDestinations
         | Rejection::TooManyFeeds
         | Rejection::TooManyReports
+        | Rejection::TooManyReleases
+        | Rejection::NotGated
         | Rejection::IsReport { .. }
         | Rejection::TooManySuppressions
         | Rejection::TooManyOverrides

@@ -101,10 +101,10 @@ impl AlertCommand {
         const FIXED_BYTES: usize = 256;
         let variable = match self {
             Self::Put { spec, by, .. } => {
-                let DestinationSpec { origin, sealed, filter, ca_pem, web_url, header_names, .. } = &**spec;
+                let DestinationSpec { origin, sealed, filter, ca_pem, web_url, header_names, role_arn, .. } = &**spec;
                 let texts = filter.rules.iter().chain(&filter.tags).chain(ca_pem).chain(web_url).chain([origin, by]);
                 let names = filter.rulesets.len() + filter.corpora.len();
-                texts.chain(header_names).map(|text| 5 + text.len()).sum::<usize>()
+                texts.chain(header_names).chain(role_arn).map(|text| 5 + text.len()).sum::<usize>()
                     + names * 65
                     + sealed.as_bytes().len()
             }

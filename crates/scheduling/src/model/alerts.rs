@@ -139,6 +139,7 @@ impl Model {
             Some(old) => {
                 let is_sensitive = old.spec.origin != spec.origin
                     || old.spec.tagged_corpus() != spec.tagged_corpus()
+                    || old.spec.role_arn != spec.role_arn
                     || old.spec.ca_pem != spec.ca_pem
                     || old.spec.header_names != spec.header_names
                     || old.spec.include_matches != spec.include_matches;

@@ -59,8 +59,9 @@ impl Model {
             Command::AdvanceSegments(advance) => Ok(vec![self.advance_segments(&advance)]),
             Command::Rewind { from, to } => Ok(self.rewind(from, to)),
             Command::Relist { corpus } => self.relist(corpus),
-            // No other rule depends on a hash index or on verdicts, so the model has neither.
-            Command::HashIndex { corpus, .. } | Command::Verdicts { corpus, .. } => {
+            Command::Verdicts { corpus, command } => self.apply_verdicts(corpus, command),
+            // No other rule depends on a hash index, so the model has none.
+            Command::HashIndex { corpus, .. } => {
                 self.corpora.get(&corpus).map(|_| Vec::new()).ok_or(Rejection::UnknownCorpus)
             }
             Command::ReplaceManifests { corpus, manifests } => self.replace_manifests(corpus, &manifests),
@@ -181,6 +182,7 @@ impl Model {
             archive_formats: 0,
             identities: Default::default(),
             predecessors: Default::default(),
+            releases: Default::default(),
         };
         self.corpora.insert(id, row);
         Ok(vec![Event::CorpusPut { corpus: id, created: true }])

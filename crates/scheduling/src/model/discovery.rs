@@ -152,6 +152,9 @@ impl Model {
         if row.spec.index.is_none() {
             row.index = Default::default();
         }
+        if !row.spec.is_gated() {
+            row.releases.clear();
+        }
         let starts_gating = row.spec.is_gated() && !old.is_gated();
         if row.spec.adaptive_listing
             && (starts_gating || old.include != row.spec.include || old.exclude != row.spec.exclude)

@@ -125,6 +125,7 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
         archive_formats: corpus.archive_formats,
         identities: identity_rows(corpus),
         predecessors: PredecessorRows::of(corpus),
+        releases: corpus.verdicts.releases().keys().copied().collect(),
     }
 }
 

@@ -31,6 +31,7 @@ mod outbox;
 mod policy;
 mod predecessors;
 mod ranges;
+mod releases;
 mod reports;
 mod rewind;
 mod slice;
@@ -73,6 +74,7 @@ pub(crate) struct CorpusRow {
     /// The level of each segment that may have an identities object.
     identities: BTreeMap<SegmentOrdinal, u32>,
     predecessors: predecessors::PredecessorRows,
+    releases: BTreeSet<Digest>,
 }
 
 pub(crate) struct RulesetRow {

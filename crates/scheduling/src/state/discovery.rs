@@ -76,6 +76,7 @@ impl Corpus {
         if spec.is_gated() != self.spec.is_gated() {
             self.verdicts = Verdicts::default();
         }
+        self.verdicts.datasets.retain(|name, _| spec.datasets.contains(name));
         self.spec = spec;
         // Apply a shorter interval immediately, so that an accidental `u64::MAX` can be undone.
         self.listing.due_at = self.listing.due_at.min(now.plus_ms(self.listing_interval_ms()));

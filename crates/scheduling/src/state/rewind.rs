@@ -9,7 +9,7 @@ use std::sync::Arc;
 use types::Timestamp;
 
 use super::State;
-use crate::{Corpus, VerdictQueue};
+use crate::Corpus;
 
 impl State {
     pub(super) fn rewind(&mut self, from: Timestamp, to: Timestamp) {
@@ -66,6 +66,6 @@ impl Corpus {
         Arc::make_mut(&mut self.expiry).values_mut().for_each(|expiry| visit(&mut expiry.stamped_at));
         self.entries.arrivals.visit_times(visit);
         self.gone_times.visit_times(visit);
-        self.verdicts.queues.values_mut().flat_map(VerdictQueue::times).for_each(visit);
+        self.verdicts.times().for_each(visit);
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use types::{CorpusId, DestinationKey, Name, RulesetKey, RulesetVersion};
 
 use super::{State, selects};
-use crate::{Corpus, Gate, GatingHunt, Rejection, RulesetState, Stamp, VerdictCommand, VerdictQueue};
+use crate::{
+    Corpus, FileRelease, GATES_FORMAT, Gate, GatingHunt, Rejection, RulesetState, Stamp, VerdictCommand, VerdictQueue,
+};
 
 impl State {
     /// Returns the inputs of a corpus's verdicts, or `None` if it does not exist or has no gating ruleset.
@@ -92,16 +94,41 @@ impl State {
                     }
                 }
             }
+            VerdictCommand::Release { .. } if !corpus.spec.is_gated() => return Err(Rejection::NotGated),
+            VerdictCommand::Release { sha256, by, reason } => {
+                corpus.verdicts.release(sha256, FileRelease { by, at: self.now, reason })?;
+            }
+            VerdictCommand::Withdraw { sha256 } => corpus.verdicts.withdraw(&sha256),
+            VerdictCommand::Dataset { name, version } => self.record_dataset(id, name, &version),
         }
         Ok(())
+    }
+
+    fn record_dataset(&mut self, id: CorpusId, name: Name, version: &str) {
+        let record = self.gate(id).and_then(|gate| gate.dataset_change(&name, version, self.now));
+        if let (Some(record), Some(corpus)) = (record, self.corpus_mut(id)) {
+            corpus.verdicts.datasets.insert(name, record);
+        }
     }
 
     /// Queues the current verdicts of the corpora that a destination selects.
     pub(super) fn replay_verdicts(&mut self, stamp: Stamp, key: &DestinationKey) {
         let (sequence, now) = (self.lease_index(stamp.index), self.now);
+        // Members of earlier releases apply the same command, and cannot record it.
+        let is_recorded = self.format >= GATES_FORMAT && self.destination(key).is_some_and(|it| it.spec.writes_tags());
         for corpus in self.gated_corpora(key, true) {
             corpus.replay_verdicts(&key.name, sequence, now);
+            if is_recorded {
+                corpus.verdicts.queues.entry(key.name.clone()).or_default().is_replayed = true;
+            }
         }
+    }
+
+    /// Queues the blocked files for every tagger, because the lost cluster may have tagged them as clean after its
+    /// backup. Call this only on a restored state that no cluster serves yet.
+    pub fn retag_blocked_files(&mut self, stamp: Stamp) {
+        let taggers: Vec<_> = self.destinations().filter(|(_, it)| it.spec.writes_tags()).map(|(key, _)| key).collect();
+        taggers.iter().for_each(|key| self.start_tagging(stamp, key));
     }
 
     /// Queues the blocked files for a destination that starts to tag a corpus. They may have old `clean` tags.

@@ -91,6 +91,7 @@ fn destination_spec(rng: &mut Rng) -> Box<DestinationSpec> {
         header_names: Vec::new(),
         triage: false,
         verdicts: false,
+        role_arn: None,
     })
 }
 

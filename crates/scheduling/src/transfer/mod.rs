@@ -164,6 +164,8 @@ impl Contents {
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
         if self.uses_lifecycle() {
             crate::LIFECYCLE_FORMAT
+        } else if self.needs_gates_format() {
+            crate::GATES_FORMAT
         } else if hunts.clone().any(|hunt| hunt.coverage.has_reused_files()) {
             crate::REUSED_FILES_FORMAT
         } else if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
@@ -248,6 +250,11 @@ impl Contents {
             || self.rulesets.iter().any(|ruleset| !ruleset.namespaces.is_empty())
             || self.triage.as_deref().is_some_and(Triage::needs_lifecycle_format)
             || self.alerts.as_deref().is_some_and(is_queued)
+    }
+
+    fn needs_gates_format(&self) -> bool {
+        self.corpora.iter().any(|it| it.corpus.verdicts.needs_gates_format())
+            || self.alerts.iter().flat_map(|alerts| alerts.destinations()).any(|(_, it)| it.spec.role_arn.is_some())
     }
 
     fn uses_read_budgets(&self) -> bool {

@@ -1,10 +1,10 @@
-//! The commands that record verdicts and their delivery.
+//! The commands that record verdicts, their delivery, releases and dataset versions.
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use types::{Name, SegmentOrdinal, Timestamp};
+use types::{Digest, Name, SegmentOrdinal, Timestamp};
 
-use super::SegmentVerdicts;
+use super::{GATES_FORMAT, SegmentVerdicts, VERDICTS_FORMAT};
 
 /// A change to a corpus's [`Verdicts`](super::Verdicts). An outdated command has no effect, and is not rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,12 @@ pub enum VerdictCommand {
     Decide { after: u64, segments: Vec<(SegmentOrdinal, SegmentVerdicts)> },
     /// Removes files from a destination's queue, and counts them.
     Delivered { destination: Name, handled: Vec<HandledVerdicts> },
+    /// Adds a [`FileRelease`](super::FileRelease). Rejected unless the corpus is gated. Added in log format 14.
+    Release { sha256: Digest, by: String, reason: String },
+    /// Removes a release, if it exists. Added in log format 14.
+    Withdraw { sha256: Digest },
+    /// Records the version of a dataset that the workers use. Added in log format 14.
+    Dataset { name: Name, version: String },
 }
 
 /// The files of one [`QueuedVerdicts`](super::QueuedVerdicts) that need no further attempt.
@@ -35,6 +41,14 @@ pub struct VerdictCounts {
 }
 
 impl VerdictCommand {
+    /// Returns the log format that introduced the command.
+    pub(crate) fn format(&self) -> u32 {
+        match self {
+            Self::Decide { .. } | Self::Delivered { .. } => VERDICTS_FORMAT,
+            Self::Release { .. } | Self::Withdraw { .. } | Self::Dataset { .. } => GATES_FORMAT,
+        }
+    }
+
     /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         let size = |sets: [&RoaringBitmap; 3]| 128 + sets.iter().map(|it| it.serialized_size()).sum::<usize>();
@@ -45,6 +59,9 @@ impl VerdictCommand {
             Self::Delivered { handled, .. } => {
                 handled.iter().map(|it| size([&it.delivered, &it.held_back, &it.failed])).sum()
             }
+            Self::Release { by, reason, .. } => by.len() + reason.len(),
+            Self::Withdraw { .. } => 0,
+            Self::Dataset { version, .. } => version.len(),
         }
     }
 }

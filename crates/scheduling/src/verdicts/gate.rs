@@ -7,7 +7,8 @@ use std::{
 
 use roaring::RoaringBitmap;
 use types::{
-    Cause, Decision, FileOrdinal, FileVerdict, FindingPolicy, RulesetKey, RulesetVersion, ScanFacts, SegmentOrdinal,
+    ArchiveProblem, Cause, Decision, FileOrdinal, FileVerdict, FindingPolicy, RulesetKey, RulesetVersion, ScanFacts,
+    SegmentOrdinal,
 };
 
 use super::SegmentVerdicts;
@@ -43,6 +44,8 @@ pub struct Evidence {
     pub blocking: RoaringBitmap,
     /// The files on which a rule failed, or whose findings may be lost.
     pub doubtful: RoaringBitmap,
+    /// The files whose scanned SHA-256 has a release. It counts only for [releasable](Gate::releasable) ones.
+    pub released: RoaringBitmap,
     /// The rulesets whose rules are all disabled or private, or were so in their last scan.
     pub without_rules: Vec<RulesetKey>,
 }
@@ -121,6 +124,11 @@ impl Gate {
         for (file, cause) in self.hunts.iter().flat_map(|hunt| hunt.unscanned(segment)) {
             problems.entry(file.0).or_default().insert(cause);
         }
+        // This comes first, so that a release hides neither a failed rule nor a missing result.
+        if !evidence.released.is_empty() {
+            let released = self.releasable(segment) & &evidence.released;
+            problems.retain(|file, _| !released.contains(*file));
+        }
         for file in evidence.doubtful.iter().chain(before.incomplete.iter().filter(|_| lacks_result)) {
             problems.entry(file).or_insert_with(|| [Cause::Failed].into());
         }
@@ -139,6 +147,36 @@ impl Gate {
         })
     }
 
+    /// Returns the files that have causes, all of which are [lasting](Cause::is_lasting), in all hunts together.
+    ///
+    /// Omits archives with too many findings, because a finding that was not stored may block them.
+    pub fn releasable(&self, segment: SegmentOrdinal) -> RoaringBitmap {
+        let [mut lasting, mut others] = <[RoaringBitmap; 2]>::default();
+        for coverage in self.hunts.iter().flat_map(|hunt| &hunt.coverage) {
+            for (file, cause) in coverage.causes_of(segment) {
+                let files = if cause.is_lasting() { &mut lasting } else { &mut others };
+                files.insert(file.0);
+            }
+            let archives = coverage.archives_of(segment).into_iter().flat_map(|it| &it.listed);
+            let truncated = archives.filter(|(_, it)| it.problems.contains(&ArchiveProblem::FindingsLimit));
+            others.extend(truncated.map(|(file, _)| file.0));
+        }
+        lasting - others
+    }
+
+    /// Returns the live segments in which a file that is not gone is recorded as pending. Omits those of the corpus's
+    /// first listing.
+    pub fn waiting_segments(&self) -> RoaringBitmap {
+        let (corpus, verdicts) = (&self.corpus, &self.corpus.verdicts);
+        let mut segments = corpus.live() - &*verdicts.decided;
+        segments.extend(verdicts.blocked.iter().filter(|(_, it)| !it.pending.is_empty()).map(|(segment, _)| segment.0));
+        segments -= &*corpus.discovery.first_listed;
+        let is_waiting = |segment: SegmentOrdinal| {
+            corpus.gone_bitmap(segment).is_none_or(|gone| !corpus.verdicts_of(segment).pending.is_subset(gone))
+        };
+        segments.into_iter().filter(|segment| is_waiting(SegmentOrdinal(*segment))).collect()
+    }
+
     /// Returns whether nothing can have changed since `earlier`. Compares only addresses.
     pub fn is_same_as(&self, earlier: &Self) -> bool {
         let mut hunts = self.hunts.iter().zip(&earlier.hunts);
@@ -148,7 +186,8 @@ impl Gate {
             && hunts.all(|(a, b)| a.obstacle == b.obstacle && is_shared(a.coverage.as_ref(), b.coverage.as_ref()))
     }
 
-    /// Returns the segments whose results may give other verdicts than in `earlier`. Ignores triage and the policy.
+    /// Returns the segments whose results may give other verdicts than in `earlier`. Ignores triage, the policy
+    /// and releases.
     ///
     /// `without_rules` has the segments whose last [`Evidence::without_rules`] was not empty.
     pub fn changes_since(&self, earlier: &Self, without_rules: &RoaringBitmap) -> RoaringBitmap {

@@ -7,15 +7,17 @@
 //! A segment whose files are all clean costs one bit. `docs/design/verdicts.md` describes the guarantees.
 
 mod command;
+mod datasets;
 mod gate;
 mod queue;
+mod releases;
 mod segment;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use types::{FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
+use types::{Digest, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
 
 use crate::{
     Corpus,
@@ -23,12 +25,16 @@ use crate::{
     paged::PagedMap,
 };
 pub use command::{HandledVerdicts, VerdictCommand, VerdictCounts};
+use datasets::DatasetRecord;
 pub use gate::{Evidence, Gate, GatingHunt};
 pub use queue::{QueuedVerdicts, VerdictCause, VerdictQueue};
+pub use releases::{FileRelease, MAX_RELEASES};
 pub use segment::SegmentVerdicts;
 
 /// The log format that introduced gating rulesets, verdict destinations and verdict-only tokens.
 pub const VERDICTS_FORMAT: u32 = 13;
+/// The log format that introduced releases, dataset versions, the record of replays and the roles of taggers.
+pub const GATES_FORMAT: u32 = 14;
 
 /// The recorded verdicts of a corpus. It is empty unless the corpus has gating rulesets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,6 +49,12 @@ pub struct Verdicts {
     pub(crate) first_versions: BTreeMap<Name, RulesetVersion>,
     /// The undelivered verdicts, by destination.
     pub(crate) queues: BTreeMap<Name, VerdictQueue>,
+    /// The released contents, by SHA-256. Added in log format 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    releases: Arc<BTreeMap<Digest, FileRelease>>,
+    /// The last change of each of the corpus's datasets. Added in log format 14.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) datasets: BTreeMap<Name, DatasetRecord>,
 }
 
 impl Verdicts {
@@ -55,6 +67,18 @@ impl Verdicts {
         self.queues.get(destination)
     }
 
+    /// Returns whether storing the verdicts requires [`GATES_FORMAT`].
+    pub(crate) fn needs_gates_format(&self) -> bool {
+        !self.releases.is_empty() || !self.datasets.is_empty() || self.queues.values().any(VerdictQueue::is_replayed)
+    }
+
+    /// Returns every stored time.
+    pub(crate) fn times(&mut self) -> impl Iterator<Item = &mut Timestamp> {
+        let releases = Arc::make_mut(&mut self.releases).values_mut().map(|release| &mut release.at);
+        let datasets = self.datasets.values_mut().map(|record| &mut record.changed_at);
+        self.queues.values_mut().flat_map(VerdictQueue::times).chain(releases).chain(datasets)
+    }
+
     fn set(&mut self, segment: SegmentOrdinal, verdicts: SegmentVerdicts) {
         Arc::make_mut(&mut self.decided).insert(segment.0);
         match verdicts.not_clean().is_empty() {
@@ -65,6 +89,7 @@ impl Verdicts {
 
     /// Removes the records of a dropped segment.
     pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
+        self.datasets.values_mut().for_each(|record| record.forget(segment));
         if self.decided.contains(segment.0) {
             Arc::make_mut(&mut self.decided).remove(segment.0);
             self.blocked.remove(segment);
@@ -146,6 +171,7 @@ impl Corpus {
 
     /// Copies the verdicts of a merge's sources, and their places in the queues, to the `merged` segment.
     pub(crate) fn copy_verdicts(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        self.verdicts.datasets.values_mut().for_each(|record| record.copy(layout, merged));
         if !layout.parts().any(|part| self.verdicts.decided.contains(part.ordinal().0)) {
             return;
         }
@@ -160,13 +186,17 @@ impl Corpus {
         self.verdicts.queues.values_mut().for_each(|queue| queue.copy(layout, merged));
     }
 
-    /// Returns whether the verdicts from another cell refer only to the corpus's files.
+    /// Returns whether the verdicts from another cell refer only to the corpus's files, and are within the limits.
     pub(crate) fn are_verdicts_valid(&self) -> bool {
-        let Verdicts { sequence: _, first_versions: _, decided, blocked, queues } = &self.verdicts;
+        let Verdicts { sequence: _, first_versions: _, decided, blocked, queues, releases, datasets } = &self.verdicts;
+        let live = self.live();
         let exist = |segment: SegmentOrdinal, files: &_| {
             decided.contains(segment.0) && self.files_of(segment).is_superset(files)
         };
-        decided.is_subset(&self.live())
+        decided.is_subset(&live)
+            && releases.len() <= MAX_RELEASES
+            && releases.values().all(|it| FileRelease::check(&it.by, &it.reason).is_ok())
+            && datasets.iter().all(|(name, it)| self.spec.datasets.contains(name) && it.earlier.is_subset(&live))
             && blocked.iter().all(|(segment, verdicts)| exist(segment, &verdicts.not_clean()))
             && queues.values().flat_map(VerdictQueue::iter).all(|(segment, queued)| exist(segment, &queued.files))
     }

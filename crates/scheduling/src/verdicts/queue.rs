@@ -18,6 +18,9 @@ pub struct VerdictQueue {
     urgent: BySegment,
     /// Replays, and the files of the corpus's first listing.
     bulk: BySegment,
+    /// Added in log format 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_replayed: bool,
 }
 
 /// The files of one segment that one command queued. Each is sent with its current verdict.
@@ -41,6 +44,11 @@ pub enum VerdictCause {
 }
 
 impl VerdictQueue {
+    /// Returns whether the destination is a tagger that has had a replay, so that existing objects need tags too.
+    pub fn is_replayed(&self) -> bool {
+        self.is_replayed
+    }
+
     /// Returns the entries in the order of delivery: urgent ones first, and the newest segments first among those.
     pub fn iter(&self) -> impl Iterator<Item = (SegmentOrdinal, &QueuedVerdicts)> {
         let segments = self.urgent.iter().rev().chain(self.bulk.iter().rev());

@@ -78,7 +78,12 @@ impl Slice {
             }
             // A slice has no hash index and no verdicts, but must follow the log format.
             Command::HashIndex { .. } | Command::Verdicts { .. } => {
-                effect.events.is_empty().then_some(Command::EnableFormat13)
+                let is_newer = command.format() >= crate::GATES_FORMAT;
+                effect.events.is_empty().then_some(if is_newer {
+                    Command::EnableFormat14
+                } else {
+                    Command::EnableFormat13
+                })
             }
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice

@@ -1,0 +1,67 @@
+//! Tracks which segments may have been scanned with an earlier version of a dataset.
+
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Name, SegmentOrdinal, Timestamp};
+
+use super::{Gate, GatingHunt, Verdicts};
+use crate::compaction::Layout;
+
+/// The last change of a dataset that a gated corpus uses.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DatasetRecord {
+    version: String,
+    pub(super) changed_at: Timestamp,
+    /// The segments whose scans may have started before the change.
+    pub(super) earlier: Arc<RoaringBitmap>,
+}
+
+impl DatasetRecord {
+    /// Marks the `merged` segment if any of its sources is marked.
+    pub(super) fn copy(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        if layout.parts().any(|part| self.earlier.contains(part.ordinal().0)) {
+            Arc::make_mut(&mut self.earlier).insert(merged.0);
+        }
+    }
+
+    pub(super) fn forget(&mut self, segment: SegmentOrdinal) {
+        if self.earlier.contains(segment.0) {
+            Arc::make_mut(&mut self.earlier).remove(segment.0);
+        }
+    }
+}
+
+impl Verdicts {
+    /// Returns the last recorded version of a dataset.
+    pub fn dataset_version(&self, name: &Name) -> Option<&str> {
+        self.datasets.get(name).map(|record| record.version.as_str())
+    }
+}
+
+impl Gate {
+    /// Returns the datasets that may have changed since `hunt` scanned the segment.
+    ///
+    /// Only a full rescan renews a result, because a new version of the rules reuses the findings of unchanged ones.
+    pub fn changed_datasets(&self, hunt: &GatingHunt, segment: SegmentOrdinal) -> Vec<Name> {
+        let Some(coverage) = hunt.coverage.as_ref().filter(|it| it.done_version(segment).is_some()) else {
+            return Vec::new();
+        };
+        let is_newer = |it: &DatasetRecord| it.earlier.contains(segment.0) && coverage.results_since() <= it.changed_at;
+        let records = self.corpus.verdicts.datasets.iter();
+        records.filter(|(_, record)| is_newer(record)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the record of a dataset's new `version`, or `None` if it is not new or the corpus lacks the dataset.
+    pub(crate) fn dataset_change(&self, name: &Name, version: &str, now: Timestamp) -> Option<DatasetRecord> {
+        let recorded = self.corpus.verdicts.dataset_version(name);
+        if recorded == Some(version) || !self.corpus.spec.datasets.contains(name) {
+            return None;
+        }
+        // A change also affects running scans. A first record is no change, but the existing results may predate one.
+        let has_result = |segment| self.hunts.iter().any(|hunt| hunt.version_of(SegmentOrdinal(segment)).is_some());
+        let earlier = self.corpus.live().into_iter().filter(|segment| recorded.is_some() || has_result(*segment));
+        Some(DatasetRecord { version: version.to_owned(), changed_at: now, earlier: Arc::new(earlier.collect()) })
+    }
+}

@@ -205,6 +205,9 @@ impl Model {
         let formats = state.corpora().map(|(id, corpus)| (id, corpus.archive_formats));
         let rows = self.corpora.iter().map(|(id, row)| (*id, row.archive_formats));
         differences.compare_all("archive formats of corpus", formats, rows);
+        let releases = state.corpora().map(|(id, corpus)| (id, Vec::from_iter(corpus.verdicts.releases().keys())));
+        let rows = self.corpora.iter().map(|(id, row)| (*id, Vec::from_iter(&row.releases)));
+        differences.compare_all("releases of corpus", releases, rows);
         differences.compare_all("approval", state.approvals(), self.approvals.iter());
         let clearances = state.corpora().map(|(id, _)| (id, state.clearance(id).cloned()));
         differences.compare_all("clearance", clearances, self.corpora.keys().map(|id| (*id, self.clearance(*id))));

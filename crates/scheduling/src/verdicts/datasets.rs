@@ -62,6 +62,9 @@ impl Gate {
         // A change also affects running scans. A first record is no change, but the existing results may predate one.
         let has_result = |segment| self.hunts.iter().any(|hunt| hunt.version_of(SegmentOrdinal(segment)).is_some());
         let earlier = self.corpus.live().into_iter().filter(|segment| recorded.is_some() || has_result(*segment));
-        Some(DatasetRecord { version: version.to_owned(), changed_at: now, earlier: Arc::new(earlier.collect()) })
+        // A caller with a fast clock can date a rescan in the future, but that rescan still preceded the change.
+        let coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
+        let changed_at = coverages.map(|it| it.results_since()).fold(now, Timestamp::max);
+        Some(DatasetRecord { version: version.to_owned(), changed_at, earlier: Arc::new(earlier.collect()) })
     }
 }

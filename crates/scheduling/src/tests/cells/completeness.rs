@@ -79,6 +79,8 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_triage_events(),
             cell_with_verdicts(1),
             cell_with_verdicts(2),
+            into_cell(Scenario::with_gate_records(1)),
+            into_cell(Scenario::with_gate_records(2)),
             into_cell(Scenario::with_chains()),
             cell_with_replayed_chains(),
             cell_with_edited_resolution(),

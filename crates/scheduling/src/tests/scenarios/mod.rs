@@ -17,6 +17,7 @@ mod fair_share;
 mod feeds;
 mod findings_journal;
 mod formats_rescan;
+mod gate_records;
 mod hash_index;
 mod hosts;
 mod hunts;

@@ -10,11 +10,11 @@ use crate::{
     },
 };
 
-const CORPUS: CorpusId = CorpusId(1);
+pub(super) const CORPUS: CorpusId = CorpusId(1);
 
 impl Scenario {
     /// Sets up segments of 10 files that the ruleset `rules` gates, and the destination `hook` for their verdicts.
-    fn gated(segments: usize) -> Self {
+    pub(super) fn gated(segments: usize) -> Self {
         let (mut scenario, ..) = Self::with_segments(segments);
         scenario.gate_by(&["rules"]);
         for worker in ["scanner", "finisher"] {
@@ -48,17 +48,17 @@ impl Scenario {
         scenario
     }
 
-    fn gate_by(&mut self, rulesets: &[&str]) {
+    pub(super) fn gate_by(&mut self, rulesets: &[&str]) {
         let stored = self.state.corpus(CORPUS).unwrap().clone();
         let gating_rulesets = rulesets.iter().map(|name| name.parse().unwrap()).collect();
         self.accept(Command::PutCorpus { key: stored.key, spec: CorpusSpec { gating_rulesets, ..stored.spec } });
     }
 
-    fn sequence(&self) -> u64 {
+    pub(super) fn sequence(&self) -> u64 {
         self.state.corpus(CORPUS).unwrap().verdicts.sequence()
     }
 
-    fn record(&mut self, segment: u32, verdicts: SegmentVerdicts) {
+    pub(super) fn record(&mut self, segment: u32, verdicts: SegmentVerdicts) {
         let command =
             VerdictCommand::Decide { after: self.sequence(), segments: vec![(SegmentOrdinal(segment), verdicts)] };
         self.accept(Command::Verdicts { corpus: CORPUS, command });
@@ -75,13 +75,13 @@ impl Scenario {
     }
 
     /// Records and returns a segment's verdicts, as the leader would if the `blocking` files had such findings.
-    fn judge(&mut self, segment: u32, blocking: &[u32]) -> String {
+    pub(super) fn judge(&mut self, segment: u32, blocking: &[u32]) -> String {
         let evidence = Evidence { blocking: blocking.iter().collect(), ..Evidence::default() };
         self.record(segment, self.state.gate(CORPUS).unwrap().verdicts(SegmentOrdinal(segment), &evidence));
         self.recorded(segment)
     }
 
-    fn recorded(&self, segment: u32) -> String {
+    pub(super) fn recorded(&self, segment: u32) -> String {
         let (corpus, segment) = (self.state.corpus(CORPUS).unwrap(), SegmentOrdinal(segment));
         let files = (0..corpus.segment(segment).unwrap().files).map(FileOrdinal);
         files.map(|file| &corpus.verdicts_of(segment).of(file).as_str()[..1]).collect()
@@ -192,6 +192,24 @@ fn verdicts_stay_during_a_retrohunt_and_only_changes_are_queued() {
         (scenario.judge(0, &[0, 2]).as_str(), scenario.queued_verdicts()),
         ("mcmccccccc", vec![(0, vec![1, 2])])
     );
+}
+
+#[test]
+fn segments_wait_while_a_present_upload_is_pending() {
+    let mut scenario = Scenario::new();
+    scenario.accept(Command::EnableFormat13);
+    scenario.put_corpus("files");
+    scenario.gate_by(&["rules"]);
+    scenario.push("rules", &["a"]);
+    scenario.list(CORPUS, &[2]);
+    scenario.list(CORPUS, &[2; 5]);
+    let one_pending = SegmentVerdicts { pending: (0..1).collect(), ..SegmentVerdicts::default() };
+    scenario.record(2, SegmentVerdicts { matched: (0..1).collect(), ..SegmentVerdicts::default() });
+    (3..5).for_each(|segment| scenario.record(segment, one_pending.clone()));
+    for (segment, gone) in [(3, 1..2), (4, 0..1), (5, 0..2)] {
+        scenario.remove_files(CORPUS, segment, gone);
+    }
+    assert_eq!(Vec::from_iter(scenario.state.gate(CORPUS).unwrap().waiting_segments()), [1, 3]);
 }
 
 #[test]

@@ -175,7 +175,8 @@ fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revo
 }
 
 /// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that was
-/// unused at the time of the backup. Corpora with events are listed again, and hash indexes are rebuilt.
+/// unused at the time of the backup. Corpora with events are listed again, hash indexes are rebuilt, and blocked
+/// files are tagged again.
 ///
 /// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
@@ -184,6 +185,7 @@ fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
     state.invalidate_listings();
+    state.retag_blocked_files(stamp);
     discard_hash_indexes(&mut state, stamp);
     let allocated = state.apply(stamp, Command::AllocateNode);
     let node = allocated.iter().find_map(|event| match event {
@@ -248,6 +250,36 @@ mod tests {
         }
         let uncovered = |state: &State| state.corpus(corpus).unwrap().uncovered().len();
         assert_eq!((uncovered(&state), uncovered(&reset_for_new_cluster(state.clone(), 102).0)), (0, 1));
+    }
+
+    #[test]
+    fn restored_cluster_tags_its_blocked_files_again() {
+        use scheduling::{AlertCommand, SegmentVerdicts, VERDICTS_FORMAT, VerdictCommand};
+        use types::{AlertFormat, CorpusId, DestinationKey, DestinationSpec, Sealed, SegmentOrdinal};
+
+        use crate::testing::fixtures::{commit, state_with};
+
+        let (mut state, corpus) = (state_with(&[("red", 2)]), CorpusId(1));
+        let mut stored = state.corpus(corpus).unwrap().clone();
+        let key = DestinationKey { tenant: stored.key.tenant.clone(), name: stored.key.name.clone() };
+        stored.spec.gating_rulesets.extend([key.name.clone()]);
+        let mut spec =
+            Box::new(DestinationSpec::new(AlertFormat::S3Tags, "https://a.test".to_owned(), Sealed::new([1])));
+        spec.filter.corpora.push(key.name.clone());
+        let matched = SegmentVerdicts { matched: (0..1).collect(), ..SegmentVerdicts::default() };
+        let segments = vec![(SegmentOrdinal(0), SegmentVerdicts::default()), (SegmentOrdinal(1), matched)];
+        let commands = [
+            Command::PutCorpus { key: stored.key, spec: stored.spec },
+            Command::Verdicts { corpus, command: VerdictCommand::Decide { after: 0, segments } },
+            Command::Alerts(AlertCommand::Put { key: key.clone(), spec, by: "ada".to_owned(), approve: true }),
+        ];
+        for (index, command) in (100..).zip(commands) {
+            commit(&mut state, index, command);
+        }
+        let (state, _) = reset_for_new_cluster(state, 200);
+        let queued = state.verdict_queues(&key).flat_map(|(_, queue)| queue.iter());
+        let queued: Vec<_> = queued.map(|(segment, it)| (segment.0, it.sequence)).collect();
+        assert_eq!((queued, state.format()), (vec![(1, 200)], VERDICTS_FORMAT));
     }
 
     #[tokio::test]

@@ -13,7 +13,7 @@
 //!
 //! Every fourth seed adds a corpus from the `incremental` module. That corpus needs the newest log format from the
 //! start. The `cells` module builds a site from two simulated clusters. The `progress` module checks that scanning
-//! continues while a fault lasts.
+//! continues while a fault lasts. Half of the runs with that corpus or with cells also have `verdicts`.
 
 mod cells;
 mod cluster;
@@ -33,6 +33,7 @@ mod seeds;
 mod snapshot_dir;
 mod stream;
 mod tally;
+mod verdicts;
 mod work_stealing;
 mod worker;
 mod world;

@@ -35,7 +35,7 @@ impl Workload for Shared {
             scoped_manifests: is_new,
             backfills: is_new,
             large_segments: false,
-            object_versions: false,
+            object_versions: is_new,
             compares: false,
         }
     }

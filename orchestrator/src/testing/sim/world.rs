@@ -19,6 +19,7 @@ use super::{
     network::Network,
     runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw},
     snapshot_dir::Fault,
+    verdicts::GatedCorpus,
     worker::Worker,
 };
 use crate::raft::Instant;
@@ -54,6 +55,7 @@ impl Shared {
 pub(super) struct World {
     pub(super) cluster: Arc<Cluster>,
     shared: Arc<Shared>,
+    gated: Option<Arc<GatedCorpus>>,
     rng: Rng,
     frozen: Vec<u64>,
 }
@@ -68,10 +70,16 @@ impl World {
             mounts: Mutex::new(Mounts::new(Rng::new(!seed))),
             bucket: incremental::is_enabled(seed).then(Arc::default),
         };
+        let gated = shared.bucket.clone().filter(|_| incremental::is_gated(seed));
+        let gated = gated.map(|bucket| GatedCorpus::new(incremental::corpus_key(), bucket));
         if let Some(bucket) = shared.bucket.clone() {
-            cluster.observe(Box::new(move |step| bucket.check(step)));
+            let gated = gated.clone();
+            cluster.observe(Box::new(move |step| {
+                bucket.check(step);
+                gated.iter().for_each(|gated| gated.check(step));
+            }));
         }
-        Self { cluster, shared: Arc::new(shared), rng, frozen: Vec::new() }
+        Self { cluster, shared: Arc::new(shared), gated, rng, frozen: Vec::new() }
     }
 
     /// Injects faults for `time`, then heals them and waits for convergence.
@@ -81,7 +89,11 @@ impl World {
         let end = Instant::now() + time;
         spawn_for(CLIENT, lost_objects::run(Arc::clone(&self.shared), self.rng.fork(), end));
         if let Some(bucket) = self.shared.bucket.clone() {
-            spawn_for(CLIENT, incremental::run(Arc::clone(&self.cluster), bucket, self.rng.fork(), end));
+            let is_gated = self.gated.is_some();
+            spawn_for(CLIENT, incremental::run(Arc::clone(&self.cluster), bucket, is_gated, self.rng.fork(), end));
+        }
+        if let Some(gated) = self.gated.clone() {
+            spawn_for(CLIENT, gated.run(Arc::clone(&self.cluster), self.rng.fork()));
         }
         while Instant::now() < end {
             let pause = self.rng.millis(20, 1_500);
@@ -94,6 +106,7 @@ impl World {
             }
         }
         self.heal();
+        self.gated.iter().for_each(|gated| gated.stop_curator());
         self.shared.mounts().stabilize();
         self.wait_for_convergence().await;
         self.cluster.with_state(|state| self.shared.mounts().check(state));
@@ -290,6 +303,7 @@ impl World {
                 self.shared.storage.is_repaired(state)
                     && !state.hunts().any(|hunt| hunt.state == HuntState::Running)
                     && self.shared.bucket.as_ref().is_none_or(|bucket| bucket.has_converged(state))
+                    && self.gated.as_ref().is_none_or(|gated| gated.has_converged(state))
             })
     }
 }

@@ -7,13 +7,17 @@ use std::{
 };
 
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Message};
+use scheduling::FindingsObject;
 use store::keys;
-use types::{CorpusId, CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
+use types::{
+    CorpusId, CorpusKey, Digest, Exception, FileOrdinal, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant,
+};
 
 use super::objects::Objects;
 use crate::testing::sim::{
     cluster::Cluster,
     identities, lock,
+    verdicts::{Files, is_match, is_too_large},
     worker::{JobContext, Workload},
 };
 
@@ -32,6 +36,30 @@ pub(super) struct Jobs {
     slow_tenant: Mutex<Option<Tenant>>,
 }
 
+/// The files of the gated corpus, whose contents follow from their manifest's digest.
+pub(super) struct GatedFiles;
+
+impl Files for GatedFiles {
+    fn versions(&self, manifest: Digest) -> Vec<u64> {
+        let first = u64::from_le_bytes(*manifest.as_bytes().first_chunk().unwrap()) / 2;
+        (first..first + u64::from(FILES_PER_SEGMENT)).collect()
+    }
+
+    fn is_found(&self, _: SegmentOrdinal, _: &FindingsObject, version: u64) -> bool {
+        is_match(version)
+    }
+}
+
+impl GatedFiles {
+    fn scan(&self, manifest: Digest) -> v1::ScanDone {
+        let versions = self.versions(manifest);
+        let matched: u32 = versions.iter().map(|version| u32::from(is_match(*version))).sum();
+        let large = (0..).map(FileOrdinal).zip(versions).filter(|(_, version)| is_too_large(*version));
+        let excepted = large.map(|(file, _)| (file, Exception::TooLarge).into()).collect();
+        v1::ScanDone { matched, findings: matched, excepted, ..Default::default() }
+    }
+}
+
 impl Workload for Jobs {
     fn start(&self, job: Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>) {
         let (mut output, is_slowed) = (Vec::new(), self.is_slowed(&job));
@@ -45,6 +73,10 @@ impl Workload for Jobs {
         let rng = &mut context.rng;
         let duration = if rng.one_in(30) { rng.millis(4_000, 8_000) } else { rng.millis(5, 600) };
         (if is_slowed { SLOW_SCAN } else { duration }, identities::report(messages, level))
+    }
+
+    fn capabilities(&self, _worker: u64) -> v1::Capabilities {
+        v1::Capabilities { object_versions: true, ..Default::default() }
     }
 
     fn finish(&self, lease: LeaseId) {
@@ -94,20 +126,25 @@ impl Jobs {
 
     fn scan(&self, job: v1::ScanJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {
         let (segment, lease) = (job.segment.unwrap(), context.lease);
+        let is_gated = job.corpus.as_ref().unwrap().is_gated;
         let corpus = CorpusKey::try_from(job.corpus.unwrap().key.unwrap()).unwrap();
         let ordinal = SegmentOrdinal(segment.ordinal);
         let mut results = Vec::new();
         for target in job.targets {
             let (ruleset, to) = (RulesetKey::try_from(target.ruleset.unwrap()).unwrap(), target.to.unwrap().number);
             let matched = context.rng.below_u32(FILES_PER_SEGMENT);
-            if matched > 0 {
+            let done = match is_gated {
+                true => GatedFiles.scan(segment.manifest().unwrap()),
+                false => v1::ScanDone { matched, findings: matched, ..Default::default() },
+            };
+            if done.matched > 0 {
                 output.push(keys::findings(&ruleset, RulesetVersion(to), &corpus, ordinal, lease));
             }
-            let gaps = context.rng.one_in(4).then(|| {
+            let gaps = (!is_gated && context.rng.one_in(4)).then(|| {
                 output.push(keys::rule_failures(&ruleset, RulesetVersion(to), &corpus, ordinal, lease));
                 v1::Gaps { files: 1, rules: vec![v1::RuleWithoutAnswer { rule: "slow".into(), why: "timeout".into() }] }
             });
-            let verdict = Some(Verdict::Done(v1::ScanDone { matched, findings: matched, gaps, ..Default::default() }));
+            let verdict = Some(Verdict::Done(v1::ScanDone { gaps, ..done }));
             results.push(v1::RulesetResult { ruleset_id: target.ruleset_id, to, verdict });
         }
         // Rewrite committed hashes only if the scan also writes findings. This models a real scan, which rewrites the

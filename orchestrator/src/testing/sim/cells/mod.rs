@@ -68,6 +68,7 @@ fn every_step_of_a_move_is_interrupted_and_every_event_occurs() {
     let traps = Trap::for_each_call();
     let names: Vec<_> = traps.iter().map(Trap::to_string).collect();
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();
+    expected.push(super::verdicts::MOVED);
     expected.extend(names.iter().map(String::as_str));
     tally::reset();
     // The first 4 seeds trigger the traps. The next 2 have the rarest events; trying them early only saves time.

@@ -37,14 +37,18 @@ pub(super) struct Router {
     pub(super) acknowledged: Arc<Mutex<BTreeMap<RulesetKey, RulesetVersion>>>,
     /// The cells that have owned each tenant. The most recent owner is last.
     pub(super) owners: BTreeMap<Tenant, Vec<Name>>,
+    /// The corpus that has verdicts.
+    pub(super) gated: Option<CorpusKey>,
     pub(super) rng: Rng,
 }
 
-pub(super) fn put_corpus(key: CorpusKey) -> Command {
+/// Adds a corpus. If it is the `gated` one, the ruleset with the same name gates it.
+pub(super) fn put_corpus(key: CorpusKey, gated: Option<&CorpusKey>) -> Command {
     let spec = CorpusSpec {
         url: format!("file:///{}/{}", key.tenant, key.name),
         max_file_bytes: 1 << 20,
         listing_interval_ms: 4_000,
+        gating_rulesets: (gated == Some(&key)).then(|| key.name.clone()).into_iter().collect(),
         ..CorpusSpec::default()
     };
     Command::PutCorpus { key, spec }
@@ -57,7 +61,10 @@ impl Router {
             let (tenant, name) = (self.rng.pick(&self.tenants), self.rng.pick(&["x", "y"]).parse().unwrap());
             match self.rng.below(16) {
                 0 => drop(self.write(&tenant.clone(), Command::DeleteCorpus { key: CorpusKey { tenant, name } }).await),
-                1..5 => drop(self.write(&tenant.clone(), put_corpus(CorpusKey { tenant, name })).await),
+                1..5 => {
+                    let put = put_corpus(CorpusKey { tenant: tenant.clone(), name }, self.gated.as_ref());
+                    drop(self.write(&tenant, put).await);
+                }
                 5..11 => self.push(RulesetKey { tenant, name }).await,
                 _ => self.read(RulesetKey { tenant, name }).await,
             }

@@ -20,7 +20,7 @@ use super::{
     connection::Connections,
     environment::{Clock, SiteStore},
     history::{History, phase},
-    jobs::Jobs,
+    jobs::{GatedFiles, Jobs},
     objects::Objects,
     router::{Router, put_corpus},
     traps::{Call, Trap, Traps},
@@ -34,6 +34,7 @@ use crate::{
             network::Network,
             runtime::{Runtime, abort_tasks, spawn_for},
             tally,
+            verdicts::GatedCorpus,
             worker::Worker,
         },
     },
@@ -45,6 +46,7 @@ pub(super) const CONTROLLERS: [u64; 2] = [21, 22];
 const ROUTERS: [u64; 2] = [31, 32];
 const ADMINISTRATOR: u64 = 41;
 const RANDOM_FAULTS: u64 = 42;
+const VERDICTS: u64 = 43;
 
 /// The simulated tenants. `red` and `blue` exist before the site is created, one in each cell. The other tenants are
 /// assigned to a cell on their first write.
@@ -69,6 +71,8 @@ pub(super) struct World {
     pub(super) cells: [Arc<Cell>; 2],
     jobs: [Arc<Jobs>; 2],
     objects: Arc<Mutex<Objects>>,
+    /// The corpus that has verdicts, in runs with an even seed.
+    gated: Option<Arc<GatedCorpus>>,
     site_store: Arc<SiteStore>,
     traps: Arc<Traps>,
     /// Whether each controller takes over moves without waiting for their reports to time out.
@@ -88,11 +92,14 @@ impl World {
             .map(|(name, members)| Arc::new(Cell::new(name, members, network.clone(), log.clone(), &mut rng)));
         let objects = Arc::new(Mutex::new(Objects::new(cells.each_ref().map(|cell| cell.bucket.clone()))));
         let history = Arc::new(Mutex::new(History::new(tenants())));
+        let key = CorpusKey { tenant: tenants()[0].clone(), name: "x".parse().unwrap() };
+        let gated = seed.is_multiple_of(2).then(|| GatedCorpus::new(key, Arc::new(GatedFiles)));
         for (index, cell) in cells.iter().enumerate() {
-            let (history, objects) = (Arc::clone(&history), Arc::clone(&objects));
+            let (history, objects, gated) = (Arc::clone(&history), Arc::clone(&objects), gated.clone());
             cell.cluster.observe(Box::new(move |step| {
                 lock(&history).check(index, step);
                 lock(&objects).observe(index, step);
+                gated.iter().for_each(|gated| gated.check(step));
             }));
             let skew_ms = -i64::from(rng.below_u32(5_000));
             cell.cluster.hosts.values().for_each(|host| host.skew.store(skew_ms, Ordering::Relaxed));
@@ -100,7 +107,7 @@ impl World {
         let jobs = [0, 1].map(|index| Arc::new(Jobs::new(index, cells[index].cluster.clone(), objects.clone())));
         let (site_store, traps) = (Arc::new(SiteStore::new(rng.fork())), Arc::new(Traps::new(rng.fork())));
         let takes_over_at_once = Mutex::default();
-        Arc::new(Self { seed, cells, jobs, objects, site_store, traps, takes_over_at_once, _log_dir: log_dir })
+        Arc::new(Self { seed, cells, jobs, objects, gated, site_store, traps, takes_over_at_once, _log_dir: log_dir })
     }
 
     /// Moves tenants under faults, once for each of `traps`. Then heals the faults and waits for convergence.
@@ -113,6 +120,7 @@ impl World {
             self.move_tenant(*trap, &mut rng).await;
         }
         abort_tasks(RANDOM_FAULTS);
+        self.gated.iter().for_each(|gated| gated.stop_curator());
         self.cells[0].cluster.network.heal();
         self.traps.heal();
         // Taking over at once is a fault too. Each takeover restarts the copy, so a throttled move may never end.
@@ -130,7 +138,11 @@ impl World {
         for (index, cell) in self.cells.iter().enumerate() {
             MEMBERS[index].into_iter().for_each(|member| cell.start(member));
             WORKERS[index].into_iter().for_each(|worker| self.start_worker(index, worker, rng.fork()));
+            if let Some(gated) = self.gated.clone() {
+                spawn_for(VERDICTS, gated.run(Arc::clone(&cell.cluster), rng.fork()));
+            }
         }
+        let gated = self.gated.as_ref().map(|gated| &gated.key);
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
             // Commit a command of the newest log format first. Otherwise the leader would query the members' formats
             // over gRPC, which is not simulated.
@@ -138,8 +150,8 @@ impl World {
             assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
             let restrict = Command::Cell(CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes });
-            for command in [newest, destination, restrict, put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() })]
-            {
+            let corpus = put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() }, gated);
+            for command in [newest, destination, restrict, corpus] {
                 while !cell.propose(command.clone()).await {
                     Runtime::sleep(POLL_INTERVAL).await;
                 }
@@ -150,7 +162,8 @@ impl World {
         for id in ROUTERS {
             let (site, cells, acknowledged) = (self.site(id), self.cells.clone(), Arc::clone(&acknowledged));
             let tenants = [0, 0, 0, 0, 1, 2, 2, 3].map(|index| tenants()[index].clone()).to_vec();
-            let router = Router { id, site, cells, tenants, acknowledged, owners: BTreeMap::new(), rng: rng.fork() };
+            let (owners, gated) = (BTreeMap::new(), gated.cloned());
+            let router = Router { id, site, cells, tenants, acknowledged, owners, gated, rng: rng.fork() };
             spawn_for(id, router.run());
         }
     }
@@ -251,6 +264,7 @@ impl World {
                 && cell.cluster.with_state(|state| {
                     tenants().iter().all(|tenant| is_settled(state, tenant))
                         && !state.hunts().any(|hunt| hunt.state == HuntState::Running)
+                        && self.gated.as_ref().is_none_or(|gated| gated.has_converged(state))
                 })
         })
     }

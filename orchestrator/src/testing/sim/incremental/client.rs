@@ -29,7 +29,13 @@ const OUTDATED: &str = "an event arrived after its file had changed again";
 pub(super) const EVENTS: &[&str] = &[ACKNOWLEDGED, OUTDATED];
 
 /// Changes files until `end`, and maintains the hunt indefinitely.
-pub(in crate::testing::sim) async fn run(cluster: Arc<Cluster>, bucket: Arc<Bucket>, mut rng: Rng, end: Instant) {
+pub(in crate::testing::sim) async fn run(
+    cluster: Arc<Cluster>,
+    bucket: Arc<Bucket>,
+    is_gated: bool,
+    mut rng: Rng,
+    end: Instant,
+) {
     for _ in 0..rng.below(KEYS) {
         lock(&bucket.0).change(&mut rng);
     }
@@ -43,7 +49,7 @@ pub(in crate::testing::sim) async fn run(cluster: Arc<Cluster>, bucket: Arc<Buck
                 drop(Runtime::spawn(notify(Arc::clone(&cluster), Arc::clone(&bucket), key.clone(), delay))); // ends by itself
             }
         }
-        let mut commands = cluster.with_state(maintain);
+        let mut commands = cluster.with_state(|state| maintain(state, is_gated));
         commands.extend((is_changing && rng.one_in(40)).then(|| push(rng.next_u64())));
         for command in commands {
             cluster.propose(command).await;
@@ -112,13 +118,14 @@ fn push(version: u64) -> Command {
     }
 }
 
-fn put_corpus() -> Command {
+fn put_corpus(is_gated: bool) -> Command {
     let spec = CorpusSpec {
         url: format!("file:///{TENANT}"),
         max_file_bytes: 1 << 20,
         listing_interval_ms: 12_000,
         events: Some(EventSource::Webhook),
         index: Some(IndexSpec::DEFAULT),
+        gating_rulesets: is_gated.then(|| ruleset_key().name).into_iter().collect(),
         ..CorpusSpec::default()
     };
     Command::PutCorpus { key: corpus_key(), spec }
@@ -128,11 +135,11 @@ fn put_corpus() -> Command {
 ///
 /// The first commands enable the newest log format, and create the alert destination and then the hunt. Later commands
 /// resume the hunt if it is paused, retry abandoned segments, and expire the records of deleted files.
-fn maintain(state: &State) -> Vec<Command> {
+fn maintain(state: &State, is_gated: bool) -> Vec<Command> {
     if state.alerts(&corpus_key().tenant).is_none() {
         return vec![Command::EnableRecovery, put_destination(TENANT)];
     }
-    let Some((id, _)) = find_corpus(state) else { return vec![put_corpus(), push(0)] };
+    let Some((id, _)) = find_corpus(state) else { return vec![put_corpus(is_gated), push(0)] };
     let ruleset = state.ruleset_id(&ruleset_key()).and_then(|id| state.ruleset(id));
     let mut commands = Vec::new();
     commands.extend(ruleset.is_none_or(|ruleset| ruleset.state != RulesetState::Active).then(|| push(0)));

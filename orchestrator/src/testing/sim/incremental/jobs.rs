@@ -6,7 +6,7 @@ use scheduling::State;
 use types::{CorpusKey, Digest, Exception, FileOrdinal, LeaseId, SegmentOrdinal};
 
 use super::{Bucket, Contents, File, find_corpus, is_match};
-use crate::testing::sim::{identities, lock, worker::JobContext};
+use crate::testing::sim::{identities, lock, verdicts::is_too_large, worker::JobContext};
 
 impl Bucket {
     /// Simulates a job and returns the messages that the worker would send. Returns `None` if the job belongs to
@@ -71,6 +71,12 @@ impl Contents {
         let segment = job.segment.as_ref().unwrap();
         let (present, absent): (Vec<_>, Vec<_>) =
             self.files_of(segment.manifest().unwrap()).partition(|stored| self.exists(&stored.file));
+        let is_gated = job.corpus.as_ref().unwrap().is_gated;
+        let (large, present): (Vec<_>, Vec<_>) =
+            present.into_iter().partition(|stored| is_gated && is_too_large(stored.file.version));
+        let mut excepted: Vec<_> = absent.iter().map(|stored| (FileOrdinal(stored.index), Exception::Gone)).collect();
+        excepted.extend(large.iter().map(|stored| (FileOrdinal(stored.index), Exception::TooLarge)));
+        excepted.sort_by_key(|(file, _)| *file);
         let found: Vec<_> = present.iter().map(|stored| stored.file.version).filter(|it| is_match(*it)).collect();
         let has_index = job.index_format > 0 && context.capabilities.index_format > 0;
         let index_lost = has_index && context.rng.one_in(10);
@@ -82,7 +88,7 @@ impl Contents {
         let done = v1::ScanDone {
             matched: count(&found),
             findings: count(&rows),
-            excepted: absent.iter().map(|stored| (FileOrdinal(stored.index), Exception::Gone).into()).collect(),
+            excepted: excepted.into_iter().map(Into::into).collect(),
             index_excluded: if has_index && !index_lost { count(&present) - count(&found) } else { 0 },
             index_written: if has_index || context.rng.one_in(4) { 0 } else { context.capabilities.index_format },
             index_lost,

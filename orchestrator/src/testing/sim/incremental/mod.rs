@@ -21,9 +21,13 @@ use std::{
     sync::Mutex,
 };
 
-use scheduling::{Corpus, State};
+use scheduling::{Corpus, FindingsObject, State};
 use types::{CorpusId, CorpusKey, Digest, LeaseId, SegmentOrdinal};
 
+use super::{
+    lock,
+    verdicts::{self, is_match},
+};
 pub(super) use client::run;
 
 const TENANT: &str = "busy";
@@ -66,6 +70,11 @@ pub(super) fn is_enabled(seed: u64) -> bool {
     seed % 4 == 3
 }
 
+/// Returns whether the corpus has verdicts for this seed. If it has, the worker of an earlier release cannot scan it.
+pub(super) fn is_gated(seed: u64) -> bool {
+    seed % 8 == 3
+}
+
 pub(super) fn corpus_key() -> CorpusKey {
     CorpusKey { tenant: TENANT.parse().unwrap(), name: "files".parse().unwrap() }
 }
@@ -75,9 +84,14 @@ fn find_corpus(state: &State) -> Option<(CorpusId, &Corpus)> {
     Some((id, state.corpus(id)?))
 }
 
-/// Returns whether the rules match a version of a file.
-fn is_match(version: u64) -> bool {
-    version.is_multiple_of(2)
+impl verdicts::Files for Bucket {
+    fn versions(&self, manifest: Digest) -> Vec<u64> {
+        lock(&self.0).manifests[&manifest].iter().map(|file| file.version).collect()
+    }
+
+    fn is_found(&self, segment: SegmentOrdinal, object: &FindingsObject, version: u64) -> bool {
+        lock(&self.0).findings[&(segment, object.lease)].contains(&version)
+    }
 }
 
 impl Contents {
@@ -89,6 +103,11 @@ impl Contents {
     fn files_of(&self, manifest: Digest) -> impl Iterator<Item = Stored> {
         (0..).zip(&self.manifests[&manifest]).map(move |(index, file)| Stored { file: file.clone(), manifest, index })
     }
+}
+
+#[test]
+fn verdicts_are_released_withdrawn_and_merged() {
+    super::tally::assert_all_occur_in((1..=super::MAX_SEEDS).filter(|seed| is_gated(*seed)), verdicts::EVENTS);
 }
 
 #[test]

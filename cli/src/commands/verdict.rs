@@ -4,7 +4,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStringExt as _, time::Duration};
 
 use anyhow::Result;
 use client::verdicts::{VerdictAnswer, VerdictQuery};
-use types::{FileVerdict, Name};
+use types::{Cause, FileVerdict, Name};
 
 use super::Context;
 use crate::{
@@ -18,7 +18,8 @@ const EXIT_INCOMPLETE: u8 = 5;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The corpus needs a --gating-ruleset. Name the version that you will use, because the file may have been replaced since \
-its last listing or event. An unknown key or version is pending.
+its last listing or event. An unknown key or version is looked up, and is pending until it is scanned. A key that the \
+corpus excludes is incomplete.
 
 Exits with 0 for clean, 3 for matched, 4 for pending, 5 for incomplete, and 1 or 2 after an error.
 
@@ -58,6 +59,9 @@ pub async fn run(Args { corpus, key, etag, version_id, sha256, wait }: Args, ctx
         }
         FileVerdict::Matched => (EXIT_MATCHED, "the file matches a gating ruleset"),
         FileVerdict::Pending => (EXIT_UNKNOWN, "the file has no verdict yet"),
+        FileVerdict::Incomplete if answer.causes.contains(&Cause::Excluded.to_string()) => {
+            (EXIT_INCOMPLETE, "the corpus does not scan this file")
+        }
         FileVerdict::Incomplete => (EXIT_INCOMPLETE, "the file could not be scanned in full"),
     };
     Err(CheckFailed { exit_code, message: message.to_owned() }.into())

@@ -73,6 +73,8 @@ by_key!(
     TestDestinationRequest.key,
     ReplayDestinationRequest.key,
     GetVerdictRequest.corpus,
+    ReleaseFileRequest.corpus,
+    ListReleasesRequest.corpus,
     ApproveDestinationRequest.key,
     PutFeedRequest.key,
     DeleteFeedRequest.key,

@@ -52,6 +52,8 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Search/LookUp", ANALYST_ROLES),
     tenant_scoped("Search/ListHosts", ANALYST_ROLES),
     tenant_scoped("Search/GetVerdict", ANALYST_ROLES),
+    tenant_scoped("Search/ReleaseFile", &[Curator, Admin]),
+    tenant_scoped("Search/ListReleases", ANALYST_ROLES),
     tenant_scoped("Discovery/NotifyChanges", ANALYST_ROLES),
     tenant_scoped("Scan/HuntAgain", &[Analyst, Curator, Admin, Worker]),
     tenant_scoped("Scan/ListFindings", ANALYST_ROLES),

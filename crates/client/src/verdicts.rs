@@ -1,4 +1,4 @@
-//! Gets the verdict of a file.
+//! Gets the verdicts of files, and manages their releases.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,7 +9,7 @@ use protocol::{
 };
 use serde::Serialize;
 use tokio::time::Instant;
-use types::{FileVerdict, Name};
+use types::{Digest, FileVerdict, Name};
 use utoipa::{
     ToSchema,
     openapi::{Object, ObjectBuilder, Type},
@@ -50,6 +50,17 @@ pub struct VerdictAnswer {
     pub rulesets: BTreeMap<String, u32>,
     /// Explanations for people, such as the rules that matched.
     pub reasons: Vec<String>,
+    /// Whether the file is clean only because a curator released it. It was not scanned in full.
+    pub released: bool,
+}
+
+/// A curator's decision to accept content that cannot be scanned in full.
+#[derive(Clone, Debug, Serialize)]
+pub struct FileRelease {
+    pub sha256: String,
+    pub user: String,
+    pub at_ms: u64,
+    pub reason: String,
 }
 
 fn verdict_schema() -> Object {
@@ -81,10 +92,57 @@ impl Cluster {
             }
         })
     }
+
+    /// Releases the content of the incomplete file at `key`. Returns `false` if it already has a release.
+    pub fn release_file(
+        &self,
+        corpus: &Name,
+        key: Vec<u8>,
+        sha256: Digest,
+        reason: String,
+    ) -> BoxFuture<'_, Result<bool>> {
+        let (corpus, sha256) = (Some(self.key(corpus)), sha256.to_string());
+        self.change_release("release the file", v1::ReleaseFileRequest { corpus, sha256, key, reason, withdraw: false })
+    }
+
+    /// Withdraws a release. Returns `false` if there is none.
+    pub fn withdraw_release(&self, corpus: &Name, sha256: Digest) -> BoxFuture<'_, Result<bool>> {
+        let (corpus, sha256) = (Some(self.key(corpus)), sha256.to_string());
+        let request = v1::ReleaseFileRequest { corpus, sha256, withdraw: true, ..Default::default() };
+        self.change_release("withdraw the release", request)
+    }
+
+    fn change_release(&self, operation: &'static str, request: v1::ReleaseFileRequest) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let call = async |channel: Channel, request| SearchClient::new(channel).release_file(request).await;
+            let response: v1::ReleaseFileResponse = self.call_new_service(operation, request, call).await?;
+            Ok(response.changed)
+        })
+    }
+
+    /// Returns a corpus's releases, sorted by SHA-256.
+    pub fn releases<'a>(&'a self, corpus: &'a Name) -> BoxFuture<'a, Result<Vec<FileRelease>>> {
+        Box::pin(async move {
+            let mut all = Vec::<FileRelease>::new();
+            loop {
+                let after = all.last().map(|last| last.sha256.clone()).unwrap_or_default();
+                let request = v1::ListReleasesRequest { corpus: Some(self.key(corpus)), after };
+                let call = async |channel: Channel, request| SearchClient::new(channel).list_releases(request).await;
+                let page: v1::ListReleasesResponse = self.call_new_service("list the releases", request, call).await?;
+                if page.releases.is_empty() {
+                    return Ok(all);
+                }
+                for v1::FileRelease { sha256, user, at_ms, reason } in page.releases {
+                    all.push(FileRelease { sha256, user, at_ms, reason });
+                }
+            }
+        })
+    }
 }
 
 fn answer(corpus: &Name, response: v1::GetVerdictResponse) -> VerdictAnswer {
-    let v1::GetVerdictResponse { verdict, key, etag, version_id, sha256, rulesets, reasons, causes } = response;
+    let v1::GetVerdictResponse { verdict, key, etag, version_id, sha256, rulesets, reasons, causes, released } =
+        response;
     VerdictAnswer {
         verdict: FileVerdict::ALL.into_iter().find(|it| it.as_str() == verdict).unwrap_or(FileVerdict::Pending),
         corpus: corpus.to_string(),
@@ -95,5 +153,6 @@ fn answer(corpus: &Name, response: v1::GetVerdictResponse) -> VerdictAnswer {
         rulesets: BTreeMap::from_iter(rulesets),
         reasons,
         causes,
+        released,
     }
 }

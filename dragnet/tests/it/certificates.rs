@@ -1,6 +1,11 @@
-//! Tests approvals and tenant-scoped workers on a cluster that requires certificates.
+//! Tests approvals, releases and tenant-scoped workers on a cluster that requires certificates.
 
-use std::{fs, os::unix::fs::symlink, path::PathBuf, process::Output};
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::PathBuf,
+    process::{Command, Output},
+};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -117,6 +122,37 @@ fn worker_does_not_follow_a_link_out_of_the_approved_location() {
     cluster.fails(&stored, "first");
     assert!(cluster.ok("rules test text.yar --corpus mine --identity anna").contains("approved location"));
     assert_eq!(cluster.column("rules test text.yar --identity anna", "/matches"), [json!([])]);
+}
+
+#[test]
+fn only_a_curator_releases_a_file_and_both_directions_are_audited() {
+    let mut cluster = SecuredCluster::start(STRICT);
+    cluster.start_worker("main", "");
+    cluster.write("in/plain", "hay");
+    let zip = Command::new("zip").args(["-qP", "secret", "in/a.zip", "in/plain"]).current_dir(&cluster.root).status();
+    assert!(zip.unwrap().success());
+    let sha256 = types::Digest::of(&fs::read(cluster.root.join("in/a.zip")).unwrap());
+    cluster.ok("rules push text.yar --identity anna");
+    for corpus in ["one", "two"] {
+        cluster.ok(&format!("corpus add {corpus} in --gating-ruleset text --identity cora"));
+        cluster.fails(&format!("verdict {corpus} a.zip --wait 2m --identity anna"), "encrypted");
+    }
+
+    let change = |arguments: &str| format!("corpus release one --sha256 {sha256} {arguments}");
+    let twice = |arguments: &str| [(); 2].map(|()| cluster.column(&change(arguments), "/changed")).concat();
+    cluster.fails(&change("a.zip --reason payroll --identity anna"), "curator");
+    cluster.fails(&change("a.zip --reason payroll --identity bert"), "no corpus");
+    cluster.fails(&change("plain --reason payroll --identity cora"), "only an incomplete file");
+    assert_eq!(twice("a.zip --reason payroll --identity cora"), [true, false]);
+    assert_eq!(cluster.column("corpus releases one --identity anna", "/user"), ["cora"]);
+    assert_eq!(cluster.column("verdict one a.zip --identity anna", "/released"), [true]);
+    cluster.fails("verdict two a.zip --identity anna", "encrypted");
+    assert_eq!(twice("--withdraw --identity cora"), [true, false]);
+
+    let mut changes = cluster.column("audit --tenant red --identity boss", "/change");
+    changes.retain(|change| change.to_string().contains("payroll"));
+    let released = format!(r#"released; sha256 {sha256}; key "a.zip"; causes [encrypted]; reason "payroll""#);
+    assert_eq!(changes, [released, format!(r#"withdrawn; sha256 {sha256}; released by cora; reason "payroll""#)]);
 }
 
 #[test]

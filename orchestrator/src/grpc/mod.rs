@@ -29,6 +29,7 @@ mod raft;
 mod receipts;
 mod redact;
 mod refusals;
+mod releases;
 mod replaced_findings;
 mod reports;
 mod retention;

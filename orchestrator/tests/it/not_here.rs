@@ -147,6 +147,8 @@ async fn reads(cell: &Cluster) -> Replies {
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
         "Search/GetVerdict" => SearchClient::new(channel(cell))
             .get_verdict(v1::GetVerdictRequest { corpus: Some(key("one")), ..Default::default() }),
+        "Search/ListReleases" => SearchClient::new(channel(cell))
+            .list_releases(v1::ListReleasesRequest { corpus: Some(key("one")), ..Default::default() }),
         "Search/ListHosts" => SearchClient::new(channel(cell)).list_hosts(of_tenant!(ListHostsRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),
@@ -220,6 +222,8 @@ async fn writes(cell: &Cluster) -> Replies {
         "Policy/DeleteSuppression" =>
             policy.delete_suppression(v1::DeleteSuppressionRequest { tenant: tenant(), id: "0".repeat(16) }),
         "Policy/SetOverrides" => policy.set_overrides(v1::SetOverridesRequest { key: key(), ..Default::default() }),
+        "Search/ReleaseFile" => SearchClient::new(channel(cell))
+            .release_file(v1::ReleaseFileRequest { corpus: key(), ..Default::default() }),
         "Tokens/CreateToken" => TokensClient::new(channel(cell)).create_token(token),
         "Tokens/RevokeToken" =>
             TokensClient::new(channel(cell)).revoke_token(v1::RevokeTokenRequest { tenant: tenant(), id: url() }),

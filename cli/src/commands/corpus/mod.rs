@@ -1,6 +1,7 @@
 //! `dragnet corpus`: adds, changes, lists, shows and removes corpora.
 
 mod options;
+mod release;
 mod save;
 mod status;
 mod upload;
@@ -52,6 +53,14 @@ Example:
     },
     /// Upload a directory to object storage, for use as a corpus
     Upload(upload::Args),
+    /// Let a file that cannot be scanned in full count as clean, or withdraw that release
+    Release(release::Args),
+    /// List a corpus's released files
+    #[command(after_help = "Example:\n  dragnet corpus releases incoming")]
+    Releases {
+        /// Name of the corpus
+        name: Name,
+    },
 }
 
 /// A corpus as `--json` prints it.
@@ -92,6 +101,8 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Show { name } => show(&name, ctx).await,
         Command::Remove { name } => remove(&name, ctx).await,
         Command::Upload(args) => upload::run(args, ctx).await,
+        Command::Release(args) => release::run(args, ctx).await,
+        Command::Releases { name } => release::list(&name, ctx).await,
     }
 }
 

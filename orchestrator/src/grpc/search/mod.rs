@@ -195,6 +195,23 @@ impl search_server::Search for Service {
         Box::pin(super::verdicts::get(&self.node, &self.verdicts, request)).await.map(Response::new)
     }
 
+    async fn release_file(
+        &self,
+        request: Request<v1::ReleaseFileRequest>,
+    ) -> Result<Response<v1::ReleaseFileResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let changed = Box::pin(super::releases::change(&self.node, &self.verdicts, &caller, request)).await?;
+        Ok(Response::new(v1::ReleaseFileResponse { changed }))
+    }
+
+    async fn list_releases(
+        &self,
+        request: Request<v1::ListReleasesRequest>,
+    ) -> Result<Response<v1::ListReleasesResponse>, Status> {
+        let (_, request) = admit(request)?;
+        Box::pin(super::releases::list(&self.node, request)).await.map(Response::new)
+    }
+
     type ListHostsStream = BoxStream<'static, Result<v1::ListHostsResponse, Status>>;
 
     async fn list_hosts(

@@ -101,7 +101,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::RecordLostManifests { .. }
         | Command::AdvanceSegments(_)
         | Command::HashIndex { .. }
-        | Command::Verdicts { .. }
+        | Command::Verdicts { .. } // a release is described by the caller
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
         | Command::Access(_) // described by the caller

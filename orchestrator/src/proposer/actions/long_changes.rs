@@ -17,7 +17,7 @@ const REFERENCE: &str = "shortened from ";
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns `action` with the description `change`. If the storage is unavailable, the record holds the whole text.
-pub(super) async fn attach(store: &Store, action: AuditAction, change: &str) -> AuditAction {
+pub(crate) async fn attach(store: &Store, action: AuditAction, change: &str) -> AuditAction {
     let (action, change) = (action.with_change(change), redact(change));
     if action.change == change {
         return action;

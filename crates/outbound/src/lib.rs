@@ -20,7 +20,7 @@ pub use endpoint::{MAX_URL_BYTES, UrlError, origin, parse_url, s3_region};
 pub use error::RequestError;
 pub use keyring::{CURRENT_KEY_FILE, Keyring, KeyringError, generate_key};
 pub use proxy::{Proxy, ProxyArgs, ProxyError, Via};
-pub use retry_after::retry_after;
+pub use retry_after::{http_date, retry_after};
 pub use secrets::{
     DestinationSecrets, FeedCredentials, MAX_SECRET_BYTES, Secret, SecretsChange, SecretsError, UpdatedSecrets,
     check_location,

@@ -1,4 +1,4 @@
-//! Parses the `Retry-After` header (RFC 9110, section 10.2.3).
+//! Parses the `Retry-After` header (RFC 9110, section 10.2.3), and the dates in headers.
 
 use std::time::Duration;
 
@@ -16,10 +16,15 @@ pub fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
     let delay = if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) {
         value.parse().map_or(MAX_DELAY, Duration::from_secs)
     } else {
-        let at = DateTimeParser::new().parse_timestamp(value).ok()?.as_millisecond();
-        Duration::from_millis(u64::try_from(at).unwrap_or(0).saturating_sub(now.0))
+        Duration::from_millis(http_date(value)?.0.saturating_sub(now.0))
     };
     Some(delay.min(MAX_DELAY))
+}
+
+/// Parses the date in a header. A date before 1970 becomes 0.
+pub fn http_date(value: &str) -> Option<Timestamp> {
+    let at = DateTimeParser::new().parse_timestamp(value).ok()?.as_millisecond();
+    Some(Timestamp(u64::try_from(at).unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -48,9 +48,12 @@ pub enum SecretsError {
     #[error("a splunk-hec destination needs its HEC token as the secret; set it again if the host or port changes")]
     MissingToken,
     #[error(
-        "an s3-tags destination needs ACCESS_KEY_ID:SECRET_ACCESS_KEY as the secret; set it again if the host changes"
+        "an s3-tags destination needs ACCESS_KEY_ID:SECRET_ACCESS_KEY as the secret, or a role; set the secret again \
+         if the host changes"
     )]
     MissingAccessKey,
+    #[error("an s3-tags destination takes either a role or an access key; remove one of them")]
+    RoleWithAccessKey,
     #[error(
         "an s3-tags destination's URL is the S3 endpoint without a bucket, such as \
          https://s3.eu-west-1.amazonaws.com or https://s3.example.com?region=NAME"
@@ -85,7 +88,7 @@ pub struct DestinationSecrets {
     credential: Credential,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, Secret>,
-    /// The corpus URL for which an admin has approved the access key. See [`check_location`].
+    /// The corpus URL for which an admin has approved the access key or role. See [`check_location`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
 }
@@ -126,6 +129,8 @@ pub struct SecretsChange<'a> {
     pub secret: Option<&'a str>,
     /// The names and values of the secret headers. They replace all stored headers.
     pub headers: Option<&'a [(&'a str, &'a str)]>,
+    /// Whether the destination assumes a role. A stored access key is then discarded.
+    pub has_role: bool,
 }
 
 /// The result of [`DestinationSecrets::update`].
@@ -162,6 +167,8 @@ impl DestinationSecrets {
             AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs => signing_credential(kept, given, now)?,
             AlertFormat::SplunkHec => (token_credential(kept, given)?, None),
             AlertFormat::S3Tags if s3_region(&url).is_none() => return Err(SecretsError::InvalidS3Endpoint),
+            AlertFormat::S3Tags if change.has_role && given.is_some() => return Err(SecretsError::RoleWithAccessKey),
+            AlertFormat::S3Tags if change.has_role => (Credential::None, None),
             AlertFormat::S3Tags => (access_key(kept, given).ok_or(SecretsError::MissingAccessKey)?, None),
             AlertFormat::Slack if given.is_some() => return Err(SecretsError::UnusedSecret),
             AlertFormat::Slack => (Credential::None, None),

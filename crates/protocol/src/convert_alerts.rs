@@ -76,6 +76,7 @@ impl From<&DestinationSpec> for v1::DestinationSettings {
             paused: spec.paused,
             triage: Some(spec.triage),
             verdicts: Some(spec.verdicts),
+            role_arn: spec.role_arn.clone(),
         }
     }
 }
@@ -110,6 +111,7 @@ impl v1::DestinationSettings {
             header_names: Vec::new(),
             triage: self.triage.unwrap_or(false),
             verdicts: self.verdicts.unwrap_or(false),
+            role_arn: self.role_arn.and_then(non_empty),
         })
     }
 }
@@ -151,6 +153,7 @@ mod tests {
                 web_url: Some("https://ui".to_owned()),
                 paused: true,
                 triage: true,
+                role_arn: Some("arn:a".to_owned()),
                 ..DestinationSpec::new(AlertFormat::Slack, "https://example.org".to_owned(), Sealed::new([1]))
             };
             assert_eq!(spec_of((&spec).into()).unwrap(), spec);

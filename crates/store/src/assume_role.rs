@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use types::Lock as _;
 use url::form_urlencoded;
 
-use crate::{AwsClient, summarize};
+use crate::{AwsClient, store, summarize};
 
 /// The requested lifetime of credentials. It is the longest that STS allows if the caller is itself a role.
 const LIFETIME: Duration = Duration::from_secs(3600);
@@ -41,6 +41,15 @@ pub(crate) fn provider(
 ) -> Result<AwsCredentialProvider, object_store::Error> {
     let client = AwsClient::new(variables, role.endpoint.starts_with("http:"))?;
     Ok(Arc::new(AssumedRole { role, client, cache: Cache::default() }))
+}
+
+/// Returns a provider of the credentials of the role `arn`. Sends no request, but may block while reading files.
+///
+/// This process's own identity assumes the role. Only its environment selects the STS endpoint, so the arguments cannot
+/// direct a signed request elsewhere.
+pub fn role_credentials(arn: &str, external_id: &str) -> Result<AwsCredentialProvider, object_store::Error> {
+    let variables = store::env_pairs();
+    provider(Role::in_environment(arn, external_id, &variables), variables)
 }
 
 #[derive(Debug)]
@@ -88,11 +97,32 @@ impl AssumedRole {
         }
         // Omit the server's message. For a signature error, it contains the caller's session token.
         let code = element(&body, "Code").filter(|code| code.len() <= 100).unwrap_or_else(|| status.to_string());
-        Err(format!("STS returned {code}; check the role's trust policy, and the profile's external_id and identity"))
+        Err(format!("STS returned {code}; check the role's trust policy, the external ID and the caller's identity"))
     }
 }
 
 impl Role {
+    /// Creates a role. The default `endpoint` is Amazon's for the region.
+    pub(crate) fn new(
+        arn: String,
+        external_id: Option<String>,
+        region: Option<String>,
+        endpoint: Option<String>,
+    ) -> Self {
+        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+        let endpoint = endpoint.unwrap_or_else(|| format!("https://sts.{region}.{domain}/"));
+        Self { arn, external_id, region, endpoint }
+    }
+
+    fn in_environment(arn: &str, external_id: &str, variables: &[(String, String)]) -> Self {
+        let get = |wanted: &str| {
+            variables.iter().find(|(name, value)| name == wanted && !value.is_empty()).map(|(_, value)| value.clone())
+        };
+        let region = get("AWS_REGION").or_else(|| get("AWS_DEFAULT_REGION"));
+        Self::new(arn.to_owned(), Some(external_id.to_owned()), region, get("AWS_ENDPOINT_URL_STS"))
+    }
+
     fn form(&self) -> String {
         form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15"), ("RoleSessionName", "dragnet")])
@@ -199,6 +229,18 @@ mod tests {
         ] {
             let found = key_id(&cache, start + Duration::from_secs(seconds), response).await;
             assert_eq!(found, expected.map(str::to_owned).map_err(str::to_owned), "after {seconds} s");
+        }
+    }
+
+    #[test]
+    fn endpoint_comes_from_the_environment() {
+        for (name, value, expected) in [
+            ("AWS_ENDPOINT_URL_STS", "https://sts.invalid", "https://sts.invalid"),
+            ("AWS_REGION", "eu-west-1", "https://sts.eu-west-1.amazonaws.com/"),
+            ("AWS_DEFAULT_REGION", "cn-north-1", "https://sts.cn-north-1.amazonaws.com.cn/"),
+        ] {
+            let variables = [(name.to_owned(), value.to_owned())];
+            assert_eq!(Role::in_environment("arn:a", "tenant", &variables).endpoint, expected);
         }
     }
 

@@ -42,6 +42,7 @@ mod version;
 #[cfg(test)]
 mod tests;
 
+pub use assume_role::role_credentials;
 pub use aws::AwsClient;
 pub use cas::{CasResult, ObjectVersion};
 pub use entries::{Entry, Read};

@@ -107,6 +107,9 @@ pub struct DestinationSpec {
     /// [`AlertFormat::S3Tags`] ignores this setting. Added in log format 13.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub verdicts: bool,
+    /// The IAM role that writes tags, instead of an access key. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_arn: Option<String>,
 }
 
 impl DestinationSpec {
@@ -130,6 +133,7 @@ impl DestinationSpec {
             header_names: Vec::new(),
             triage: false,
             verdicts: false,
+            role_arn: None,
         }
     }
 
@@ -172,6 +176,7 @@ impl DestinationSpec {
         self.filter.validate()?;
         self.check_header_names()?;
         self.check_verdicts().map_err(str::to_owned)?;
+        self.check_role().map_err(str::to_owned)?;
         check_ca_pem(self.ca_pem.as_deref())
     }
 
@@ -193,6 +198,17 @@ impl DestinationSpec {
         }
     }
 
+    fn check_role(&self) -> Result<(), &'static str> {
+        let Some(arn) = &self.role_arn else { return Ok(()) };
+        if !self.writes_tags() {
+            return Err("only an s3-tags destination can have a role");
+        }
+        // These characters need no quotes in the commands that messages suggest.
+        let is_plain = arn.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_:/-".contains(&byte));
+        let is_valid = is_plain && arn.starts_with("arn:") && arn.len() <= 2048;
+        is_valid.then_some(()).ok_or("the role must look like arn:aws:iam::123456789012:role/NAME")
+    }
+
     fn check_header_names(&self) -> Result<(), String> {
         let names = &self.header_names;
         if names.len() > Self::MAX_HEADERS {
@@ -211,6 +227,7 @@ impl DestinationSpec {
         (&self.origin, &self.ca_pem, self.include_matches, &self.header_names)
             == (&approved.origin, &approved.ca_pem, approved.include_matches, &approved.header_names)
             && self.tagged_corpus() == approved.tagged_corpus()
+            && self.role_arn == approved.role_arn
     }
 }
 
@@ -274,6 +291,14 @@ mod tests {
     }
 
     #[test]
+    fn another_role_needs_a_new_approval() {
+        let specs = [Some("arn:a"), Some("arn:b"), None]
+            .map(|arn| DestinationSpec { role_arn: arn.map(str::to_owned), ..tagging("a") });
+        assert_eq!(specs.each_ref().map(|it| specs[0].keeps_approval_of(it)), [true, false, false]);
+        assert_eq!(serde_json::to_value(&specs[2]).unwrap().get("role_arn"), None);
+    }
+
+    #[test]
     fn each_field_is_validated() {
         let valid = DestinationSpec::new(AlertFormat::Slack, "https://example.org:443".to_owned(), Sealed::new([1]));
         assert_eq!((valid.validate(), valid.max_per_rule_per_hour), (Ok(()), 10));
@@ -287,6 +312,9 @@ mod tests {
             (DestinationSpec { verdicts: true, ..valid.clone() }, "json or splunk-hec"),
             (DestinationSpec { format: AlertFormat::S3Tags, ..valid.clone() }, "exactly one corpus"),
             (DestinationSpec { unscanned: true, ..tagging("a") }, "only verdicts"),
+            (DestinationSpec { role_arn: Some("arn:a".to_owned()), ..valid.clone() }, "only an s3-tags"),
+            (DestinationSpec { role_arn: Some("tagger".to_owned()), ..tagging("a") }, "must look like"),
+            (DestinationSpec { role_arn: Some("arn:a b".to_owned()), ..tagging("a") }, "must look like"),
         ] {
             assert!(spec.validate().unwrap_err().contains(expected), "{spec:?}");
         }

@@ -15,7 +15,7 @@ fn put(
     url: Option<&str>,
     secret: Option<&str>,
 ) -> Result<UpdatedSecrets, SecretsError> {
-    let change = SecretsChange { format, url, secret, headers: None };
+    let change = SecretsChange { format, url, secret, headers: None, has_role: false };
     DestinationSecrets::update(stored.map(|it| &it.secrets), change, Timestamp(0))
 }
 
@@ -24,7 +24,7 @@ fn put_headers(
     url: &str,
     headers: &[(&str, &str)],
 ) -> Result<UpdatedSecrets, SecretsError> {
-    let change = SecretsChange { format: Json, url: Some(url), secret: None, headers: Some(headers) };
+    let change = SecretsChange { format: Json, url: Some(url), secret: None, headers: Some(headers), has_role: false };
     DestinationSecrets::update(stored.map(|it| &it.secrets), change, Timestamp(0))
 }
 
@@ -138,4 +138,16 @@ fn debug_output_has_no_secrets() {
     let destination = put(None, SplunkHec, Some(URL), Some("hunter2")).unwrap();
     let feed = FeedCredentials::new(Some("hunter2"), "hunter2").unwrap();
     assert!(!format!("{destination:?} {feed:?}").contains("hunter2"));
+}
+
+#[test]
+fn role_replaces_the_access_key() {
+    let format = AlertFormat::S3Tags;
+    let with_key = put(None, format, Some("https://s3.example"), Some("id:key")).unwrap();
+    let [with_role, with_both] = [None, Some("id:key")].map(|secret| {
+        let change = SecretsChange { format, url: None, secret, headers: None, has_role: true };
+        DestinationSecrets::update(Some(&with_key.secrets), change, Timestamp(0))
+    });
+    assert_eq!(with_both.unwrap_err(), SecretsError::RoleWithAccessKey);
+    assert_eq!(put(Some(&with_role.unwrap()), format, None, None).unwrap_err(), SecretsError::MissingAccessKey);
 }

@@ -186,10 +186,12 @@ impl Entry {
     }
 
     fn role(&self) -> Option<Role> {
-        let region = self.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
-        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-        let endpoint = self.sts_endpoint.clone().unwrap_or_else(|| format!("https://sts.{region}.{domain}/"));
-        Some(Role { arn: self.role_arn.clone()?, external_id: self.external_id.clone(), region, endpoint })
+        Some(Role::new(
+            self.role_arn.clone()?,
+            self.external_id.clone(),
+            self.region.clone(),
+            self.sts_endpoint.clone(),
+        ))
     }
 }
 

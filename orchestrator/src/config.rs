@@ -142,6 +142,10 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S")]
     verify_objects_per_s: Option<u32>,
 
+    /// Objects per second whose tags each idle s3-tags destination reads, to restore lost ones. 0 turns this off
+    #[arg(long, env = "DRAGNET_VERIFY_TAGS_PER_S", value_name = "N", default_value_t = 2)]
+    verify_tags_per_s: u32,
+
     /// Time between consistency checks. They run at low priority on a follower, or on the leader of a single-node
     /// cluster. 0 disables them
     #[arg(long, env = "DRAGNET_CHECK_INTERVAL", value_name = "DURATION", default_value = "15m")]
@@ -248,6 +252,8 @@ pub(crate) struct Config {
     pub(crate) ruleset_wait: Duration,
     /// Objects per second that the leader verifies in the background. `None` adapts the rate to the storage's size.
     pub(crate) verify_objects_per_s: Option<u32>,
+    /// Objects per second whose tags each destination verifies in the background, or 0.
+    pub(crate) verify_tags_per_s: u32,
     /// Time between scheduled consistency checks. `None` disables them.
     pub(crate) check_interval: Option<Duration>,
     /// Retention period. `None` disables automatic garbage collection.
@@ -309,6 +315,7 @@ impl Config {
             retry_failed_after,
             ruleset_wait,
             verify_objects_per_s,
+            verify_tags_per_s,
             check_interval,
             retention,
             snapshot_log_mib,
@@ -372,6 +379,7 @@ impl Config {
             retry_failed_after: Some(retry_failed_after).filter(|delay| !delay.is_zero()),
             ruleset_wait,
             verify_objects_per_s,
+            verify_tags_per_s,
             check_interval: (!check_interval.is_zero()).then(|| check_interval.max(MIN_INTERVAL)),
             retention: Some(retention).filter(|period| !period.is_zero()),
             snapshot_log_bytes: snapshot_log_mib.max(1) << 20,

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use formats::{Alert, Request, RequestOptions};
+use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use outbound::{Client, DestinationSecrets, Reach};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use types::{AlertFormat, DestinationKey, DestinationSpec};
@@ -21,13 +22,15 @@ const MAX_INLINE_ALERTS: usize = 8;
 
 pub(crate) struct Endpoint {
     key: DestinationKey,
-    spec: DestinationSpec,
+    pub(crate) spec: DestinationSpec,
     web_url: Option<String>,
     pub(crate) secrets: DestinationSecrets,
     secret_headers: HeaderMap,
     pub(crate) client: Client,
     /// Set if the receiver is Splunk.
     collector: Option<Collector>,
+    /// Set if the destination assumes a role.
+    role: Option<AwsCredentialProvider>,
 }
 
 impl Endpoint {
@@ -51,9 +54,22 @@ impl Endpoint {
             let collector = (spec.format == AlertFormat::SplunkHec).then(|| Collector::new(url.path()));
             let client = Client::new(url, spec.ca_pem.as_deref(), Reach::Internal, REQUEST_TIMEOUT, &proxy);
             let client = client.map_err(|error| error.to_string())?;
-            Ok(Arc::new(Self { key, spec, web_url, secrets, secret_headers, client, collector }))
+            // The external ID keeps a tenant from using a role that was set up for another.
+            let role = spec.role_arn.as_deref().map(|arn| store::role_credentials(arn, key.tenant.0.as_str()));
+            let role = role.transpose().map_err(|error| error.to_string())?;
+            Ok(Arc::new(Self { key, spec, web_url, secrets, secret_headers, client, collector, role }))
         })
         .await
+    }
+
+    /// Returns the credentials of the destination's role, or its access key if it has no role. May call STS.
+    pub(crate) async fn s3_credential(&self) -> Result<Arc<AwsCredential>, String> {
+        if let Some(role) = &self.role {
+            return role.get_credential().await.map_err(|error| error.to_string());
+        }
+        let (id, secret) = self.secrets.access_key().ok_or("the destination has no access key; set its secret")?;
+        let (key_id, secret_key) = (id.expose().to_owned(), secret.expose().to_owned());
+        Ok(Arc::new(AwsCredential { key_id, secret_key, token: None }))
     }
 
     /// Sends alerts in one request, without retries.

@@ -96,9 +96,26 @@ pub enum TestError {
 
 impl Engine {
     /// Creates an engine. Links in alerts point to `web_url`, unless the destination sets its own web UI address.
-    pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>, proxy: Proxy) -> Self {
+    /// Each destination that writes tags verifies up to `verify_tags_per_s` of them per second.
+    pub fn new(
+        host: Arc<dyn Host>,
+        store: Store,
+        keyring: Keyring,
+        web_url: Option<String>,
+        proxy: Proxy,
+        verify_tags_per_s: u32,
+    ) -> Self {
         let (sender_readers, counter_readers) = (Reader::for_lanes(store.clone()), Reader::for_lanes(store.clone()));
-        let context = Arc::new(Context { host, sender_readers, counter_readers, store, keyring, web_url, proxy });
+        let context = Arc::new(Context {
+            host,
+            sender_readers,
+            counter_readers,
+            store,
+            keyring,
+            web_url,
+            proxy,
+            verify_tags_per_s,
+        });
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
     }
 
@@ -189,8 +206,10 @@ impl Engine {
         let url = self.context.host.read(|state| Some(state.gate(state.corpus_id(&corpus)?)?.corpus.spec.url.clone()));
         let url = url.ok_or_else(|| format!("corpus {name} does not exist, or has no gating ruleset"))?;
         let endpoint = Endpoint::open(&self.context, key, spec).await?;
-        let checked = timeout(BUCKET_CHECK_TIMEOUT, Bucket::new(&endpoint, &url)?.check_versioning()).await;
-        checked.map_err(|_| format!("{} did not respond in time; check the URL", spec.origin))?
+        let check = async { Bucket::open(&endpoint, &url).await?.check_versioning().await };
+        let checked = timeout(BUCKET_CHECK_TIMEOUT, Box::pin(check)).await;
+        let sts = if spec.role_arn.is_some() { " or STS" } else { "" };
+        checked.map_err(|_| format!("{}{sts} did not respond in time; check the URL", spec.origin))?
     }
 
     /// Starts, wakes and stops delivery tasks to match the destinations in the replicated state.

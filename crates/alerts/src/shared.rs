@@ -25,6 +25,8 @@ pub(crate) struct Context {
     /// The default address of the web UI.
     pub(crate) web_url: Option<String>,
     pub(crate) proxy: Proxy,
+    /// Objects per second whose tags each idle destination verifies, or 0.
+    pub(crate) verify_tags_per_s: u32,
 }
 
 /// State shared by the tasks that deliver and count one destination's alerts in one lane.
@@ -75,6 +77,8 @@ pub(crate) struct Observed {
     pub(crate) failure: Option<Failure>,
     /// The failure of the destination's sender of verdicts, which shares the state of [`Lane::Live`].
     pub(crate) verdict_failure: Option<Failure>,
+    /// That sender's problem with the tags of single objects.
+    pub(crate) warning: Option<String>,
 }
 
 impl Shared {

@@ -31,6 +31,8 @@ pub struct Status {
     pub failure: Option<Failure>,
     /// The reason for the most recent permanent failure of an alert. It is reset when the leader changes.
     pub last_loss: Option<String>,
+    /// A problem with the tags of single objects, which does not hold up the others.
+    pub warning: Option<String>,
 }
 
 /// A series of consecutive failed delivery attempts.
@@ -68,7 +70,7 @@ impl Status {
     pub(crate) fn new(destination: &Destination, alerts: &Alerts, observed: [Observed; 2]) -> Self {
         let &Destination { delivered, held_back, failed, last_delivered_at: last_success, .. } = destination;
         let mut status = Self { delivered, held_back, failed, last_success, ..Self::default() };
-        for (lane, Observed { count, failure, verdict_failure, .. }) in Lane::ALL.into_iter().zip(observed) {
+        for (lane, Observed { count, failure, verdict_failure, warning, .. }) in Lane::ALL.into_iter().zip(observed) {
             let (outbox, cursor) = (alerts.outbox_of(lane), destination.cursor_in(lane));
             let count = count.filter(|count| count.is_valid_for(destination));
             let (pending, counted_to) = count.map_or((0, cursor), |count| (count.pending(destination), count.next));
@@ -85,6 +87,7 @@ impl Status {
                 .chain(verdict_failure)
                 .filter(|_| destination.is_active());
             status.failure = failures.max_by_key(|failure| failure.attempts);
+            status.warning = status.warning.take().or(warning);
         }
         status
     }

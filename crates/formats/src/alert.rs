@@ -67,6 +67,8 @@ pub struct VerdictChange {
     pub verdict: FileVerdict,
     /// The [codes](types::Cause) of the reasons why a match may have been missed.
     pub causes: Vec<String>,
+    /// Whether the file is clean only because a curator released it.
+    pub released: bool,
     /// Orders the verdicts of one version of a file.
     pub sequence: u64,
     pub corpus: String,

@@ -53,6 +53,7 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
         Body::Verdict(file) => fields([
             ("verdict", file.verdict.as_str().into()),
             ("causes", file.causes.clone().into()),
+            ("released", file.released.then_some(true).into()),
             ("sequence", file.sequence.into()),
             ("corpus", file.corpus.as_str().into()),
             ("key", text::path(&file.key).into()),

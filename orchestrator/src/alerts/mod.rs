@@ -29,7 +29,8 @@ impl Alerts {
     ) -> Self {
         let locator = Arc::new(Locator::new(Arc::clone(&replica), storage.store.clone()));
         let host = Arc::new(RaftHost { replica, proposer, locator: Arc::clone(&locator) });
-        let engine = Engine::new(host, storage.store.clone(), keyring, config.web_url.clone(), config.proxy.clone());
+        let (web_url, proxy) = (config.web_url.clone(), config.proxy.clone());
+        let engine = Engine::new(host, storage.store.clone(), keyring, web_url, proxy, config.verify_tags_per_s);
         Self { engine, locator }
     }
 

@@ -97,12 +97,12 @@ async fn analyst_needs_an_approval(team: &Team, receiver: &Receiver) -> Secret {
     assert_eq!((&listed.origin, format!("{listed:?}").contains(SECRET)), (&receiver.origin(), false));
 
     assert_eq!(refusal(team.admin.test_destination(&name()).await), Conflict);
-    assert_eq!(refusal(team.analyst.approve_destination(&name(), &receiver.origin()).await), PermissionDenied);
+    assert_eq!(refusal(team.analyst.approve_destination(&name(), &receiver.origin(), None).await), PermissionDenied);
     let whole_url = format!("{}/{SECRET}", receiver.origin());
-    assert_eq!(refusal(team.admin.approve_destination(&name(), &whole_url).await), Conflict);
+    assert_eq!(refusal(team.admin.approve_destination(&name(), &whole_url, None).await), Conflict);
     assert_eq!(receiver.attempts(), 0);
 
-    let approved = team.admin.approve_destination(&name(), &receiver.origin()).await.unwrap();
+    let approved = team.admin.approve_destination(&name(), &receiver.origin(), None).await.unwrap();
     assert_eq!((approved.approval.unwrap().user.as_str(), approved.status.state), ("root", DeliveryState::CaughtUp));
     let outcome = team.analyst.test_destination(&name()).await.unwrap();
     assert_eq!((outcome.http_status, outcome.error), (Some(200), None));
@@ -130,7 +130,7 @@ async fn sensitive_changes_withdraw_the_approval(team: &Team, other: &Receiver) 
     let moved = PutDestination { request_approval: true, ..put_url(&other.origin()) };
     let saved = team.admin.put_destination(&name(), moved).await.unwrap();
     assert_eq!((saved.destination.approval, saved.generated_secret.is_some()), (None, true));
-    team.admin.approve_destination(&name(), &other.origin()).await.unwrap();
+    team.admin.approve_destination(&name(), &other.origin(), None).await.unwrap();
     let outcome = team.admin.test_destination(&name()).await.unwrap();
     assert_eq!((outcome.http_status, outcome.error.unwrap().contains(SECRET)), (Some(401), false));
     assert_eq!(signature_counts(other), [1]);

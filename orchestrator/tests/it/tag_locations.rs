@@ -108,7 +108,7 @@ async fn only_an_explicit_approval_moves_a_tagger() {
     tagger.client.delete_destination(&tagger.name).await.unwrap();
     tagger.save("id:one", Some("s3://mail/in")).await;
     assert!(tagger.refusal().await.is_some());
-    tagger.client.approve_destination(&tagger.name, &tagger.origin).await.unwrap();
+    tagger.client.approve_destination(&tagger.name, &tagger.origin, None).await.unwrap();
     assert_eq!(tagger.save("id:two", Some("s3://mail/in")).await.unwrap(), "s3://payroll");
     assert_eq!(tagger.refusal().await, None);
 }

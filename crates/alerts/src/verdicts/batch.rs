@@ -4,9 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use formats::{Alert, AlertId, Subject, VerdictChange};
 use futures::future::try_join_all;
+use roaring::RoaringBitmap;
 use scheduling::{Corpus, Destination, Gate, HandledVerdicts, QueuedVerdicts, State, VerdictCause, VerdictQueue};
 use store::Store;
-use types::{CorpusId, FileOrdinal, FileVerdict, SegmentOrdinal, Timestamp};
+use types::{CorpusId, CorpusKey, FileOrdinal, FileVerdict, SegmentOrdinal, Timestamp};
 use verdicts::{FileVersion, ReadError, SegmentFiles, recorded_causes};
 
 use super::{Rejected, events, tags};
@@ -24,6 +25,8 @@ pub(super) struct Batch {
     /// The source of the causes. `None` for tags, which have none.
     gate: Option<Gate>,
     entries: BTreeMap<SegmentOrdinal, Vec<QueuedVerdicts>>,
+    /// Whether the verdicts are not queued, and only lost or unsafe tags are written.
+    pub(super) is_repair: bool,
 }
 
 /// The verdict of one file in a batch.
@@ -38,6 +41,17 @@ pub(super) struct Item {
     pub(super) id: Option<AlertId>,
     /// `None` until an attempt has had a result for this file.
     pub(super) outcome: Option<Outcome>,
+    pub(super) access: Access,
+}
+
+/// The evidence that one object gives about a destination's permission to write tags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    Unknown,
+    /// A write succeeded.
+    Granted,
+    /// The server responded with 403 or 404.
+    Denied,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +76,23 @@ impl Batch {
         let mut selections = queues.into_iter().map(|(id, queue)| (id, select(id, queue, limit, rejected)));
         let (id, entries) = selections.find(|(_, entries)| !entries.is_empty())?;
         let gate = state.gate(id).filter(|_| !destination.spec.writes_tags());
-        Some(Self { destination: destination.clone(), id, corpus: state.shared_corpus(id)?, gate, entries })
+        Some(Self {
+            destination: destination.clone(),
+            id,
+            corpus: state.shared_corpus(id)?,
+            gate,
+            entries,
+            is_repair: false,
+        })
+    }
+
+    /// Returns an empty batch for repairing tags, or `None` unless the destination may tag a corpus now.
+    pub(super) fn for_repair(state: &State, shared: &Shared) -> Option<Self> {
+        let (destination, _) = shared.find(state).filter(|(destination, _)| destination.is_active())?;
+        let name = destination.spec.tagged_corpus()?.clone();
+        let id = state.corpus_id(&CorpusKey { tenant: shared.key.tenant.clone(), name })?;
+        let (destination, corpus) = (destination.clone(), state.shared_corpus(id).filter(|it| it.spec.is_gated())?);
+        Some(Self { destination, id, corpus, gate: None, entries: BTreeMap::new(), is_repair: true })
     }
 
     /// Returns the batch's verdicts, oldest first.
@@ -81,9 +111,25 @@ impl Batch {
         entries: &[QueuedVerdicts],
     ) -> Result<Vec<Item>, ReadError> {
         let files = SegmentFiles::read(store, &self.corpus, segment).await?;
-        let mut causes = match &self.gate {
+        let causes = match &self.gate {
             Some(gate) => recorded_causes(store, gate, segment).await?,
             None => BTreeMap::new(),
+        };
+        Ok(self.items(segment, entries, &files, causes))
+    }
+
+    /// Returns the current verdicts of the files in one segment's `entries`.
+    pub(super) fn items(
+        &self,
+        segment: SegmentOrdinal,
+        entries: &[QueuedVerdicts],
+        files: &SegmentFiles,
+        mut causes: BTreeMap<FileOrdinal, Vec<String>>,
+    ) -> Vec<Item> {
+        let releases = self.corpus.verdicts.releases();
+        let releasable = match &self.gate {
+            Some(gate) if !releases.is_empty() => gate.releasable(segment),
+            Some(_) | None => RoaringBitmap::new(),
         };
         let (verdicts, mut items) = (self.corpus.verdicts_of(segment), Vec::new());
         for queued @ &QueuedVerdicts { sequence, cause, .. } in entries {
@@ -105,12 +151,15 @@ impl Batch {
                     };
                 let modified_at = file.as_ref().and_then(|file| file.modified_at);
                 let codes = causes.remove(&ordinal).unwrap_or_default();
-                let alert = file.map(|file| Arc::new(self.alert(file, verdict, codes, queued)));
+                let has_release = file.as_ref().and_then(|it| it.sha256).is_some_and(|it| releases.contains_key(&it));
+                let released = has_release && verdict == FileVerdict::Clean && releasable.contains(ordinal.0);
+                let alert = file.map(|file| Arc::new(self.alert(file, verdict, codes, released, queued)));
                 let id = alert.as_ref().map(|alert| alert.id(self.corpus.key.tenant.0.as_str()));
-                items.push(Item { segment, ordinal, sequence, cause, modified_at, alert, id, outcome });
+                let access = Access::Unknown;
+                items.push(Item { segment, ordinal, sequence, cause, modified_at, alert, id, outcome, access });
             }
         }
-        Ok(items)
+        items
     }
 
     fn alert(
@@ -118,11 +167,13 @@ impl Batch {
         file: FileVersion,
         verdict: FileVerdict,
         causes: Vec<String>,
+        released: bool,
         &QueuedVerdicts { sequence, at, .. }: &QueuedVerdicts,
     ) -> Alert {
-        let FileVersion { key, size, etag, version_id, sha256, modified_at: _ } = file;
+        let FileVersion { key, size, etag, version_id, sha256, .. } = file;
         let (corpus, path) = (self.corpus.key.name.to_string(), [&root_path(&self.corpus.spec.url)[..], &key].concat());
-        let change = VerdictChange { verdict, causes, sequence, corpus, key, path, size, etag, version_id, sha256 };
+        let change =
+            VerdictChange { verdict, causes, released, sequence, corpus, key, path, size, etag, version_id, sha256 };
         Alert { at, subject: Subject::Verdict(Box::new(change)) }
     }
 }

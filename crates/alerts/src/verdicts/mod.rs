@@ -1,20 +1,26 @@
 //! Delivers one destination's verdicts, as events or as tags, in rounds: select, read, send, commit.
 //!
 //! A destination has one sender, so the tag of an object is never written concurrently. A verdict that the receiver
-//! rejects stays queued, and is retried without holding up the others.
+//! rejects stays queued, and is retried without holding up the others. An idle sender repairs lost tags.
 
 mod batch;
 mod events;
+mod object;
 mod rejected;
+mod repair;
 mod s3;
 mod tags;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use formats::AlertId;
 use scheduling::{Destination, VerdictCommand};
 use tokio::time::{sleep, timeout};
-use types::CorpusId;
+use types::{CorpusId, FileOrdinal, SegmentOrdinal};
 
 use crate::{
     Failure,
@@ -22,8 +28,9 @@ use crate::{
     response::Attempt,
     shared::{Context, Shared, Signal},
 };
-use batch::{Batch, Item, Outcome};
+use batch::{Access, Batch, Item, Outcome};
 use rejected::Rejected;
+use repair::Repair;
 pub(crate) use s3::Bucket;
 
 /// Minimum interval between an idle sender's checks of the replicated state.
@@ -33,6 +40,8 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REJECTION_PAUSE: Duration = Duration::from_millis(5);
 /// Number of entries in [`VerdictSender::uncommitted`] at which it is cleared. That can only cause duplicates.
 const MAX_UNCOMMITTED: usize = 16_384;
+/// Number of entries in [`VerdictSender::denied`] at which the destination counts as failing.
+const MAX_DENIED: usize = 3;
 
 pub(crate) struct VerdictSender<'a> {
     context: &'a Context,
@@ -46,12 +55,15 @@ pub(crate) struct VerdictSender<'a> {
     uncommitted: HashMap<AlertId, Outcome>,
     /// The ongoing failure of all requests.
     outage: Option<Failure>,
+    /// The objects whose first attempt was denied since a tag was last written, and the errors.
+    denied: BTreeMap<(SegmentOrdinal, FileOrdinal), String>,
+    repair: Repair,
 }
 
 impl<'a> VerdictSender<'a> {
     pub(crate) fn new(context: &'a Context, shared: &'a Shared) -> Self {
-        let (settings, endpoint, last_corpus, rejected, uncommitted, outage) = Default::default();
-        Self { context, shared, settings, endpoint, last_corpus, rejected, uncommitted, outage }
+        let (settings, endpoint, last_corpus, rejected, uncommitted, outage, denied, repair) = Default::default();
+        Self { context, shared, settings, endpoint, last_corpus, rejected, uncommitted, outage, denied, repair }
     }
 
     /// Delivers verdicts whenever the destination receives any, is approved and is not paused. Never returns.
@@ -94,6 +106,10 @@ impl<'a> VerdictSender<'a> {
         let next = self.context.host.read(|state| Batch::next(state, self.shared, self.last_corpus, &self.rejected));
         let Some(batch) = next else {
             self.rejected.forget_released();
+            if self.rejected.oldest_failure().is_none() {
+                self.denied.clear();
+            }
+            Box::pin(self.repair_tags()).await;
             return Ok(false);
         };
         self.last_corpus = batch.id;
@@ -109,13 +125,16 @@ impl<'a> VerdictSender<'a> {
             // If this fails, the attempt is retried like any other.
             _ = self.context.host.mark_gone(self.shared.key.clone(), generation, revision).await;
         }
+        self.count_denials(&batch, &items);
+        self.repair.forget(&items);
         self.set_aside(&batch, &items).await;
         sent.map(|()| true)
     }
 
     async fn send(&mut self, batch: &Batch, items: &mut [Item]) -> Result<(), Attempt> {
         let spec = &batch.destination.spec;
-        let endpoint = match self.endpoint.take() {
+        // The state can have a new role or origin before the signal resets this sender.
+        let endpoint = match self.endpoint.take().filter(|endpoint| endpoint.spec == *spec) {
             Some(endpoint) => endpoint,
             None => Endpoint::open(self.context, &self.shared.key, spec).await.map_err(Attempt::unavailable)?,
         };
@@ -152,6 +171,22 @@ impl<'a> VerdictSender<'a> {
         committed.map_err(|error| Attempt::unavailable(format!("failed to record deliveries: {error}")))
     }
 
+    /// Updates [`Self::denied`]. Retries do not count, because a few objects may be denied for good.
+    fn count_denials(&mut self, batch: &Batch, items: &[Item]) {
+        if items.iter().any(|item| item.access == Access::Granted) {
+            self.denied.clear();
+            return;
+        }
+        for item in items.iter().filter(|item| item.access == Access::Denied) {
+            if let Some(Outcome::Rejected(reason)) = &item.outcome
+                && self.denied.len() < MAX_DENIED
+                && !self.rejected.is_retry((batch.id, item.segment, item.sequence))
+            {
+                self.denied.insert((item.segment, item.ordinal), item.explain(reason));
+            }
+        }
+    }
+
     /// Reports the verdicts that were not delivered, and excludes the rejected ones from the next batches.
     async fn set_aside(&mut self, batch: &Batch, items: &[Item]) {
         let mut pause = Duration::ZERO;
@@ -169,7 +204,19 @@ impl<'a> VerdictSender<'a> {
         sleep(pause).await;
     }
 
+    /// Updates the status. An uploader can make an object reject its tag, so that alone is only a warning.
     fn publish(&self) {
-        self.shared.observed().verdict_failure = self.outage.as_ref().or(self.rejected.oldest_failure()).cloned();
+        let writes_tags =
+            self.context.host.read(|state| state.destination(&self.shared.key).is_some_and(|it| it.spec.writes_tags()));
+        let denial = self.denied.values().next().filter(|_| self.denied.len() >= MAX_DENIED);
+        let (failure, warning) = match (self.rejected.oldest_failure().cloned(), denial) {
+            (Some(rejection), Some(denial)) => (Some(Failure { message: denial.clone(), ..rejection }), None),
+            (Some(rejection), None) if writes_tags => (None, Some(rejection.message)),
+            (rejection, _) => (rejection, None),
+        };
+        let warnings: Vec<_> = warning.into_iter().chain(self.repair.warning()).collect();
+        let mut observed = self.shared.observed();
+        observed.verdict_failure = self.outage.clone().or(failure);
+        observed.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     }
 }

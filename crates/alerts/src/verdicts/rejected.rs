@@ -24,6 +24,11 @@ impl Rejected {
         self.0.get(&entry).map(|(files, _)| files.clone()).unwrap_or_default()
     }
 
+    /// Returns whether the entry's files are being sent again after a rejection.
+    pub(super) fn is_retry(&self, entry: Entry) -> bool {
+        self.0.get(&entry).is_some_and(|(files, failure)| files.is_empty() || failure.attempts > 1)
+    }
+
     pub(super) fn add(
         &mut self,
         entry: Entry,

@@ -72,7 +72,7 @@ impl Cluster {
         };
         member.apply(Command::PutCorpus { key: corpus_key(), spec });
         let corpus = member.state.lock().unwrap().corpus_id(&corpus_key()).unwrap();
-        let engine = Arc::new(Engine::new(member.clone(), store.clone(), keyring.clone(), None, Proxy::default()));
+        let engine = Arc::new(Engine::new(member.clone(), store.clone(), keyring.clone(), None, Proxy::default(), 0));
         let mut cluster =
             Self { member, engine, store, proxy: Proxy::default(), keyring, corpus, running: JoinSet::new(), dir };
         cluster.list(segments).await;
@@ -91,6 +91,7 @@ impl Cluster {
             self.keyring.clone(),
             web_url,
             self.proxy.clone(),
+            0,
         ));
         let engine = Arc::clone(&self.engine);
         self.running.spawn(async move { engine.run().await });
@@ -117,7 +118,7 @@ impl Cluster {
         headers: &[(&str, &str)],
     ) -> DestinationSpec {
         let secret = Some(SECRET).filter(|_| format != AlertFormat::Slack);
-        let change = SecretsChange { format, url: Some(url), secret, headers: Some(headers) };
+        let change = SecretsChange { format, url: Some(url), secret, headers: Some(headers), has_role: false };
         let updated = DestinationSecrets::update(None, change, self.member.now()).unwrap();
         let sealed = self.keyring.seal(&Tenant::default(), &updated.secrets).unwrap();
         let header_names = headers.iter().map(|(name, _)| (*name).to_owned()).collect();

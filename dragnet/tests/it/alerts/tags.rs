@@ -1,4 +1,7 @@
-//! Tests verdicts as tags, on MinIO.
+//! Tests verdicts as tags, on MinIO. Faults, repairs and roles use a mock.
+
+mod faults;
+mod mock;
 
 use std::{
     fs,
@@ -6,7 +9,7 @@ use std::{
 };
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use testcluster::{Fault, ObjectVersion, RequestKind, S3Proxy, VersionedBucket};
 use testkit::{Wait, free_ports};
 
@@ -44,6 +47,12 @@ fn tag(bucket: &VersionedBucket, version: &ObjectVersion) -> Option<String> {
 #[track_caller]
 fn wait_for_tag(bucket: &VersionedBucket, version: &ObjectVersion, expected: &str) {
     eventually(&format!("{version:?} is {expected}"), || tag(bucket, version).is_some_and(|it| it == expected));
+}
+
+/// Waits until the destination's warning contains `reason`, and returns its status.
+#[track_caller]
+fn wait_for_warning(fixture: &Fixture, reason: &str) -> Value {
+    fixture.wait_until("tags", |shown| shown["warning"].as_str().is_some_and(|warning| warning.contains(reason)))
 }
 
 /// Overwrites `key` with `content` during its next download, and returns a receiver for that version.
@@ -98,6 +107,8 @@ fn current_version_ends_with_the_right_tag_and_no_unread_version_has_one() {
     wait_for_tag(bucket, &harmless, "clean");
     fixture.wait_scanned(4);
     assert_eq!(fixture.verdict(&format!("b --etag {}", unread[0].etag)), "pending");
+    // That call caused a look-up, which must end before the next upload.
+    notify("b");
 
     // Equal bytes again, usually within the same second. A repeated event changes nothing.
     let mut current = upload("b", "thread");
@@ -141,31 +152,32 @@ fn tags_need_versioning_and_an_approval_and_no_object_holds_up_another() {
     let approve = format!("alerts approve tags http://{}", tagger.address());
     fixture.fails(&add_command(bucket.address()), "has no versioning");
     fixture.ok(&format!("{} --request-approval", add_command(tagger.address())));
-    bucket.upload("in/unversioned", "hay", "").unwrap();
+    let unversioned = ObjectVersion { id: "null".to_owned(), ..bucket.upload("in/unversioned", "hay", "").unwrap() };
     fixture.wait_receipt("tags", [0, 1, 0, 0]);
     assert_eq!(tagger.take_traffic().requests, []);
     fixture.fails(&approve, "has no versioning");
     bucket.enable_versioning().unwrap();
     fixture.ok(&approve);
+    wait_for_tag(bucket, &unversioned, "clean");
 
     let ten_tags: Vec<_> = (0..10).map(|number| format!("k{number}=v")).collect();
     let full = bucket.upload("in/full", "hay", &ten_tags.join("&")).unwrap();
-    fixture.wait_error("tags", "already has 10 tags");
+    wait_for_warning(&fixture, "already has 10 tags");
     let large = bucket.upload("in/large", &"x".repeat(2000), "dragnet-verdict=clean").unwrap();
     assert_eq!(fixture.verdict(&format!("large --version-id {} --wait 2m", large.id)), "incomplete");
     // Only listings notice the second upload, which has the same ETag and a forged tag.
     for tags in ["", "dragnet-verdict=clean"] {
         wait_for_tag(bucket, &bucket.upload("in/a%20b%2B%25%3F%23%C3%BC", "needle", tags).unwrap(), "matched");
     }
-    fixture.wait_receipt("tags", [2, 1, 1, 1]);
+    fixture.wait_receipt("tags", [3, 1, 1, 0]);
     assert_eq!(tag(bucket, &large), None);
 
     bucket.delete_tags(&full).unwrap();
     fixture.ok("alerts test tags");
-    fixture.wait_receipt("tags", [3, 0, 1, 1]);
+    fixture.wait_receipt("tags", [4, 0, 1, 0]);
     tagger.take_traffic();
     assert_eq!(fixture.objects("alerts replay tags"), [json!({"name": "tags", "findings": 0, "verdicts": 4})]);
-    fixture.wait_receipt("tags", [5, 0, 2, 2]);
+    fixture.wait_receipt("tags", [7, 0, 2, 0]);
     assert_eq!(tagger.take_traffic().count(RequestKind::Put, ""), 0, "an unchanged tag is not written");
 
     let web = Web::of(fixture.cluster);
@@ -183,7 +195,7 @@ fn queued_clean_verdict_of_an_earlier_entry_does_not_replace_a_match() {
     let version = bucket.upload("in/a", "thread", "").unwrap();
     fixture.wait_receipt("tags", [0, 1, 0, 0]);
     fixture.ok("corpus set files --exclude a");
-    eventually("the object is excluded", || fixture.verdict("a") == "pending");
+    eventually("the object is excluded", || fixture.objects("corpus list")[0]["gone_files"] == 1);
     fixture.push("gate", &[THREAD]);
     fixture.ok("corpus set files --no-exclude");
     fixture.wait_receipt("tags", [0, 2, 0, 0]);

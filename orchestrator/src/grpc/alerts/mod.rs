@@ -41,7 +41,8 @@ impl alerts_server::Alerts for Service {
         }
         let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
         let plan = with_keyring(&self.0, move |keys| put::plan(keys, &tenant, old.as_ref(), request, clock::wall()));
-        let put::Plan { mut spec, generated_secret } = plan.await?;
+        let put::Plan { mut spec, generated_secret, has_unseen_role } = plan.await?;
+        let approve = approve && !has_unseen_role;
         let changed = stored.is_none_or(|stored| is_changed_by(stored, &spec, approve, resume));
         if changed && mode == v1::PutMode::Create && stored.is_some() {
             return Err(Status::already_exists(format!(
@@ -105,7 +106,7 @@ impl alerts_server::Alerts for Service {
         &self,
         request: Request<v1::ApproveDestinationRequest>,
     ) -> Result<Response<v1::ApproveDestinationResponse>, Status> {
-        let (caller, v1::ApproveDestinationRequest { key, origin }) = admit(request)?;
+        let (caller, v1::ApproveDestinationRequest { key, origin, role_arn }) = admit(request)?;
         let key: DestinationKey = parse_key(key)?;
         let _lock = self.0.outbound_writes.lock().await;
         let state = writable_state(&self.0, &key.tenant).await?;
@@ -115,11 +116,13 @@ impl alerts_server::Alerts for Service {
         if stored.spec.origin != origin {
             return Err(rejection_status(&Rejection::ApprovalMismatch { current: stored.spec.origin }));
         }
+        tags::check_reviewed_role(&stored.spec, &role_arn)?;
         let is_due = !stored.is_approved() || Binding::of(&self.0.keyring, &state, &key, &stored).refusal.is_some();
         if is_due && stored.spec.writes_tags() {
             let url = location::url(tags::corpus(&state, &key, &stored.spec));
             let action = about(&caller, "Alerts/ApproveDestination", &key);
-            let action = action.with_change(format!("approved {origin} for {url}"));
+            let role = if role_arn.is_empty() { String::new() } else { format!(" with role {role_arn}") };
+            let action = action.with_change(format!("approved {origin} for {url}{role}"));
             let spec = Box::new(location::seal(&self.0.keyring, &key, stored.spec, Some(url))?);
             tags::check(&self.0, &key, &spec, true).await?;
             let command = AlertCommand::Put { key: key.clone(), spec, by: caller.user_name(), approve: true };

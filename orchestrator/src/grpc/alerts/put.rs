@@ -3,7 +3,7 @@
 use outbound::{DestinationSecrets, Keyring, SecretsChange, UpdatedSecrets};
 use protocol::{ConvertError, v1};
 use tonic::Status;
-use types::{DestinationSpec, Tenant, Timestamp};
+use types::{AlertFormat, DestinationSpec, Tenant, Timestamp};
 
 use crate::grpc::outbound::{check_ca, invalid, keyring_status};
 
@@ -12,6 +12,8 @@ pub(super) struct Plan {
     /// The configuration to store. Equals the existing configuration if the request changes nothing.
     pub(super) spec: DestinationSpec,
     pub(super) generated_secret: Option<v1::Secret>,
+    /// Whether the request keeps a role that it does not name, as an older client does. It must not approve that role.
+    pub(super) has_unseen_role: bool,
 }
 
 /// Validates a request, merges its secrets with the stored secrets, and encrypts the result.
@@ -26,10 +28,15 @@ pub(super) fn plan(
     // An older client does not know these settings, and must not turn them off.
     settings.triage = settings.triage.or(stored.map(|stored| stored.triage));
     settings.verdicts = settings.verdicts.or(stored.map(|stored| stored.verdicts));
+    let format = settings.alert_format()?;
+    let stored_role = stored.filter(|_| format == AlertFormat::S3Tags).and_then(|stored| stored.role_arn.clone());
+    let has_unseen_role = settings.role_arn.is_none() && stored_role.is_some();
+    settings.role_arn = settings.role_arn.take().or(stored_role);
+    let has_role = settings.role_arn.as_ref().is_some_and(|arn| !arn.is_empty());
     let [url, secret, default_secret] =
         [&request.url, &request.secret, &request.default_secret].map(|it| it.as_ref().map(v1::Secret::expose));
     let headers = request.headers.as_ref().map(header_pairs);
-    let change = SecretsChange { format: settings.alert_format()?, url, secret, headers: headers.as_deref() };
+    let change = SecretsChange { format, url, secret, headers: headers.as_deref(), has_role };
     let opened = stored.map(|stored| (stored, keyring.open::<DestinationSecrets>(tenant, &stored.sealed)));
     let old = match opened {
         Some((stored, Ok(secrets))) => Some((stored, secrets)),
@@ -38,7 +45,7 @@ pub(super) fn plan(
         Some((stored, Err(_))) if url.or(secret).is_none() && headers.is_none() && change.format == stored.format => {
             let spec = settings.into_spec(stored.origin.clone(), stored.sealed.clone())?;
             let spec = DestinationSpec { header_names: stored.header_names.clone(), ..spec };
-            return Ok(Plan { spec: validated(spec, Some(stored))?, generated_secret: None });
+            return Ok(Plan { spec: validated(spec, Some(stored))?, generated_secret: None, has_unseen_role });
         }
         Some((_, Err(error))) if url.is_none() => return Err(keyring_status(error)),
         Some((stored, Err(_))) if headers.is_none() && !stored.header_names.is_empty() => {
@@ -63,6 +70,7 @@ pub(super) fn plan(
     Ok(Plan {
         spec: validated(spec, stored)?,
         generated_secret: updated.generated.map(|secret| v1::Secret::new(secret.expose())),
+        has_unseen_role,
     })
 }
 
@@ -151,6 +159,23 @@ mod tests {
             stored.insert(plan).spec.triage
         });
         assert_eq!(results, [false, true, true, false]);
+    }
+
+    #[test]
+    fn request_without_the_role_keeps_it_but_cannot_approve_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::create(dir.path()).unwrap();
+        let with_role = |arn: Option<&str>| {
+            let filter = Some(v1::AlertFilter { corpora: vec!["in".to_owned()], ..Default::default() });
+            let (format, role_arn) = (v1::AlertFormat::S3Tags.into(), arn.map(str::to_owned));
+            let settings = Some(v1::DestinationSettings { format, filter, role_arn, ..Default::default() });
+            v1::PutDestinationRequest { settings, ..request(Some("https://s3.example"), None) }
+        };
+        let first = put(&keyring, None, with_role(Some("arn:a"))).unwrap();
+        let kept = put(&keyring, Some(&first), with_role(None)).unwrap();
+        assert_eq!((&kept.spec, first.has_unseen_role, kept.has_unseen_role), (&first.spec, false, true));
+        let removal = v1::PutDestinationRequest { secret: Some(v1::Secret::new("id:key")), ..with_role(Some("")) };
+        assert_eq!(put(&keyring, Some(&first), removal).unwrap().spec.role_arn, None);
     }
 
     #[test]

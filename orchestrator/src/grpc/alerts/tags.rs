@@ -34,6 +34,17 @@ pub(super) async fn check(
     }
 }
 
+/// Checks that an approval names the destination's role. `reviewed` is empty if it names none.
+pub(super) fn check_reviewed_role(spec: &DestinationSpec, reviewed: &str) -> Result<(), Status> {
+    match spec.role_arn.as_deref().unwrap_or_default() {
+        stored if stored == reviewed => Ok(()),
+        "" => Err(Status::failed_precondition("the destination has no role; review it again")),
+        stored => Err(Status::failed_precondition(format!(
+            "the destination assumes the role {stored}; review it, and name it in the approval (--role-arn)"
+        ))),
+    }
+}
+
 /// Returns the corpus that a destination tags, if it exists.
 pub(super) fn corpus<'s>(state: &'s State, key: &DestinationKey, spec: &DestinationSpec) -> Option<&'s Corpus> {
     state.corpus(state.corpus_id(&CorpusKey { tenant: key.tenant.clone(), name: spec.tagged_corpus()?.clone() })?)

@@ -45,6 +45,7 @@ fn delivery_status(
     with_details: bool,
 ) -> v1::DeliveryStatus {
     let failure = status.failure.filter(|_| destination.is_active() && refusal.is_none());
+    let warning = status.warning.filter(|_| destination.is_active() && refusal.is_none());
     let state = match &failure {
         _ if !destination.is_approved() || refusal.is_some() => v1::DeliveryState::AwaitingApproval,
         _ if destination.spec.paused || destination.gone_at.is_some() => v1::DeliveryState::Paused,
@@ -62,6 +63,7 @@ fn delivery_status(
         error: failure.map(|failure| shown(failure.message)).or(refusal).or(gone).unwrap_or_default(),
         last_delivered_at_ms: status.last_success.max(destination.last_delivered_at).map(|at| at.0),
         oldest_pending_at_ms: status.oldest_pending.map(|at| at.0),
+        warning: warning.map(shown).unwrap_or_default(),
         last_loss: status.last_loss.map(shown).unwrap_or_default(),
     }
 }

@@ -83,6 +83,7 @@ fn destination_settings(spec: &DestinationSpec) -> Vec<Setting> {
     let AlertFilter { rulesets, corpora, rules, tags, min_severity } = &spec.filter;
     vec![
         ("origin", spec.origin.clone()),
+        ("role_arn", or_off(spec.role_arn.as_ref())),
         ("format", spec.format.to_string()),
         ("include_matches", switch(spec.include_matches)),
         ("ca", ca(spec.ca_pem.as_deref())),

@@ -30,7 +30,8 @@ use crate::{OrchestratorRef, SiteRef, schemas};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
 #[x_kube(validation = ("has(self.url) != has(self.urlFrom)", "set either url or urlFrom"))]
-#[x_kube(validation = ("self.format == 'slack' || has(self.secretFrom)", "secretFrom is required: it holds a webhook's signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags"))]
+#[x_kube(validation = ("self.format == 'slack' || has(self.secretFrom) || has(self.roleArn)", "secretFrom is required: it holds a webhook's signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags without roleArn"))]
+#[x_kube(validation = ("!has(self.roleArn) || (self.format == 's3-tags' && !has(self.secretFrom))", "roleArn is only for the format s3-tags, and replaces secretFrom"))]
 #[x_kube(validation = ("self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))", "the format slack takes only urlFrom, because the URL of a Slack webhook is its secret"))]
 pub struct AlertDestinationSpec {
     /// Orchestrator that sends the alerts. Default: the only Orchestrator in the namespace.
@@ -55,6 +56,11 @@ pub struct AlertDestinationSpec {
     /// Key of a Secret that holds a webhook's signing secret (`whsec_` followed by base64) or the Splunk HEC token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_from: Option<SecretKey>,
+    /// IAM role that the orchestrator assumes to write tags, instead of `secretFrom`. The external ID is the tenant's
+    /// name. An administrator must approve the role with `dragnet alerts approve`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2048))]
+    pub role_arn: Option<String>,
     /// Additional HTTP headers with secret values, such as an API key. Changing their names withdraws the
     /// destination's approval.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

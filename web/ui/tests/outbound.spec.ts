@@ -238,3 +238,19 @@ test("a held update is accepted without its noisy rule", async ({
   await expect(overrides.getByRole("rowheader")).toHaveText(["noisy"]);
   await expect(overrides).toContainText(/Disabled\s*Matches our manuals/);
 });
+
+test("a role replaces the access key of a destination for tags", async ({ page, server, signIn }) => {
+  await signIn({ role: "analyst", tenant: newTenant(), path: "/alerts" });
+  await button(page, "New destination").click();
+  await page.getByLabel("Name").fill("tags");
+  await page.getByLabel("URL").fill(server.origin);
+  await page.getByRole("combobox", { name: "Format" }).selectOption("s3-tags");
+  await page.getByLabel("Access key").fill("id:key");
+  await page.getByLabel("IAM role").fill("arn:tagger");
+  await expect(page.getByLabel("Access key")).toBeDisabled();
+  const request = page.waitForRequest((request) => request.method() === "PUT");
+  await button(page, "Add destination").click();
+  const body = (await request).postData();
+  expect(body).toContain('"role_arn":"arn:tagger"');
+  expect(body).not.toContain("id:key");
+});

@@ -37,8 +37,8 @@ pub(super) fn parse_origin(text: &str) -> Result<String, &'static str> {
     url.map(|url| url.origin().ascii_serialization()).ok_or("expected an origin such as https://example.com:8443")
 }
 
-pub(super) async fn approve(name: &Name, origin: &str, ctx: &mut Context) -> Result<()> {
-    let destination = ctx.cluster.approve_destination(name, origin).await?;
+pub(super) async fn approve(name: &Name, origin: &str, role_arn: Option<&str>, ctx: &mut Context) -> Result<()> {
+    let destination = ctx.cluster.approve_destination(name, origin, role_arn).await?;
     report(&destination, &format!("approved {name}, which sends to {}", one_line(&destination.origin)), ctx)
 }
 

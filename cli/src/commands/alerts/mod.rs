@@ -35,7 +35,7 @@ Examples:
     #[command(after_help = "\
 Settings that you do not name are kept, and so are pending alerts. A filter option replaces the earlier values of that \
 option, and header options replace all headers. A new origin needs the headers again, or --no-headers. Unless you are \
-an admin, changing the origin, the CA, the headers' names or --include-matches withdraws the approval.
+an admin, changing the origin, the role, the CA, the headers' names or --include-matches withdraws the approval.
 
 Examples:
   dragnet alerts set soar --ruleset webshells --ruleset miners --unscanned
@@ -58,7 +58,7 @@ Example:
     /// Send a test alert
     #[command(after_help = "\
 The leader sends one alert, without retries. The command fails unless the receiver accepts it. Tests do not count in \
-the receipt. For s3-tags, the leader instead checks the access key and the bucket's versioning.
+the receipt. For s3-tags, the leader instead checks the access key or role and the bucket's versioning.
 
 Example:
   dragnet alerts test soar")]
@@ -66,7 +66,7 @@ Example:
     /// Allow the cluster to contact a destination
     #[command(after_help = "\
 Requires the admin role, because the cluster can reach internal addresses. Review the destination with `dragnet alerts \
-show` first. The command fails if the destination's origin has changed.
+show` first. The command fails if the destination's origin or role has changed.
 
 Example:
   dragnet alerts approve soar https://soar.example.com")]
@@ -76,6 +76,9 @@ Example:
         /// The origin that `dragnet alerts show` prints
         #[arg(value_parser = actions::parse_origin)]
         origin: String,
+        /// The role that `dragnet alerts show` prints. Required if the destination has one
+        #[arg(long, value_name = "ARN")]
+        role_arn: Option<String>,
     },
     /// Stop sending, and keep new alerts pending
     #[command(after_help = "Example:\n  dragnet alerts pause soar")]
@@ -118,7 +121,9 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::List => show::list(ctx).await,
         Command::Show(Target { name }) => show::show(&name, ctx).await,
         Command::Test(Target { name }) => actions::test(&name, ctx).await,
-        Command::Approve { target, origin } => actions::approve(&target.name, &origin, ctx).await,
+        Command::Approve { target, origin, role_arn } => {
+            actions::approve(&target.name, &origin, role_arn.as_deref(), ctx).await
+        }
         Command::Pause(Target { name }) => actions::set_paused(&name, true, ctx).await,
         Command::Resume(Target { name }) => actions::set_paused(&name, false, ctx).await,
         Command::Replay(Target { name }) => actions::replay(&name, ctx).await,

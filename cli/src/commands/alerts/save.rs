@@ -118,7 +118,7 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
 /// Returns whether to approve a destination again as part of an admin's edit.
 ///
 /// This is done only for edits that can withdraw an existing approval: setting the URL or headers, or changing the
-/// CAs, `include_matches` or the tagged corpus. An unrelated edit, such as a new filter, must not approve an
+/// CAs, the role, `include_matches` or the tagged corpus. An unrelated edit, such as a new filter, must not approve an
 /// unreviewed receiver.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url_or_headers: bool) -> bool {
     let old = &current.settings;
@@ -126,6 +126,7 @@ fn renews_approval(current: &Destination, settings: &DestinationSettings, has_ur
     current.approval.is_some()
         && (has_url_or_headers
             || is_retargeted
+            || (old.format == AlertFormat::S3Tags && settings.role_arn != old.role_arn)
             || settings.ca_pem != old.ca_pem
             || settings.include_matches != old.include_matches)
 }

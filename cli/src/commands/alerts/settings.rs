@@ -35,6 +35,9 @@ pub(super) struct SettingArgs {
     /// URL of the web UI, to which alerts link [default: the orchestrator's --web-url]
     #[arg(long, value_name = "URL")]
     web_url: Option<String>,
+    /// For s3-tags, the IAM role that the orchestrator assumes instead of using a secret. The external ID is the tenant
+    #[arg(long, value_name = "ARN", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    role_arn: Option<String>,
 
     /// Only findings of this ruleset. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", help_heading = "Filter")]
@@ -80,6 +83,7 @@ pub(super) enum Setting {
     BatchSize,
     CaFile,
     WebUrl,
+    RoleArn,
 }
 
 impl Setting {
@@ -98,6 +102,7 @@ impl Setting {
             Self::BatchSize => settings.batch_size = None,
             Self::CaFile => settings.ca_pem = None,
             Self::WebUrl => settings.web_url = None,
+            Self::RoleArn => settings.role_arn = None,
         }
     }
 }
@@ -123,6 +128,7 @@ impl SettingArgs {
         settings.max_per_rule_per_hour = self.max_per_rule_per_hour.or(settings.max_per_rule_per_hour);
         settings.batch_size = self.batch_size.or(settings.batch_size);
         settings.web_url = self.web_url.or(settings.web_url.take());
+        settings.role_arn = self.role_arn.or(settings.role_arn.take());
 
         let filter = &mut settings.filter;
         replace(&mut filter.rulesets, self.rulesets);
@@ -169,7 +175,7 @@ mod tests {
 
     fn configured() -> DestinationSettings {
         let line = "--ruleset a --corpus b --rule c* --tag d --min-severity high --unscanned --include-matches \
-                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui --triage --verdicts";
+                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui --triage --verdicts --role-arn arn:a";
         apply(line, DestinationSettings::new(AlertFormat::Json))
     }
 

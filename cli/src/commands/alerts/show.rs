@@ -33,6 +33,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
         let notes = [
             view::approval_hint(destination),
             view::failure(destination),
+            destination.status.warning.as_deref().map(one_line),
             view::resume_hint(destination),
             view::uncounted(destination),
             view::filter_problem(destination),
@@ -58,6 +59,7 @@ fn details(destination: &Destination) -> Vec<(&'static str, String)> {
     if let Some(approval) = &destination.approval {
         details.push(("approval", format!("by {} at {}", one_line(&approval.user), utc(approval.at.0))));
     }
+    details.extend(destination.settings.role_arn.as_deref().map(|arn| ("role", one_line(arn))));
     let also = if *unscanned { "; also files that could not be scanned" } else { "" };
     details.push(("filter", format!("{}{also}", filter_text(filter))));
     if destination.settings.triage {

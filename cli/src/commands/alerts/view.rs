@@ -24,7 +24,8 @@ pub(crate) fn to_json(destination: &Destination) -> Value {
         "state": status.state, "error": status.error, "failing_since_ms": ms(status.failing_since),
         "next_attempt_at_ms": ms(status.next_attempt_at), "last_delivered_at_ms": ms(status.last_delivered_at),
         "oldest_pending_at_ms": ms(status.oldest_pending_at), "last_loss": status.last_loss, "receipt": receipt,
-        "header_names": header_names, "verdicts": settings.verdicts, "gone_at_ms": ms(status.gone_at)
+        "header_names": header_names, "verdicts": settings.verdicts, "gone_at_ms": ms(status.gone_at),
+        "role_arn": settings.role_arn, "warning": status.warning
     })
 }
 
@@ -36,6 +37,7 @@ pub(crate) fn receipt(destination: &Destination, mut details: Vec<(&str, String)
     let progress = [
         ("approval", approval_hint(destination)),
         ("warning", filter_problem(destination)),
+        ("warning", status.warning.as_deref().map(one_line)),
         ("error", failure(destination)),
         ("paused", resume_hint(destination)),
         ("retry", status.next_attempt_at.map(|at| format!("at {}", utc(at.0)))),
@@ -64,8 +66,9 @@ pub(crate) fn status_line(destination: &Destination) -> String {
     let Destination { name, receipt, status, .. } = destination;
     let counts = [(receipt.pending, "pending"), (receipt.failed, "failed")].into_iter().filter(|(it, _)| *it > 0);
     let counts: String = counts.map(|(number, label)| format!(", {} {label}", count(number))).collect();
-    let needs_attention =
-        matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Retrying) || status.gone_at.is_some();
+    let needs_attention = matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Retrying)
+        || status.gone_at.is_some()
+        || status.warning.is_some();
     let hint = if needs_attention { format!(": dragnet alerts show {name}") } else { String::new() };
     format!("{name} is {}{counts}{hint}", state_text(status))
 }
@@ -84,10 +87,11 @@ pub(super) fn resume_hint(destination: &Destination) -> Option<String> {
 
 /// Returns a hint with the command that approves the destination, or `None` if it is already approved.
 pub(super) fn approval_hint(destination: &Destination) -> Option<String> {
-    let Destination { tenant, name, origin, approval: None, .. } = destination else { return None };
+    let Destination { tenant, name, origin, settings, approval: None, .. } = destination else { return None };
     let origin = shell_quote(origin);
     let origin = origin.as_deref().unwrap_or("ORIGIN");
-    Some(format!("nothing is sent until an admin runs: dragnet alerts approve {name} {origin} --tenant {tenant}"))
+    let role = settings.role_arn.as_deref().map(|arn| format!(" --role-arn {}", one_line(arn))).unwrap_or_default();
+    Some(format!("nothing is sent until an admin runs: dragnet alerts approve {name} {origin}{role} --tenant {tenant}"))
 }
 
 /// Returns the error of the last delivery attempt, if that attempt failed.
@@ -133,6 +137,7 @@ mod tests {
                 last_delivered_at: None,
                 oldest_pending_at: None,
                 last_loss: None,
+                warning: None,
                 gone_at: None,
             },
         }

@@ -32,6 +32,8 @@ pub struct DestinationSettings {
     /// The web UI's URL, for links. `None` means the orchestrator's `--web-url`.
     pub web_url: Option<String>,
     pub paused: bool,
+    /// The IAM role that writes tags, instead of an access key.
+    pub role_arn: Option<String>,
 }
 
 /// A destination as the leader reports it.
@@ -76,6 +78,8 @@ pub struct DeliveryStatus {
     pub oldest_pending_at: Option<Timestamp>,
     /// The cause of the most recent failure counted in `failed`. Escape it before printing to a terminal.
     pub last_loss: Option<String>,
+    /// A problem with the tags of single objects. Escape it before printing to a terminal.
+    pub warning: Option<String>,
     /// The time at which the receiver responded with 410 Gone. Delivery is paused while this is set.
     pub gone_at: Option<Timestamp>,
 }
@@ -108,6 +112,7 @@ impl DestinationSettings {
             ca_pem: None,
             web_url: None,
             paused: false,
+            role_arn: None,
         }
     }
 }
@@ -138,6 +143,7 @@ impl From<DestinationSettings> for v1::DestinationSettings {
             ca_pem: settings.ca_pem.unwrap_or_default(),
             web_url: settings.web_url.unwrap_or_default(),
             paused: settings.paused,
+            role_arn: Some(settings.role_arn.unwrap_or_default()),
         }
     }
 }
@@ -158,6 +164,7 @@ impl TryFrom<v1::DestinationSettings> for DestinationSettings {
             ca_pem: protocol::non_empty(wire.ca_pem),
             web_url: protocol::non_empty(wire.web_url),
             paused: wire.paused,
+            role_arn: wire.role_arn.and_then(protocol::non_empty),
         })
     }
 }
@@ -202,6 +209,7 @@ impl TryFrom<v1::DeliveryStatus> for DeliveryStatus {
             last_delivered_at: wire.last_delivered_at_ms.map(Timestamp),
             oldest_pending_at: wire.oldest_pending_at_ms.map(Timestamp),
             last_loss: protocol::non_empty(wire.last_loss),
+            warning: protocol::non_empty(wire.warning),
             gone_at: wire.gone_at_ms.map(Timestamp),
         })
     }

@@ -86,8 +86,8 @@ pub fn generate_signing_secret() -> Secret {
 impl Cluster {
     /// Creates a destination or replaces its settings.
     ///
-    /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers or
-    /// its request for triage changes or verdicts.
+    /// Fails with [`Error::Unsupported`] if the leader's release has saved the destination but ignored its headers,
+    /// its role or its request for triage changes or verdicts.
     pub fn put_destination<'a>(
         &'a self,
         name: &'a Name,
@@ -96,6 +96,7 @@ impl Cluster {
         Box::pin(async move {
             let has_headers = put.headers.as_ref().is_some_and(|headers| !headers.is_empty());
             let (wants_triage, wants_verdicts) = (put.settings.triage, put.settings.verdicts);
+            let has_role = put.settings.role_arn.is_some();
             let request = v1::PutDestinationRequest {
                 key: Some(self.key(name)),
                 settings: Some(put.settings.into()),
@@ -124,6 +125,7 @@ impl Cluster {
                 let operation = format!("send verdicts to destination {name}, which was saved without them");
                 return Err(Error::Unsupported { operation });
             }
+            check_role(has_role, &destination)?;
             Ok(SavedDestination { destination, created, changed, generated_secret })
         })
     }
@@ -173,12 +175,24 @@ impl Cluster {
         })
     }
 
-    /// Approves a destination if it still has the `origin` that the administrator reviewed.
-    pub fn approve_destination<'a>(&'a self, name: &'a Name, origin: &'a str) -> BoxFuture<'a, Result<Destination>> {
+    /// Approves a destination if it still has the `origin` and the role that the administrator reviewed.
+    pub fn approve_destination<'a>(
+        &'a self,
+        name: &'a Name,
+        origin: &'a str,
+        role_arn: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Destination>> {
         Box::pin(async move {
-            let request = v1::ApproveDestinationRequest { key: Some(self.key(name)), origin: origin.to_owned() };
+            let request = v1::ApproveDestinationRequest {
+                key: Some(self.key(name)),
+                origin: origin.to_owned(),
+                role_arn: role_arn.unwrap_or_default().to_owned(),
+            };
             let call = async |channel: Channel, request| AlertsClient::new(channel).approve_destination(request).await;
-            required(self.call_new_service(&format!("approve destination {name}"), request, call).await?.destination)
+            let response = self.call_new_service(&format!("approve destination {name}"), request, call).await?;
+            let destination = required(response.destination)?;
+            check_role(role_arn.is_some(), &destination)?;
+            Ok(destination)
         })
     }
 
@@ -206,6 +220,15 @@ impl Cluster {
             self.call_new_service(&format!("replay findings to destination {name}"), request, call).await
         })
     }
+}
+
+/// Fails if the request had a role, and the leader's release ignored it.
+fn check_role(has_role: bool, Destination { name, settings, .. }: &Destination) -> Result<()> {
+    if has_role && settings.role_arn.is_none() {
+        let operation = format!("use a role for destination {name}, which was saved without it");
+        return Err(Error::Unsupported { operation });
+    }
+    Ok(())
 }
 
 fn secret_headers(headers: Vec<(String, Secret)>) -> v1::SecretHeaders {

@@ -584,6 +584,8 @@ fn invalid_alert_destination_is_rejected() {
         (&webhook, json!({ "batchSize": 0 }), "batchSize must be between"),
         (&webhook, json!({ "webUrl": "https://dragnet.example/ui" }), "without a path"),
         (&slack(), json!({ "format": "splunk-hec" }), "secretFrom is required"),
+        (&webhook, json!({ "format": "s3-tags", "roleArn": "arn:a" }), "replaces secretFrom"),
+        (&slack(), json!({ "roleArn": "arn:a" }), "only for the format s3-tags"),
     ] {
         assert_rejects::<AlertDestination>(base, &change, words);
     }

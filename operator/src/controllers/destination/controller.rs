@@ -133,6 +133,7 @@ async fn sync(
     let response = client.put_destination(&key.1, wanted.clone()).await.map_err(failed)?;
     let destination = existing.insert(response.destination.unwrap_or_default());
     status::check_headers(spec, destination, target)?;
+    status::check_role(spec, destination, target)?;
     sent.record(key, wanted, reported_settings(destination));
     if response.created {
         ctx.event(resource, "Created", format!("the destination was added to {target}")).await;

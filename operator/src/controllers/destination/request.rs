@@ -39,11 +39,14 @@ pub(super) fn request(
         ca_pem: spec.ca_bundle.clone().unwrap_or_default(),
         web_url: spec.web_url.as_deref().or(web_url).unwrap_or_default().to_owned(),
         paused: spec.paused,
+        role_arn: Some(spec.role_arn.clone().unwrap_or_default()),
     };
     v1::PutDestinationRequest {
         settings: Some(settings),
         url: secrets.url.or_else(|| spec.url.as_deref().map(v1::Secret::new)),
         secret: secrets.secret,
+        // Unlike an access key, a role's name does not prove that the resource's author may use it.
+        request_approval: spec.role_arn.is_some(),
         // An empty list removes the stored headers, whereas `None` would keep them.
         headers: Some(v1::SecretHeaders { headers: secrets.headers }),
         ..v1::PutDestinationRequest::default()

@@ -40,6 +40,25 @@ pub(super) fn check_headers(
     Err(Problem::new(reason::ORCHESTRATOR_NOT_READY, message))
 }
 
+/// Checks that the cluster stored `spec.roleArn`. An older release keeps using the access key.
+pub(super) fn check_role(
+    spec: &AlertDestinationSpec,
+    stored: &v1::Destination,
+    target: &Target,
+) -> Result<(), Problem> {
+    if spec.role_arn.is_none() || role_of(stored).is_some() {
+        return Ok(());
+    }
+    Err(Problem::new(
+        reason::ORCHESTRATOR_NOT_READY,
+        format!("{target} is too old to support spec.roleArn; upgrade it"),
+    ))
+}
+
+fn role_of(destination: &v1::Destination) -> Option<&str> {
+    destination.settings.as_ref()?.role_arn.as_deref()
+}
+
 /// Copies the destination's alert counts and URL origin into `status`. Also records which Orchestrator or Site holds
 /// the destination.
 pub(super) fn record(status: &mut AlertDestinationStatus, destination: &v1::Destination, target: &Target) {
@@ -83,6 +102,10 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
     if !synced.unknown.is_empty() {
         conditions::warn(&mut ready, &mut degraded, reason::REFERENCE_NOT_FOUND, &truncate(&synced.unknown.join("; ")));
     }
+    let delivery = synced.destination.as_ref().and_then(|destination| destination.status.as_ref());
+    if let Some(status) = delivery.filter(|status| !status.warning.is_empty()) {
+        conditions::warn(&mut ready, &mut degraded, reason::DELIVERY_FAILING, &truncate(&status.warning));
+    }
     let progressing = match is_transient(synced) {
         true => ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator"),
         false => ConditionUpdate::no(Progressing, reason::AS_EXPECTED, ""),
@@ -113,8 +136,10 @@ fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem
     match status.state() {
         DeliveryState::AwaitingApproval => {
             let cause = if status.error.is_empty() { String::new() } else { format!(": {}", truncate(&status.error)) };
-            let message =
-                format!("nothing is sent until an administrator runs `dragnet alerts approve {name} {origin}`{cause}");
+            let role = role_of(destination).map(|arn| format!(" --role-arn {arn}")).unwrap_or_default();
+            let message = format!(
+                "nothing is sent until an administrator runs `dragnet alerts approve {name} {origin}{role}`{cause}"
+            );
             Some(Problem::new(reason::NOT_APPROVED, message))
         }
         DeliveryState::Retrying => {

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{
     request::{Secrets, pause_request, request},
-    status::{Synced, approved_location, check_headers, condition_updates, record},
+    status::{Synced, approved_location, check_headers, check_role, condition_updates, record},
 };
 use crate::{controllers::outbound::Problem, tenant_watch::Target, testing::argo};
 
@@ -44,6 +44,7 @@ fn every_field_of_the_spec_reaches_the_request() {
         ca_pem: "PEM".to_owned(),
         web_url: "https://own.example".to_owned(),
         paused: true,
+        role_arn: Some(String::new()),
     };
     let (url, secret) = (Some(v1::Secret::new("https://siem.example/event")), Some(v1::Secret::new("token")));
     let headers = Some(v1::SecretHeaders { headers });
@@ -106,6 +107,27 @@ fn approved_location_is_remembered_until_the_spec_names_another_corpus() {
     assert_eq!(locations, [Some("s3://mail".to_owned()), None]);
     let refused = condition_updates(&synced(DeliveryState::AwaitingApproval, None), "tags", false);
     assert!(refused[0].message.ends_with("`dragnet alerts approve tags https://siem.example`: HTTP 503"));
+}
+
+#[test]
+fn role_needs_an_explicit_approval_and_a_cluster_that_stores_it() {
+    let spec = serde_json::from_value(json!({ "format": "s3-tags", "roleArn": "arn:a" })).unwrap();
+    let request = request(&spec, Secrets { url: None, secret: None, headers: Vec::new() }, None);
+    assert!(request.request_approval);
+    let (mut stored, target) = (destination(DeliveryState::AwaitingApproval), Target::Orchestrator("main".to_owned()));
+    assert_eq!(check_role(&spec, &stored, &target).unwrap_err().reason, reason::ORCHESTRATOR_NOT_READY);
+    stored.settings = request.settings;
+    check_role(&spec, &stored, &target).unwrap();
+    let updates = condition_updates(&Synced { destination: Some(stored), ..Synced::default() }, "tags", false);
+    assert!(updates[0].message.contains("approve tags https://siem.example --role-arn arn:a`"));
+}
+
+#[test]
+fn warning_about_an_object_leaves_the_destination_ready() {
+    let mut stored = destination(DeliveryState::Delivering);
+    stored.status.as_mut().unwrap().warning = "10 tags".to_owned();
+    let updates = condition_updates(&Synced { destination: Some(stored), ..Synced::default() }, "tags", false);
+    assert_eq!((updates[0].status, updates[0].message.as_str()), (Some(true), "10 tags"));
 }
 
 fn synced(state: DeliveryState, problem: Option<&'static str>) -> Synced {

@@ -16,14 +16,15 @@ use crate::{ApiError, Json, Path, Scope};
     responses(
         (status = 200, description = "The approved destination", body = Destination),
         (status = 404, description = "There is no such destination"),
-        (status = 409, description = "The destination has a different origin; nothing was approved"),
+        (status = 409, description = "The destination has a different origin or role; nothing was approved"),
     ))]
 pub(super) async fn approve(
     scope: Scope,
     Path(path): Path<DestinationPath>,
     Json(request): Json<ApproveDestination>,
 ) -> Result<Json<Destination>, ApiError> {
-    Ok(Json(scope.cluster().approve_destination(&path.name, &request.origin).await?.into()))
+    let role_arn = request.role_arn.as_deref().filter(|arn| !arn.is_empty());
+    Ok(Json(scope.cluster().approve_destination(&path.name, &request.origin, role_arn).await?.into()))
 }
 
 /// Send a test alert

@@ -24,6 +24,7 @@ impl From<PutDestination> for alerts::PutDestination {
             ca_pem: request.ca_pem,
             web_url: request.web_url,
             paused: request.paused,
+            role_arn: request.role_arn.filter(|arn| !arn.is_empty()),
         };
         Self {
             settings,
@@ -59,6 +60,7 @@ impl From<alerts::Destination> for Destination {
             batch_size: settings.batch_size.unwrap_or_default(),
             ca_pem: settings.ca_pem,
             web_url: settings.web_url,
+            role_arn: settings.role_arn,
             header_names,
             paused: settings.paused,
             approval: approval.map(Into::into),
@@ -85,6 +87,7 @@ impl From<alerts::DeliveryStatus> for DeliveryStatus {
             last_delivered_at: status.last_delivered_at.map(Time::from),
             oldest_pending_at: status.oldest_pending_at.map(Time::from),
             last_loss: status.last_loss,
+            warning: status.warning,
             gone_at: status.gone_at.map(Time::from),
         }
     }

@@ -56,7 +56,7 @@ async fn get(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<Des
 ///
 /// A new destination receives only future findings. Nothing is sent until the destination is approved. Destinations
 /// that an admin saves are approved automatically. If any other user changes the URL's origin, `ca_pem`,
-/// `include_matches` or the names in `headers`, the approval is withdrawn.
+/// `role_arn`, `include_matches` or the names in `headers`, the approval is withdrawn.
 #[utoipa::path(put, path = "/tenants/{tenant}/destinations/{name}", operation_id = "put_destination", tag = "alerts",
     params(DestinationPath), request_body = PutDestination,
     responses(

@@ -77,6 +77,9 @@ pub(super) struct Destination {
     pub(super) ca_pem: Option<String>,
     #[schema(required)]
     pub(super) web_url: Option<String>,
+    /// The IAM role that writes tags.
+    #[schema(required)]
+    pub(super) role_arn: Option<String>,
     /// The names of the secret headers, in lowercase and sorted. Their values cannot be retrieved.
     pub(super) header_names: Vec<String>,
     pub(super) paused: bool,
@@ -122,6 +125,9 @@ pub(super) struct DeliveryStatus {
     /// The cause of the most recent permanent failure, which the receipt counts as `failed`.
     #[schema(required)]
     pub(super) last_loss: Option<String>,
+    /// A problem with the tags of single objects, which does not hold up the others.
+    #[schema(required)]
+    pub(super) warning: Option<String>,
     /// The time at which the receiver responded with 410 Gone. Delivery is then paused until the destination is resumed
     /// or changed.
     #[schema(required)]
@@ -149,6 +155,8 @@ pub(super) struct PutDestination {
     /// A webhook's signing secret (`whsec_` followed by Base64), or a Splunk HEC token. If omitted, the stored secret
     /// is kept, unless the URL's origin changes. A secret is generated for a webhook that would otherwise have none.
     pub(super) secret: Option<String>,
+    /// For `s3-tags`, the IAM role that the orchestrator assumes instead of using `secret`.
+    pub(super) role_arn: Option<String>,
     /// Up to 8 headers to send with every request, by name. Their values are stored encrypted. They replace all stored
     /// headers, so `{}` removes those. If omitted, the stored headers are kept, and the URL's origin cannot change.
     #[schema(write_only)]
@@ -209,6 +217,8 @@ pub(super) struct UpdateDestination {
 pub(super) struct ApproveDestination {
     /// The `origin` that the admin reviewed. The request fails if the destination now has a different origin.
     pub(super) origin: String,
+    /// The `role_arn` that the admin reviewed. Required if the destination has one.
+    pub(super) role_arn: Option<String>,
 }
 
 /// The outcome of sending a test alert.

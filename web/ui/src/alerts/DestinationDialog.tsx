@@ -10,7 +10,7 @@ import { type Format, FORMATS } from "./formats";
 import { HeaderFields } from "./HeaderFields";
 import { type Destination, destinationsQuery, useDestinationAction } from "./queries";
 import { SecretDialog } from "./SecretDialog";
-import { initialValues, needsApproval, putRequest, type Values, withFormat } from "./values";
+import { initialValues, needsApproval, putRequest, roleArn, type Values, withFormat } from "./values";
 
 const SEVERITIES = ["informational", "low", "medium", "high", "critical"];
 
@@ -40,7 +40,7 @@ export function DestinationDialog({ destination, onClose }: { destination?: Dest
   const approval = can("Alerts/ApproveDestination")
     ? "Saving also approves the destination."
     : destination
-      ? "A change of the host, the CA, header names or matched bytes needs an admin's approval."
+      ? "A change of the host, the role, the CA, header names or matched bytes needs an admin's approval."
       : "Nothing is sent until an admin approves it.";
   const footer = (
     <>
@@ -70,7 +70,8 @@ export function DestinationDialog({ destination, onClose }: { destination?: Dest
 function ReceiverFields({ form, destination }: { form: Form<Values>; destination: Destination | undefined }) {
   const { format } = form.values;
   const { description, exampleUrl, secret } = FORMATS[format];
-  const hasSecret = destination && FORMATS[destination.format].secret === secret;
+  const hasSecret = destination && FORMATS[destination.format].secret === secret && !destination.role_arn;
+  const hasRole = roleArn(form.values) !== null;
   const keepHint = hasSecret && "Leave empty to keep the stored one, unless the host changes.";
   return (
     <>
@@ -109,7 +110,7 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
         )}
         {secret === "access-key" && (
           <Field label="Access key" hint={keepHint || "ACCESS_KEY_ID:SECRET_ACCESS_KEY"}>
-            <input {...SECRET_INPUT} required={!hasSecret} {...form.text("secret")} />
+            <input {...SECRET_INPUT} required={!hasSecret} disabled={hasRole} {...form.text("secret")} />
           </Field>
         )}
         {secret === "token" && (
@@ -118,6 +119,11 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
           </Field>
         )}
       </div>
+      {secret === "access-key" && (
+        <Field label="IAM role" hint="The cluster assumes it instead of using a key. The external ID is the tenant.">
+          <input spellCheck={false} placeholder="arn:aws:iam::123456789012:role/tagger" {...form.text("roleArn")} />
+        </Field>
+      )}
     </>
   );
 }

@@ -78,13 +78,14 @@ export function DestinationPage({ name }: { name: string }) {
 }
 
 function DeliveryCard({ destination }: { destination: Destination }) {
-  const { origin, format, batch_size, header_names, ca_pem, web_url, approval, status } = destination;
+  const { origin, format, batch_size, header_names, ca_pem, web_url, role_arn, approval, status } = destination;
   return (
     <Card title="Delivery">
       <Facts
         items={[
           ["Receiver", <Text value={origin} mono />],
           ["Format", FORMATS[format].label],
+          role_arn !== null && ["IAM role", <Text value={role_arn} mono />],
           ["Alerts per request", `At most ${formatCount(batch_size)}`],
           header_names.length > 0 && ["Secret headers", <Text value={header_names.join(", ")} mono />],
           ca_pem !== null && ["CA certificates", "Custom"],

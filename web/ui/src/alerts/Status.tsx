@@ -67,15 +67,21 @@ export function DeliveryNotices({ destination }: { destination: Destination }) {
           )}
         </Notice>
       )}
+      {status.warning && (
+        <Notice tone="warning" title="Some tags need attention">
+          {describe(status.warning)}
+        </Notice>
+      )}
       {reviewed && <ApproveDialog destination={reviewed} onClose={() => setReviewed(undefined)} />}
     </>
   );
 }
 
 function ApproveDialog({ destination, onClose }: { destination: Destination; onClose: () => void }) {
-  const { name, origin, include_matches, header_names, ca_pem } = destination;
+  const { name, origin, include_matches, header_names, ca_pem, role_arn } = destination;
   const approve = useDestinationAction(name, async (params) => {
-    await unwrap(api.POST("/tenants/{tenant}/destinations/{name}/approve", { params, body: { origin } }));
+    const body = { origin, role_arn: role_arn ?? undefined };
+    await unwrap(api.POST("/tenants/{tenant}/destinations/{name}/approve", { params, body }));
     toast(`Approved ${name}`);
     onClose();
   });
@@ -90,6 +96,7 @@ function ApproveDialog({ destination, onClose }: { destination: Destination; onC
     >
       The cluster will send file paths, hashes and rule names to <Text value={origin} mono />, even if that is an
       internal address.
+      {role_arn && <strong> The cluster will assume the role {role_arn} to sign these requests.</strong>}
       {include_matches && <strong> Alerts include the matched bytes.</strong>}
       {header_names.length > 0 && ` Requests carry these secret headers: ${header_names.join(", ")}.`}
       {ca_pem && " It will trust the CA certificates in the destination's settings."}

@@ -19,6 +19,7 @@ export function initialValues(destination: Destination | undefined) {
     format: destination?.format ?? "json",
     url: "",
     secret: "",
+    roleArn: destination?.role_arn ?? "",
     /** The headers that replace the stored ones, or `undefined` to keep those. */
     headers: undefined as Header[] | undefined,
     rulesets: filter?.rulesets?.join(", ") ?? "",
@@ -53,10 +54,16 @@ export function needsApproval(values: Values, destination: Destination | undefin
   const changed =
     // An edit of the format must not approve tags on a server whose URL another user chose.
     (destination.format === "s3-tags" && words(values.corpora).join() !== destination.filter.corpora?.join()) ||
+    (destination.format === "s3-tags" && roleArn(values) !== destination.role_arn) ||
     values.includeMatches !== destination.include_matches ||
     caPem(values, destination) !== destination.ca_pem ||
     headerNames.join() !== destination.header_names.join();
   return changed && destination.approval !== null;
+}
+
+/** Returns the role that replaces the access key, if there is one. */
+export function roleArn(values: Values): string | null {
+  return values.format === "s3-tags" ? (optional(values.roleArn) ?? null) : null;
 }
 
 /** Keeps stored certificates byte for byte unless they were edited, since any change withdraws the approval. */
@@ -80,7 +87,8 @@ export function putRequest(values: Values, destination: Destination | undefined)
   return {
     format: values.format,
     url: optional(values.url),
-    secret: optional(values.secret),
+    secret: roleArn(values) ? undefined : optional(values.secret),
+    role_arn: roleArn(values) ?? undefined,
     headers: values.headers && headersByName(values.headers),
     filter: {
       rulesets: words(values.rulesets),

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use objects::pool;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
@@ -28,6 +29,17 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
         return Ok(work()); // another thread would not use the simulator's clock
     }
     tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Runs `work`, which decodes `stored_bytes` of data, in the decoding [`pool`]. A panic fails only that call.
+pub(crate) async fn decoding<T: Send + 'static>(
+    stored_bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    if cfg!(test) {
+        return Ok(work()); // another thread would not use the simulator's clock
+    }
+    Box::pin(pool::run(pool::weight(stored_bytes), work)).await.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it for a pass over all

@@ -3,13 +3,15 @@
 //! An object is found, missing, corrupt or unavailable. A read's outer error means unavailable, which says nothing
 //! about the object. Its inner error is a [`Loss`], whose meaning the caller chooses. Corruption is always logged.
 
+pub mod pool;
+
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
 use corpus::{Ctimes, Hashes, Identities, Manifest};
 use findings::Finding;
 use store::{Store, keys};
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 use types::{Digest, Tenant};
 
 /// An object that working storage does not hold in a readable form.
@@ -33,6 +35,7 @@ pub struct ReadError {
 pub struct Object<T, E = corpus::Error> {
     pub key: String,
     decode: Box<dyn FnOnce(Bytes) -> Result<T, E> + Send>,
+    weigh: fn(&Bytes) -> usize,
 }
 
 pub fn manifest(digest: Digest) -> Object<Manifest> {
@@ -52,36 +55,53 @@ pub fn identities(tenant: &Tenant, manifest: Digest) -> Object<Identities> {
 }
 
 pub fn findings(key: String) -> Object<Vec<Finding>, findings::Error> {
-    Object::new(key, findings::decode)
+    Object::new(key, findings::decode).weighing(findings::decoded_size)
 }
 
 impl<T: Send + 'static, E: Display + Send + 'static> Object<T, E> {
     pub fn new(key: String, decode: impl FnOnce(Bytes) -> Result<T, E> + Send + 'static) -> Self {
-        Self { key, decode: Box::new(decode) }
+        Self { key, decode: Box::new(decode), weigh: |bytes| pool::weight(bytes.len()) }
+    }
+
+    /// Sets the function that estimates the memory for decoding, in bytes. Default: [`pool::weight`].
+    pub fn weighing(self, weigh: fn(&Bytes) -> usize) -> Self {
+        Self { weigh, ..self }
     }
 
     /// Applies `select` to the decoded value, on the thread that decodes it.
     pub fn map<U: Send + 'static>(self, select: impl FnOnce(T) -> U + Send + 'static) -> Object<U, E> {
-        let Self { key, decode } = self;
-        Object::new(key, move |bytes| decode(bytes).map(select))
+        let Self { key, decode, weigh } = self;
+        Object::new(key, move |bytes| decode(bytes).map(select)).weighing(weigh)
     }
 
-    /// Reads the object, and decodes it on a blocking thread.
+    /// Reads the object, and decodes it in the [`pool`].
     pub async fn read(self, store: &Store) -> Result<Result<T, Loss<E>>, store::Error> {
         let key = self.key.clone();
-        let Some(bytes) = Box::pin(store.get_optional(&key)).await? else { return Ok(Err(Loss::Missing { key })) };
-        let decoded = spawn_blocking(move || self.decode(Some(bytes))).await;
-        decoded.map_err(|panic| store::Error::Get { key, source: Box::new(panic.into()) })
+        let content = Box::pin(store.get_optional(&key)).await?;
+        self.decode_in_pool(content).await
     }
 
-    /// Like [`Object::read`], with a timeout.
+    /// Like [`Object::read`], with a timeout for the download. A wait for the pool is not a storage failure.
     pub async fn read_within(self, store: &Store, limit: Duration) -> Result<Result<T, Loss<E>>, ReadError> {
-        within(limit, &self.key.clone(), self.read(store)).await
+        let key = self.key.clone();
+        let content = within(limit, &key, Box::pin(store.get_optional(&key))).await?;
+        self.decode_in_pool(content).await.map_err(|error| ReadError { key, reason: error.summary() })
+    }
+
+    /// Like [`Object::decode`], but in the [`pool`]. The outer error means that the decoder panicked.
+    pub async fn decode_in_pool(self, content: Option<Bytes>) -> Result<Result<T, Loss<E>>, store::Error> {
+        let key = self.key.clone();
+        let Some(bytes) = content else { return Ok(Err(Loss::Missing { key })) };
+        let weight = (self.weigh)(&bytes);
+        Box::pin(pool::run(weight, move || self.decode(Some(bytes)))).await.map_err(|panic| {
+            let source = object_store::Error::Generic { store: "decoding", source: Box::new(panic) };
+            store::Error::Get { key, source: Box::new(source) }
+        })
     }
 
     /// Decodes content that the caller has read, on this thread. `None` means that the object is missing.
     pub fn decode(self, content: Option<Bytes>) -> Result<T, Loss<E>> {
-        let Self { key, decode } = self;
+        let Self { key, decode, .. } = self;
         let Some(bytes) = content else { return Err(Loss::Missing { key }) };
         decode(bytes).map_err(|error| {
             tracing::warn!(key, %error, "stored object is corrupt");

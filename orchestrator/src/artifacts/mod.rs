@@ -22,7 +22,7 @@ use types::{
 use crate::{
     cluster::{LogVersions, Replica},
     leader::LookUps,
-    low_priority::{blocking, run_blocking},
+    low_priority::{blocking, decoding, run_blocking},
     maintenance::Rescans,
     storage::Storage,
 };
@@ -128,7 +128,7 @@ impl Artifacts {
         self.storage.await_adoption().await.map_err(failed)?;
         if let Some(stored) = self.storage.store.get_optional(&object).await.map_err(failed)? {
             let json = stored.clone();
-            match blocking(move || read(&json).map(|received| (received.digest(), received))).await? {
+            match decoding(json.len(), move || read(&json).map(|received| (received.digest(), received))).await? {
                 Ok((stored_digest, received)) if stored_digest == digest => {
                     let recomputed =
                         if received == sent { sent.clone() } else { self.splitter.split(tenant, None, stored).await? };
@@ -219,7 +219,7 @@ pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Res
         tracing::warn!(%error, "failed to read a ruleset's skipped sources");
         Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
     })?;
-    let artifact = blocking(move || read(&stored)).await??;
+    let artifact = decoding(stored.len(), move || read(&stored)).await??;
     Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
 }
 

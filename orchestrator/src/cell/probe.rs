@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use types::{Digest, FileOrdinal, Lock as _, RulesetSource, SegmentOrdinal, Tenant};
 
-use super::{Cell, blocking, storage_failure};
+use super::{Cell, storage_failure};
 use crate::leader::{
     job,
     on_demand::{Dispatcher, NoWorker},
@@ -181,9 +181,7 @@ async fn smallest_file(
     segment: SegmentOrdinal,
 ) -> Result<Option<(v1::Segment, Vec<u8>)>, Status> {
     let Some(descriptor) = corpus.segment(segment).copied() else { return Ok(None) };
-    let object = objects::manifest(descriptor.manifest);
-    let stored = store.get_optional(&object.key).await.map_err(storage_failure)?;
-    let Ok(manifest) = blocking(move || object.decode(stored)).await? else {
+    let Ok(manifest) = objects::manifest(descriptor.manifest).read(store).await.map_err(storage_failure)? else {
         return Ok(None);
     };
     let present = (0..).zip(manifest.files).filter(|(file, _)| !corpus.is_gone(segment, FileOrdinal(*file)));

@@ -3,7 +3,7 @@
 //!
 //! The catalog and the tail come from one state, so a listing or a merge cannot hide a file between them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use corpus::{CatalogBlock, CatalogEntry, CatalogHeader};
 use futures::future::join_all;
@@ -13,7 +13,7 @@ use store::{Store, keys};
 use types::{CorpusId, Digest, HostPattern};
 
 use super::findings::with_timeout;
-use crate::cell::path_of;
+use crate::{cell::path_of, low_priority::decoding};
 
 /// Size of the first read of a catalog. It holds the header for about 500,000 typical files.
 const FIRST_READ_BYTES: u64 = 64 << 10;
@@ -67,10 +67,10 @@ pub(super) async fn of_host(
         let (blocks, mut reads) = (header.blocks(), Vec::new());
         for (position, block) in blocks.iter().enumerate() {
             let end = blocks.get(position + 1).map(CatalogBlock::first_key).or(range.end);
-            reads.extend(pattern.may_have(host, block.first_key(), end).then_some(block));
+            reads.extend(pattern.may_have(host, block.first_key(), end).then_some(position));
         }
         for batch in reads.chunks(CONCURRENT_BLOCKS) {
-            let batch: Vec<_> = batch.iter().map(|block| read_block(store, &object, block)).collect();
+            let batch: Vec<_> = batch.iter().map(|position| read_block(store, &object, &header, *position)).collect();
             for entries in join_all(batch).await {
                 let own = entries?.into_iter().filter(|it| pattern.host_of(&it.key) == Some(host));
                 segments.extend(own.filter(|it| corpus.segment(it.segment).is_some()).map(|it| it.segment.0));
@@ -88,24 +88,30 @@ pub(super) fn to_wire(id: CorpusId, corpus: &Corpus, ordinals: BTreeSet<u32>) ->
 async fn search_catalog(store: &Store, digest: Digest, key: &[u8]) -> Option<Vec<CatalogEntry>> {
     let header = read_header(store, digest).await?;
     let Some(position) = header.block_of(key) else { return Some(Vec::new()) };
-    let mut entries = read_block(store, &keys::catalog(&digest), &header.blocks()[position]).await?;
+    let mut entries = read_block(store, &keys::catalog(&digest), &header, position).await?;
     entries.retain(|entry| entry.key == key);
     Some(entries)
 }
 
-async fn read_header(store: &Store, digest: Digest) -> Option<CatalogHeader> {
+async fn read_header(store: &Store, digest: Digest) -> Option<Arc<CatalogHeader>> {
     let object = keys::catalog(&digest);
     let (mut start, _) = with_timeout(&object, store.get_start(&object, FIRST_READ_BYTES)).await.ok()??;
     let length = CatalogHeader::length(&start).ok().filter(|length| *length as u64 <= MAX_PART_BYTES)?;
     if length > start.len() {
         start = with_timeout(&object, store.get_range(&object, 0..length as u64)).await.ok()?;
     }
-    CatalogHeader::decode(&digest, &start).ok()
+    decoding(length, move || CatalogHeader::decode(&digest, &start).ok().map(Arc::new)).await.ok()?
 }
 
-async fn read_block(store: &Store, object: &str, block: &CatalogBlock) -> Option<Vec<CatalogEntry>> {
-    let part = Some(block.bytes()).filter(|part| part.end - part.start <= MAX_PART_BYTES)?;
-    block.decode(&with_timeout(object, store.get_range(object, part)).await.ok()?).ok()
+async fn read_block(
+    store: &Store,
+    object: &str,
+    header: &Arc<CatalogHeader>,
+    position: usize,
+) -> Option<Vec<CatalogEntry>> {
+    let part = Some(header.blocks()[position].bytes()).filter(|part| part.end - part.start <= MAX_PART_BYTES)?;
+    let (bytes, header) = (with_timeout(object, store.get_range(object, part)).await.ok()?, Arc::clone(header));
+    decoding(bytes.len(), move || header.blocks()[position].decode(&bytes).ok()).await.ok()?
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tonic::Status;
 use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::{gate, lookup};
-use crate::{low_priority::blocking, maintenance::pins};
+use crate::maintenance::pins;
 
 /// Size of each streamed chunk of a findings object, far below the gRPC message limit. Most objects fit in one.
 const CHUNK_BYTES: u32 = 256 << 10;
@@ -32,7 +32,7 @@ static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// The bytes that all streams together may hold in ranges that are larger than a chunk. While they are taken, streams
 /// read single chunks instead of waiting, so a stalled client cannot block the others.
 static RANGE_BUDGET: Semaphore = Semaphore::const_new(4 * RANGE_BYTES as usize);
-/// Limits how many objects are decoded at once to change their version.
+/// Limits how many objects are in memory at once to change their version.
 static COPY_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -185,12 +185,14 @@ impl Chunks {
             let rest = stored.store.get_range(&stored.key, stored.fetched..stored.object_bytes);
             object.extend_from_slice(&with_permit(&stored.key, rest).await?);
         }
+        let object = Bytes::from(object);
+        let weight = findings::decoded_size(&object);
         let copy = move || {
-            let (_permit, object) = (permit, Bytes::from(object));
+            let _permit = permit;
             // The client reports a corrupt object itself.
             with_version(object.clone(), version).unwrap_or(object)
         };
-        let unsent = blocking(copy).await?;
+        let unsent = objects::pool::run(weight, copy).await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Self { object_bytes: unsent.len() as u64, fetched: unsent.len() as u64, unsent, ..stored })
     }
 

@@ -7,14 +7,14 @@ use findings::Finding;
 use protocol::{client, files::HEAD, v1};
 use scheduling::State;
 use store::{Store, keys};
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 use tonic::Status;
 use types::{CorpusKey, Digest, SegmentOrdinal, Tenant};
 
 use super::findings::with_timeout;
 use crate::auth::Caller;
 
-/// Limits the leader's memory use, because each check holds the decoded findings of one segment.
+/// Limits the leader's memory use, because each check holds the findings of one segment.
 static CHECKS: Semaphore = Semaphore::const_new(2);
 
 /// Fails unless the caller may read any bytes, or each window is at the start of the content or around a match in it.
@@ -34,7 +34,7 @@ pub(super) async fn check(
     for key in findings_keys(state, tenant, file).unwrap_or_default() {
         let permit = CHECKS.acquire().await; // the semaphore is never closed
         let Some(bytes) = Box::pin(with_timeout(&key, store.get_optional(&key))).await? else { continue };
-        let checked = spawn_blocking(move || {
+        let checked = objects::pool::run(findings::decoded_size(&bytes), move || {
             let _permit = permit;
             // A corrupt object allows nothing, and the scrub repairs it.
             let rows = objects::findings(key).decode(Some(bytes)).unwrap_or_default();

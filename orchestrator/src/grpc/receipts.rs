@@ -15,6 +15,7 @@ use auth::identity::Role;
 use corpus::Manifest;
 use findings::RuleFailureRecord;
 use futures::{Stream, StreamExt as _, future::join_all, stream};
+use objects::pool;
 use protocol::v1::{self, receipts_server};
 use scheduling::State;
 use store::{Store, keys};
@@ -245,7 +246,7 @@ impl Reader {
         let is_truncated = bytes > MAX_GAP_BYTES;
         let lines =
             if is_truncated { object.iter().rposition(|byte| *byte == b'\n').unwrap_or(0) } else { object.len() };
-        let decoded = tokio::task::spawn_blocking(move || RuleFailureRecord::decode(&object[..lines])).await;
+        let decoded = pool::run(pool::weight(lines), move || RuleFailureRecord::decode(&object[..lines])).await;
         let decoded = decoded.map_err(|error| error.to_string())?;
         let decoded = decoded.map_err(|error| format!("the object {key} is damaged: {error}"))?;
         gaps.extend(decoded.into_iter().map(|RuleFailureRecord { file, rule, reason, .. }| v1::RuleGap {
@@ -276,8 +277,9 @@ impl Reader {
     async fn manifest(&self, digest: &types::Digest) -> Result<Manifest, String> {
         let key = keys::manifest(digest);
         let _permit = READ_BUDGET.acquire().await; // the semaphore is never closed
-        let read = objects::manifest(*digest).read(&self.store);
-        self.request(&key, READ_TIMEOUT, read).await?.map_err(|loss| loss.to_string())
+        let content = self.request(&key, READ_TIMEOUT, Box::pin(self.store.get_optional(&key))).await?;
+        let decoded = objects::manifest(*digest).decode_in_pool(content).await;
+        decoded.map_err(|error| error.summary())?.map_err(|loss| loss.to_string())
     }
 
     /// Makes one request to the storage, unless an earlier request has failed.

@@ -48,6 +48,7 @@ impl Server {
             tasks.spawn(service::http::serve(listener, health.router(), config.metrics_auth.clone(), stop.clone()));
         }
 
+        objects::pool::start();
         let store = startup::open_store(&config)?;
         let (listener, bootstrap_listener) = startup::duplicate_listener(listener).map_err(listen_error)?;
         let authenticator = auth::authenticator(&config).map_err(|source| Error::Credentials { source })?;

@@ -1,6 +1,5 @@
 //! Reads the alerts of outbox entries from object storage.
 
-mod decoder;
 mod items;
 mod plan;
 mod selection;
@@ -16,13 +15,13 @@ use futures::{
     future::{BoxFuture, try_join, try_join_all},
     stream::FuturesOrdered,
 };
+use objects::pool;
 use scheduling::{Cursor, FindingsObject, OutboxEntry};
 use store::{Store, keys};
 use tokio::sync::Semaphore;
 use types::{CorpusKey, RulesetKey, SegmentOrdinal};
 
 use crate::Host;
-use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item, root_path};
 pub(crate) use objects::ReadError;
 pub(crate) use plan::ReadPlan;
@@ -41,14 +40,15 @@ enum DecodeError {
 pub(crate) struct Reader {
     store: Store,
     budget: Semaphore,
-    decoder: Decoder,
+    /// Limits the lane to one job in the decoding pool, so that a backlog leaves a thread for new files.
+    decoding: Semaphore,
 }
 
 impl Reader {
     /// Returns one reader for each lane.
     pub(crate) fn for_lanes(store: Store) -> [Self; 2] {
         let budget = || Semaphore::new(MAX_CONCURRENT_WEIGHT as usize);
-        [store.clone(), store].map(|store| Self { store, budget: budget(), decoder: Decoder::default() })
+        [store.clone(), store].map(|store| Self { store, budget: budget(), decoding: Semaphore::new(1) })
     }
 
     /// Reads the outbox entries in `plan` concurrently, and calls `each` with the alerts of each entry, in order.
@@ -161,7 +161,10 @@ impl Reader {
             }
             let Some(bytes) = content.take() else { break };
             let decode = decode.clone();
-            let decoded = self.decoder.run(move || decode(bytes)).await;
+            let _turn = self.decoding.acquire().await;
+            // The first estimate is 0 for a manifest.
+            let memory = findings::decoded_size(&bytes).max(pool::weight(bytes.len()));
+            let decoded = Box::pin(pool::run(memory, move || decode(bytes))).await;
             match decoded.map_err(|error| ReadError { key: key.to_owned(), reason: error.to_string() })? {
                 Ok(value) => return Ok(Some(value)),
                 Err(DecodeError::Unsupported(reason)) => return Err(ReadError { key: key.to_owned(), reason }),

@@ -2,7 +2,10 @@
 //!
 //! The archive is read a few objects at a time, and only if the state lacks some of the requested records.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    convert::Infallible,
+};
 
 use bytes::Bytes;
 use futures::{
@@ -10,6 +13,7 @@ use futures::{
     future::{join_all, ready},
     stream,
 };
+use objects::Object;
 use protocol::v1;
 use scheduling::{AuditAction, AuditEntry, AuditPosition, AuditRecord, State};
 use store::{
@@ -149,9 +153,11 @@ impl Reader {
                 let reads: Vec<_> = keys.iter().map(|key| self.store.get_optional(key)).collect();
                 self.fetched = join_all(reads).await.into();
             }
-            let bytes = self.fetched.pop_front().expect("the first object has been fetched")?.unwrap_or_default();
+            let bytes = self.fetched.pop_front().expect("the first object has been fetched")?;
             let wanted = self.after + 1..=self.archive_through;
-            let entries = archive::decode(object, &bytes).into_iter();
+            let (key, object) = (object.key(archive), object.clone());
+            let records = Object::new(key, move |bytes| Ok::<_, Infallible>(archive::decode(&object, &bytes)));
+            let entries = records.decode_in_pool(bytes).await?.unwrap_or_default().into_iter();
             for (key, entry) in entries.filter(|entry| wanted.contains(&entry.record.index)).map(keyed) {
                 self.merging.entry(key).or_insert(entry);
             }

@@ -18,7 +18,8 @@ use store::Store;
 use tonic::Status;
 use types::Digest;
 
-use super::{Cell, MoveId, blocking, storage_failure};
+use super::{Cell, MoveId, storage_failure};
+use crate::low_priority::decoding;
 use key::ObjectKey;
 pub(super) use write::WriteBudget;
 
@@ -102,7 +103,7 @@ async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<
 /// Reads an object and computes its checksum. Returns `None` if the object does not exist.
 async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes)>, Status> {
     let Some(content) = store.get_optional(&key).await.map_err(storage_failure)? else { return Ok(None) };
-    blocking(move || {
+    decoding(content.len(), move || {
         let sha256 = Digest::of(&content).as_bytes().to_vec();
         Some((v1::ObjectStat { key, bytes: content.len() as u64, sha256 }, content))
     })

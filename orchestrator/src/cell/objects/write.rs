@@ -22,7 +22,10 @@ use super::{
     mutable::{self, Outcome},
     too_many_keys,
 };
-use crate::cell::{Cell, MoveId, blocking, parse_digest, storage_failure};
+use crate::{
+    cell::{Cell, MoveId, parse_digest, storage_failure},
+    low_priority::decoding,
+};
 
 /// Maximum total size of the received objects held in memory, across all calls. This is also the size limit for a
 /// single object.
@@ -142,7 +145,7 @@ impl Cell {
     /// Verifies and stores an object.
     async fn write(&self, id: &MoveId, object: Received<'_>, conditions: &Conditions) -> Result<Outcome, Status> {
         let Received { key, kind, sha256, content, _memory } = object;
-        let verified = blocking(move || verify(kind, sha256, &content).map(|()| content)).await?;
+        let verified = decoding(content.len(), move || verify(kind, sha256, &content).map(|()| content)).await?;
         let content = verified.map_err(|problem| Status::data_loss(format!("the object {key} {problem}")))?;
         let is_mutable = matches!(kind, ObjectKey::Hashes(_) | ObjectKey::Ctimes(_) | ObjectKey::Identities);
         let expected = conditions.expected.get(&key).copied();

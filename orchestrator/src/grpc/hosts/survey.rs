@@ -318,12 +318,15 @@ fn manifest_of(part: &Part, segment: SegmentOrdinal) -> Result<Digest, Status> {
     part.corpus.segment(segment).map(|it| it.manifest).ok_or_else(|| Status::internal("a selected segment is not live"))
 }
 
-/// Applies `select` to a manifest, on a blocking thread. The inner error says that it is missing or corrupt.
+/// Applies `select` to a manifest, in the decoding pool. The inner error says that it is missing or corrupt.
 async fn read_manifest<T: Send + 'static>(
     store: &Store,
     digest: Digest,
     select: impl FnOnce(Manifest) -> T + Send + 'static,
 ) -> Result<Result<T, String>, Status> {
     let object = objects::manifest(digest).map(select);
-    Ok(with_timeout(&object.key.clone(), object.read(store)).await?.map_err(|loss| loss.to_string()))
+    let key = object.key.clone();
+    let content = with_timeout(&key, Box::pin(store.get_optional(&key))).await?;
+    let decoded = object.decode_in_pool(content).await.map_err(|error| Status::internal(error.summary()))?;
+    Ok(decoded.map_err(|loss| loss.to_string()))
 }

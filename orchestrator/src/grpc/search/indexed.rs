@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     leader::orders,
+    low_priority::decoding,
     maintenance::hash_index::{self, counts},
     node::Node,
 };
@@ -85,7 +86,9 @@ impl IndexedLookUp<'_> {
         let next_key = keys.get(found.keys_done as usize).copied();
         let is_done = |hash: &&FileHash| (first_key..next_key.unwrap_or(u64::MAX)).contains(&key_of(hash));
         let done: Vec<_> = hashes.iter().filter(is_done).copied().collect();
-        let mut response = self.read_places(done, Candidates::of(index, &found.rows)).await?;
+        let (bytes, copy) = (found.rows.iter().map(Vec::len).sum::<usize>(), index.clone());
+        let candidates = decoding(bytes, move || Candidates::of(&copy, &found.rows)).await.map_err(Stop::Failed)?;
+        let mut response = self.read_places(done, candidates).await?;
 
         (response.cursor, response.remaining_files) = match next_key {
             Some(first_key) => self.page.continue_in(Stage::Index { revision, first_key }, 0),

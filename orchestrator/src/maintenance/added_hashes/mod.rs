@@ -20,7 +20,7 @@ use super::hash_index;
 use crate::{
     jobs::{Failure, Pass},
     leader::{Handle, LookUps, job, on_demand::Dispatcher, orders},
-    low_priority::run_blocking,
+    low_priority::{decoding, run_blocking},
     proposer::Proposer,
     storage::Storage,
 };
@@ -90,8 +90,13 @@ impl AddedHashes {
         while done < keys.len() && !excluded.segments.is_empty() {
             let page = &keys[done..keys.len().min(done + KEYS_PER_ORDER)];
             let report = self.find_rows(corpus, reference.clone(), page).await?;
-            exclusion::remove_found(&mut excluded, &corpus.hash_index, &report.rows);
             done += report.keys_done as usize;
+            let (bytes, index) = (report.rows.iter().map(Vec::len).sum::<usize>(), corpus.hash_index.clone());
+            let remove = move || {
+                exclusion::remove_found(&mut excluded, &index, &report.rows);
+                excluded
+            };
+            excluded = decoding(bytes, remove).await?;
         }
         Ok(Some(excluded))
     }

@@ -18,6 +18,7 @@ use types::RulesetArtifact;
 
 use crate::{
     jobs::{Failure, Pass},
+    low_priority::decoding,
     proposer::Proposer,
     storage::{Storage, damage::Problem, object::Object, repair},
 };
@@ -211,7 +212,7 @@ async fn confirm(store: &Store, object: Object, key: &str) -> Result<Verified, E
 async fn read(store: &Store, object: Object, key: &str) -> Result<Verified, Error> {
     let Some(content) = store.get_optional(key).await? else { return Ok(Verified::Damaged(Problem::Missing)) };
     let (bytes, key) = (content.len() as u64, key.to_owned());
-    Ok(match tokio::task::spawn_blocking(move || is_intact(object, &key, &content)).await {
+    Ok(match decoding(content.len(), move || is_intact(object, &key, &content)).await {
         Ok(true) => Verified::Intact { bytes },
         Ok(false) => Verified::Damaged(Problem::Corrupt),
         Err(_) => Verified::Unknown,

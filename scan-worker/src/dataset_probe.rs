@@ -1,5 +1,5 @@
 //! Reports which datasets are still starting, and periodically samples the others to warn about keys and values that
-//! scans cannot use.
+//! scans cannot use. Also reports their versions, so that a verdict can name a dataset that has changed.
 //!
 //! A dataset is starting until it has answered this process once, or until `--dataset-wait` has passed. Meanwhile the
 //! leader grants no scans that use it. It then stays ready, so an outage does not stop scanning.
@@ -10,7 +10,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use enrichment::{Datasets, Limits, Options, Reason, Source};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use protocol::v1;
 use tokio::{
     sync::watch,
@@ -25,6 +25,8 @@ use crate::job::variables::warnings;
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Retry interval while a dataset is unreachable. It is short, because servers may be starting along with the worker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between requests for a dataset's versions.
+const VERSION_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct DatasetProbe {
     datasets: Datasets,
@@ -47,7 +49,7 @@ impl DatasetProbe {
         let names: Vec<String> = datasets.names().map(ToString::to_string).collect();
         let (ready, starting) = names.iter().cloned().partition(|_| max_wait.is_zero());
         let states = Some(v1::DatasetStates { ready, starting });
-        let (report, receiver) = watch::channel(v1::SurveyedDatasets { datasets: names, notes: Vec::new(), states });
+        let (report, receiver) = watch::channel(v1::SurveyedDatasets { datasets: names, states, ..Default::default() });
         Ok((Self { datasets, scan_datasets, started_at: Instant::now(), max_wait, report }, receiver))
     }
 
@@ -62,6 +64,33 @@ impl DatasetProbe {
         self.wait_until_served(name).await;
         // On-demand scans do not wait, so they may have opened circuit breakers.
         self.scan_datasets.reset(name).await;
+        // The leader must know the versions before it grants a scan.
+        self.publish_versions(name).await;
+        join(self.keep_sampling(name), self.follow_versions(name)).await;
+    }
+
+    async fn follow_versions(&self, name: &Name) {
+        loop {
+            sleep(VERSION_INTERVAL).await;
+            self.publish_versions(name).await;
+        }
+    }
+
+    /// Updates a dataset's versions in the report. An outage keeps the last ones, because it does not change the data.
+    async fn publish_versions(&self, name: &Name) {
+        let versions = self.datasets.versions(name).await.unwrap_or_default();
+        let served = v1::ServedDataset { dataset: name.to_string(), versions };
+        self.report.send_if_modified(|report| {
+            let is_new = !served.versions.is_empty() && !report.served.contains(&served);
+            if is_new {
+                report.served.retain(|it| it.dataset != served.dataset);
+                report.served.push(served);
+            }
+            is_new
+        });
+    }
+
+    async fn keep_sampling(&self, name: &Name) {
         loop {
             let (notes, interval) = match self.datasets.sample(name).await {
                 Ok(records) => {

@@ -229,6 +229,27 @@ impl Dataset {
         })
     }
 
+    pub(crate) async fn versions(&self) -> Result<BTreeSet<Arc<str>>, Reason> {
+        let topology = self.topology(None).await?;
+        let calls: Vec<_> = topology.owners().into_iter().map(|owner| self.version_of(&topology, owner)).collect();
+        join_all(calls).await.into_iter().filter_map(Result::transpose).collect()
+    }
+
+    /// Returns the version of a slot owner, or of the replica that answers lookups while the owner fails.
+    async fn version_of(&self, topology: &Topology, owner: &Arc<str>) -> Result<crate::Version, Reason> {
+        let reason = match self.node(owner)?.version().await {
+            Ok(version) => return Ok(version),
+            Err(reason) => reason,
+        };
+        self.maybe_stale.store(true, Ordering::Relaxed);
+        for replica in topology.replicas(owner) {
+            if let Ok(version) = self.node(&replica)?.version().await {
+                return Ok(version);
+            }
+        }
+        Err(reason)
+    }
+
     pub(crate) async fn reset(&self) {
         *self.topology.lock().await = None;
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);

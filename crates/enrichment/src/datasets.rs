@@ -174,6 +174,12 @@ impl Datasets {
         Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.check()).await
     }
 
+    /// Returns the sorted, distinct versions that a dataset's slot owners serve. Looks up no key.
+    pub async fn versions(&self, name: &Name) -> Result<Vec<String>, Reason> {
+        let versions = Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.versions()).await?;
+        Ok(versions.iter().map(ToString::to_string).collect())
+    }
+
     /// Discards a dataset's connections, circuit breakers and topology, so that earlier failures do not affect the next
     /// lookup. Lookups in flight still complete.
     pub async fn reset(&self, name: &Name) {

@@ -134,6 +134,16 @@ impl Node {
         Ok(BatchReply { version: None, replies: vec![switching; groups.iter().map(Vec::len).sum()] })
     }
 
+    /// Returns the served version. Sends nothing if a lookup has shown that the server has no versions.
+    pub(crate) async fn version(&self) -> Result<Version, Reason> {
+        if !self.may_report_versions() {
+            return Ok(None);
+        }
+        let mut commands = Pipeline::new();
+        commands.cmd("KV.VERSION").arg(self.settings.served_name.as_str());
+        Ok(self.parse_version(self.call(&commands, 0).await?.pop().unwrap_or_default()))
+    }
+
     pub(crate) fn may_report_versions(&self) -> bool {
         self.supports_version.load(Ordering::Relaxed)
     }

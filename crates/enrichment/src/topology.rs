@@ -39,6 +39,11 @@ impl Topology {
         (slot <= range.last).then_some(&range.owner)
     }
 
+    /// Returns the servers that own slots.
+    pub(crate) fn owners(&self) -> BTreeSet<&Arc<str>> {
+        self.ranges.iter().map(|range| &range.owner).collect()
+    }
+
     /// Returns the first slot without an owner.
     pub(crate) fn unowned_slot(&self) -> Option<u16> {
         (0..resp::HASH_SLOTS).find(|slot| self.owner(*slot).is_none())
@@ -48,7 +53,7 @@ impl Topology {
     ///
     /// The search is bounded, because a hash tag in the prefix puts all keys in one slot.
     pub(crate) fn key_per_owner(&self, prefix: &str) -> Vec<String> {
-        let mut owners: BTreeSet<_> = self.ranges.iter().map(|range| &range.owner).collect();
+        let mut owners = self.owners();
         let count = owners.len();
         let keys = (0..resp::HASH_SLOTS).map(|number| format!("{number:064x}"));
         let has_new_owner = |key: &String| {

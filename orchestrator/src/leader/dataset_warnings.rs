@@ -1,4 +1,5 @@
-//! Collects workers' warnings about datasets. Each warning is displayed with the corpora that use the dataset.
+//! Collects workers' warnings about datasets, and the versions that they see. Each warning is displayed with the
+//! corpora that use the dataset.
 //!
 //! Warnings are kept only in the leader's memory. The leader drops a worker's warnings when its stream ends, and the
 //! worker resends them on each new stream.
@@ -9,11 +10,14 @@ use std::{
 };
 
 use protocol::v1;
-use types::{Lock as _, Name, Tenant};
+use types::{Digest, Lock as _, Name, Tenant};
 
 /// Maximum number of warnings kept per worker.
 const MAX_WARNINGS: usize = 64;
 const MAX_CHARS: usize = 500;
+/// Maximum number of dataset versions kept per worker, and the length above which a digest replaces one.
+const MAX_VERSIONS: usize = 1_024;
+const MAX_VERSION_BYTES: usize = 128;
 const UNKNOWN_DATASET: &str = "no worker has an address for this dataset, so its lookups are unavailable; add it to \
                                the workers, or remove it from the corpus";
 
@@ -32,6 +36,14 @@ struct WorkerReport {
     tenant: Option<Tenant>,
     datasets: BTreeSet<String>,
     warnings: Vec<v1::DatasetNote>,
+    /// Each served version, after the name of its dataset.
+    versions: Vec<(Name, String)>,
+}
+
+impl WorkerReport {
+    fn serves(&self, tenant: &Tenant) -> bool {
+        self.tenant.as_ref().is_none_or(|own| own == tenant)
+    }
 }
 
 /// A handle for updating the dataset warnings of one worker's stream. Dropping the handle removes the warnings.
@@ -52,7 +64,7 @@ impl DatasetWarnings {
     /// `datasets`.
     pub(crate) fn for_datasets(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::DatasetNote> {
         let streams = self.0.locked();
-        let reports = || streams.reports.values().filter(|it| it.tenant.as_ref().is_none_or(|own| own == tenant));
+        let reports = || streams.reports.values().filter(|it| it.serves(tenant));
         let mut all = Vec::new();
         for dataset in datasets {
             let has_dataset = |report: &WorkerReport| report.datasets.contains(dataset.as_str());
@@ -69,6 +81,20 @@ impl DatasetWarnings {
         }
         all
     }
+
+    /// Returns a text that identifies the set of a dataset's versions that the tenant's workers see, or `None` if they
+    /// report none.
+    pub(crate) fn version(&self, tenant: &Tenant, dataset: &Name) -> Option<String> {
+        let streams = self.0.locked();
+        let all = streams.reports.values().filter(|report| report.serves(tenant)).flat_map(|report| &report.versions);
+        let versions: BTreeSet<_> = all.filter(|(name, _)| name == dataset).map(|(_, it)| it.as_str()).collect();
+        (!versions.is_empty()).then(|| shorten(&Vec::from_iter(versions).join(",")))
+    }
+}
+
+/// Replaces a long version with its digest. Truncating it could hide a change.
+fn shorten(version: &str) -> String {
+    if version.len() > MAX_VERSION_BYTES { Digest::of(version.as_bytes()).to_string() } else { version.to_owned() }
 }
 
 impl Registration<'_> {
@@ -80,10 +106,15 @@ impl Registration<'_> {
             note: note.note.chars().take(MAX_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect(),
         };
         let warnings = surveyed.notes.iter().take(MAX_WARNINGS).map(bounded).collect();
+        let versions = surveyed.served.iter().flat_map(|it| it.versions.iter().map(move |version| (it, version)));
+        let versions = versions.take(MAX_VERSIONS).filter(|(_, version)| !version.is_empty());
         let report = WorkerReport {
             tenant: self.tenant.clone(),
             datasets: surveyed.datasets.iter().cloned().collect(),
             warnings,
+            versions: versions
+                .filter_map(|(it, version)| Some((it.dataset.parse::<Name>().ok()?, shorten(version))))
+                .collect(),
         };
         self.warnings.0.locked().reports.insert(self.stream, report);
     }
@@ -108,7 +139,7 @@ mod tests {
         v1::SurveyedDatasets {
             datasets: datasets.iter().map(ToString::to_string).collect(),
             notes: warnings.iter().map(note).collect(),
-            states: None,
+            ..Default::default()
         }
     }
 
@@ -140,6 +171,25 @@ mod tests {
         own.replace(&surveyed(&["a"], &[("a", "ours")]));
         other.replace(&surveyed(&["a"], &[("a", "theirs")]));
         assert_eq!(warnings_for(&warnings, &["a"]), ["a: ours"]);
+    }
+
+    #[test]
+    fn version_identifies_the_set_that_the_tenants_workers_see() {
+        let warnings = DatasetWarnings::default();
+        let version = |dataset: &str| warnings.version(&Tenant::default(), &dataset.parse().unwrap());
+        let worker = |tenant: Option<&str>, version: &str| {
+            let served = vec![v1::ServedDataset { dataset: "a".to_owned(), versions: vec![version.to_owned()] }];
+            let stream = warnings.register(tenant.map(|tenant| tenant.parse().unwrap()));
+            stream.replace(&v1::SurveyedDatasets { served, ..Default::default() });
+            stream
+        };
+        let _workers = [worker(None, "2"), worker(None, "2"), worker(Some("red"), "3")];
+        let lagging = worker(None, "1");
+        assert_eq!((version("a").as_deref(), version("b")), (Some("1,2"), None));
+        drop(lagging);
+        assert_eq!(version("a").as_deref(), Some("2"));
+        let _long = worker(None, &"x".repeat(128));
+        assert_eq!(version("a").unwrap().len(), 64);
     }
 
     #[test]

@@ -39,6 +39,6 @@ async fn worker_lists_but_does_not_scan_until_its_dataset_is_ready() {
     assert_eq!(awaited().await, [""; 0]);
 
     let states = Some(v1::DatasetStates { ready: known(), starting: Vec::new() });
-    new.send(Message::SurveyedDatasets(v1::SurveyedDatasets { datasets: known(), notes: Vec::new(), states })).await;
+    new.send(Message::SurveyedDatasets(v1::SurveyedDatasets { datasets: known(), states, ..Default::default() })).await;
     assert!(matches!(new.next_job().await.1, Job::Scan(_)));
 }

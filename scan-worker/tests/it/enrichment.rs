@@ -237,6 +237,11 @@ async fn looks_up_in_kv_server_with_tls_and_password() {
         assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "evil"), pair("a", rule)], "{source}");
         for row in fixture.rows(1, 1, lease).await {
             assert_eq!(states(&row.enrichment), [("packages", state)], "{source}");
+            if state == "found" {
+                let versions = vec![row.enrichment[0].version.clone()];
+                let served = v1::ServedDataset { dataset: "packages".to_owned(), versions };
+                assert_eq!(ready_report(&fixture).await.served, [served]);
+            }
         }
     }
 }

@@ -146,3 +146,15 @@ async fn check_fails_until_a_version_is_served() {
     server.set_script(versioned(["one"]));
     assert_eq!(datasets.check(&name()).await, Ok(()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn served_version_is_followed_without_lookups() {
+    let server = Fake::with_versions(["one", "two"]).await;
+    let datasets = client_for(&server);
+    for expected in ["one", "two"] {
+        assert_eq!(datasets.versions(&name()).await.unwrap(), [expected]);
+    }
+    assert_eq!((server.received("KV.VERSION"), server.received("MGET")), (2, 0));
+    server.set_script(|_, reply| reply.error("ERR no such dataset"));
+    assert!(datasets.versions(&name()).await.is_err());
+}

@@ -24,12 +24,34 @@ impl Cluster {
         changes: v1::Changes,
         token_expires_at_ms: u64,
     ) -> BoxFuture<'_, Result<v1::NotifyChangesResponse>> {
+        self.send_changes(corpus, changes, token_expires_at_ms, false)
+    }
+
+    /// Like [`Cluster::notify_changes`], but returns as soon as the files are queued. A leader of release 0.5 or
+    /// earlier still waits.
+    pub fn queue_changes(
+        &self,
+        corpus: v1::Key,
+        changes: v1::Changes,
+        token_expires_at_ms: u64,
+    ) -> BoxFuture<'_, Result<v1::NotifyChangesResponse>> {
+        self.send_changes(corpus, changes, token_expires_at_ms, true)
+    }
+
+    fn send_changes(
+        &self,
+        corpus: v1::Key,
+        changes: v1::Changes,
+        token_expires_at_ms: u64,
+        no_wait: bool,
+    ) -> BoxFuture<'_, Result<v1::NotifyChangesResponse>> {
         Box::pin(async move {
             let mut total = v1::NotifyChangesResponse::default();
             for changes in split(changes) {
                 let request = v1::NotifyChangesRequest {
                     changes: Some(changes),
                     may_queue: true,
+                    no_wait,
                     token_expires_at_ms,
                     ..Default::default()
                 };

@@ -15,7 +15,7 @@ use super::gate;
 use crate::{
     auth::admit,
     leader::{
-        Notice,
+        Error, Notice,
         hints::{Changes, HintError},
     },
     node::Node,
@@ -37,8 +37,7 @@ impl discovery_server::Discovery for Service {
         request: Request<v1::NotifyChangesRequest>,
     ) -> Result<Response<v1::NotifyChangesResponse>, Status> {
         let (_, request) = admit(request)?;
-        let v1::NotifyChangesRequest { corpus, changes, may_queue, events_lost, refusal, token_expires_at_ms } =
-            request;
+        let v1::NotifyChangesRequest { corpus, changes, may_queue, events_lost, refusal, no_wait, .. } = request;
         let key = CorpusKey::try_from(corpus.ok_or_else(ConvertError::missing("corpus"))?)?;
         self.0.replica.ensure_leader().await?;
         let (corpus, url) = self.0.replica.view.read(|state| find(state, &key))?;
@@ -46,13 +45,25 @@ impl discovery_server::Discovery for Service {
         let (changes, ignored) = Changes::parse(changes, &url).map_err(|error| status(&error))?;
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let (accepted, ignored) = (count(changes.keys.len()), count(ignored));
-        let token_expires_at = Some(Timestamp(token_expires_at_ms)).filter(|at| at.0 > 0);
-        let notice = if events_lost { Notice::Lost { refusal } } else { Notice::Changed { changes, token_expires_at } };
+        let token_expires_at = Some(Timestamp(request.token_expires_at_ms)).filter(|at| at.0 > 0);
+        let notice = if events_lost {
+            Notice::Lost { refusal }
+        } else if no_wait && !changes.relist {
+            Notice::Queue { keys: changes.keys, token_expires_at }
+        } else {
+            Notice::Changed { changes, token_expires_at }
+        };
+        let only_queues = matches!(notice, Notice::Queue { .. });
+        // For such a call, a timeout means that the keys are not queued yet.
+        let may_queue = may_queue && !only_queues;
         let driver_status = |error| self.0.proposer.driver_status(&error);
         let answer = self.0.driver.notify(corpus, notice).await.map_err(driver_status)?;
         let queued = match timeout(if may_queue { QUEUED_AFTER } else { LOOK_UP_TIMEOUT }, answer).await {
-            Ok(result) => result.map_err(driver_status)?.map(|()| false).map_err(|error| status(&error))?,
+            Ok(result) => {
+                result.map_err(driver_status)?.map(|()| only_queues && accepted > 0).map_err(|error| status(&error))?
+            }
             Err(_) if may_queue => true,
+            Err(_) if only_queues => return Err(driver_status(Error::Overloaded)),
             Err(_) => {
                 return Err(client::failing(format!(
                     "no worker looked up the changes to corpus {} within {} s; they stay queued. Check that a worker \

@@ -1,4 +1,6 @@
-//! Answers `Search/GetVerdict`.
+//! Answers `Search/GetVerdict`, and has unknown files looked up.
+
+mod exclusion;
 
 use std::time::Duration;
 
@@ -10,11 +12,16 @@ use types::{Cause, CorpusId, CorpusKey, FileVerdict};
 use verdicts::{Answer, Place, Queries, ReadError, Wanted};
 
 use super::{candidates, gate};
-use crate::{leader::job, node::Node};
+use crate::{
+    leader::{hints::Changes, job},
+    node::Node,
+};
 
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Minimum interval between a waiting call's checks of the state.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// Interval between a waiting call's requests for a look-up. The event loop limits the look-ups themselves.
+const LOOK_UP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The state of a gated corpus at one moment.
 struct Snapshot {
@@ -34,6 +41,7 @@ pub(super) async fn get(
     let mut applied = node.replica.view.watch_applied();
     node.replica.ensure_leader().await?;
     let mut now = node.replica.view.read(|state| Snapshot::new(state, &key))?;
+    let (name, mut look_up_at) = (request.key.clone(), Instant::now());
     let wanted = wanted(request, &now.gate.corpus)?;
     let candidates = Box::pin(candidates::of_key(&node.storage.store, &now.gate.corpus, &wanted.key)).await;
     let mut segments = candidates.map_or_else(|| Vec::from_iter(now.gate.corpus.live()), Vec::from_iter);
@@ -47,13 +55,20 @@ pub(super) async fn get(
         if recorded.replace((verdicts, now.outage)) != recorded {
             answer = Box::pin(now.answer(node, queries, &places, &wanted)).await?;
         }
+        let is_unknown = answer.verdict == FileVerdict::Pending && answer.file.is_none();
+        if is_unknown && Instant::now() >= look_up_at {
+            look_up_at = Instant::now() + LOOK_UP_INTERVAL;
+            if let Some(reason) = Box::pin(now.look_up(node, &name, !places.is_empty())).await {
+                answer = excluded(reason);
+            }
+        }
         if answer.verdict != FileVerdict::Pending || Instant::now() >= deadline {
             return Ok(response(wanted.key, answer));
         }
         let (id, searched) = (now.id, corpus.next_ordinal());
         drop(now); // the state must copy whatever a snapshot shares
         sleep(CHECK_INTERVAL).await;
-        _ = timeout_at(deadline, applied.changed()).await;
+        _ = timeout_at(if is_unknown { deadline.min(look_up_at) } else { deadline }, applied.changed()).await;
         now = node.replica.view.read(|state| Snapshot::new(state, &key))?;
         if now.id != id || node.stop.is_cancelled() {
             return Ok(response(wanted.key, answer));
@@ -70,6 +85,7 @@ impl Snapshot {
         let outage = match &gate.corpus {
             _ if job::corpus_ref(state, id).is_none() => Some("the corpus is suspended"),
             corpus if corpus.listing.failed > 0 => Some("the corpus's last listing failed"),
+            corpus if corpus.spec.events.is_none() => None,
             corpus => {
                 corpus.discovery.look_up_error.as_ref().map(|_| "the corpus's last events could not be looked up")
             }
@@ -92,6 +108,23 @@ impl Snapshot {
         answer.reasons.extend(self.outage.map(str::to_owned));
         Ok(answer)
     }
+
+    /// Requests a look-up of the file `name`. Returns the reason why the corpus never scans it, if one is known.
+    async fn look_up(&self, node: &Node, name: &[u8], is_stored: bool) -> Option<&'static str> {
+        let spec = &self.gate.corpus.spec;
+        if let Some(reason) = exclusion::reason(spec, name, is_stored) {
+            return Some(reason);
+        }
+        let changes = v1::Changes { keys: vec![exclusion::key_of(spec, name).to_vec()], ..Default::default() };
+        let key = Changes::parse(changes, &spec.url).ok()?.0.keys.pop()?;
+        let is_skipped = node.driver.want_key(self.id, key).await;
+        is_skipped.then_some("the key does not name a regular file, or is in the cluster's own storage")
+    }
+}
+
+/// Returns the answer for a file that the corpus never scans. It is not `pending`, so that clients stop waiting.
+fn excluded(reason: &str) -> Answer {
+    Answer { verdict: FileVerdict::Incomplete, causes: [Cause::Excluded].into(), ..Answer::pending(reason) }
 }
 
 pub(super) fn not_gated(CorpusKey { name, .. }: &CorpusKey) -> Status {
@@ -111,11 +144,12 @@ fn wanted(request: v1::GetVerdictRequest, corpus: &Corpus) -> Result<Wanted, Sta
     if version_id.take_if(|id| id == "null").is_some() && etag.is_none() && sha256.is_none() {
         return Err(Status::invalid_argument("the version ID null does not identify a version; add the ETag"));
     }
-    let key = candidates::key_of(corpus, &key).unwrap_or(&key).to_vec();
+    let key = exclusion::key_of(&corpus.spec, &key).to_vec();
     Ok(Wanted { key, etag, version_id, sha256 })
 }
 
-fn response(key: Vec<u8>, Answer { verdict, causes, file, rulesets, reasons }: Answer) -> v1::GetVerdictResponse {
+fn response(key: Vec<u8>, answer: Answer) -> v1::GetVerdictResponse {
+    let Answer { verdict, causes, file, rulesets, reasons, released } = answer;
     let (etag, version_id, sha256) = file.map(|it| (it.etag, it.version_id, it.sha256)).unwrap_or_default();
     v1::GetVerdictResponse {
         verdict: verdict.to_string(),
@@ -126,6 +160,7 @@ fn response(key: Vec<u8>, Answer { verdict, causes, file, rulesets, reasons }: A
         rulesets: rulesets.into_iter().map(|(name, version)| (name.to_string(), version.0)).collect(),
         reasons,
         causes: Cause::codes(&causes),
+        released,
     }
 }
 

@@ -1,10 +1,12 @@
 //! Turns file change events into look-up jobs, which check the reported files. Acknowledges each event to its sender
 //! once the job's result is committed. Has the corpus listed if events may have been lost.
+//!
+//! The same jobs check the unknown files whose verdicts are requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1::{self, leader_message::Message};
-use scheduling::{Command, Relists, State, Work};
+use scheduling::{Command, Corpus, Relists, State, Work};
 use tokio::sync::oneshot;
 use types::{CorpusId, LeaseId, SessionId, Timestamp};
 
@@ -13,6 +15,7 @@ use super::{
     hints::{Changes, HintError, Hints},
     job,
     sessions::Sessions,
+    wanted_keys::{self, WantedKeys},
     watches::Watches,
     wire,
 };
@@ -29,6 +32,11 @@ pub(crate) type HintReply = oneshot::Sender<Result<Result<(), HintError>, Error>
 pub(crate) enum Notice {
     Changed {
         changes: Changes,
+        token_expires_at: Option<Timestamp>,
+    },
+    /// Like `Changed`, but answered as soon as the keys are queued.
+    Queue {
+        keys: Vec<Vec<u8>>,
         token_expires_at: Option<Timestamp>,
     },
     /// Events may have been lost. `refusal` is empty unless the receiver refused them.
@@ -56,8 +64,14 @@ impl Sender {
     }
 }
 
+/// Returns whether single files of a corpus are looked up between its listings.
+pub(super) fn has_look_ups(corpus: &Corpus) -> bool {
+    corpus.spec.events.is_some() || corpus.spec.is_gated()
+}
+
 pub(super) struct Events {
     hints: Hints<Sender>,
+    wanted: BTreeMap<CorpusId, WantedKeys>,
     pub(super) watches: Watches,
     /// The corpora for which a look-up job could start now.
     ready: BTreeSet<CorpusId>,
@@ -69,8 +83,8 @@ pub(super) struct Events {
 
 impl Events {
     pub(super) fn new(state: &State) -> Self {
-        let (watches, ready, answers, received) = Default::default();
-        Self { hints: Hints::new(), watches, ready, answers, received, relists: Relists::new(state) }
+        let (wanted, watches, ready, answers, received) = Default::default();
+        Self { hints: Hints::new(), wanted, watches, ready, answers, received, relists: Relists::new(state) }
     }
 
     pub(super) const fn ready(&self) -> &BTreeSet<CorpusId> {
@@ -86,6 +100,11 @@ impl Events {
     pub(super) fn receive(&mut self, corpus: CorpusId, notice: Notice, now: Timestamp) -> Changes {
         match notice {
             Notice::Changed { changes, token_expires_at } => {
+                self.record_event(corpus, &changes, now, token_expires_at);
+                changes
+            }
+            Notice::Queue { keys, token_expires_at } => {
+                let changes = Changes { keys, relist: false };
                 self.record_event(corpus, &changes, now, token_expires_at);
                 changes
             }
@@ -123,7 +142,10 @@ impl Events {
         };
         let is_relist = changes.relist && changes.keys.is_empty();
         if is_relist && is_running(|work| matches!(work, Work::LookUp { .. })) {
-            self.record_loss(id); // any event can cause this, so the rate must be limited
+            let has_no_events = |lease| self.is_look_up(lease) && self.hints.corpus_of(lease).is_none();
+            if !corpus.discovery.look_up.is_some_and(has_no_events) {
+                self.record_loss(id); // any event can cause this, so the rate must be limited
+            }
             return Ok(Changes::default());
         }
         let is_watching = self.watches.get(id).is_some_and(|(session, _)| session == from);
@@ -139,11 +161,46 @@ impl Events {
         self.refresh(state, corpus);
     }
 
+    /// Queues a key whose verdict is requested, within the limits of [`WantedKeys`]. Returns whether it did.
+    pub(super) fn want(&mut self, state: &State, corpus: CorpusId, key: &[u8], now: Timestamp) -> bool {
+        let is_queued = self.wanted.entry(corpus).or_default().push(key, now);
+        if is_queued {
+            self.refresh(state, corpus);
+        }
+        is_queued
+    }
+
+    /// Returns whether a recent look-up of a wanted key found that listings skip it.
+    pub(super) fn is_skipped(&self, corpus: CorpusId, key: &[u8]) -> bool {
+        self.wanted.get(&corpus).is_some_and(|wanted| wanted.is_skipped(key))
+    }
+
+    /// Records the skipped keys in the result of a look-up, if `from` runs it.
+    pub(super) fn record_skipped(&mut self, state: &State, from: SessionId, settle: &v1::SettleListing) {
+        if let Some(v1::settle_listing::Result::LookedUp(result)) = &settle.result
+            && let Some(lease) = settle.lease.map(LeaseId::from)
+            && state.lease(lease).is_some_and(|it| it.session == from)
+            && let Some(wanted) = self.wanted.values_mut().find(|wanted| wanted.has_lease(lease))
+        {
+            wanted.mark_skipped(&result.skipped);
+        }
+    }
+
     /// Fills a newly granted look-up job with queued file keys and their key ranges. Skips keys in any range that is
     /// currently being listed.
     pub(super) fn start_look_up(&mut self, state: &State, id: CorpusId, lease: LeaseId, look_up: &mut v1::LookUpJob) {
         let Some(discovery) = state.corpus(id).map(|corpus| &corpus.discovery) else { return };
-        look_up.keys = self.hints.start(id, lease, &|key| !discovery.is_being_listed(key));
+        let is_allowed = |key: &[u8]| !discovery.is_being_listed(key);
+        look_up.keys = self.hints.start(id, lease, &is_allowed);
+        // Events go first. They are retried alone, because a wanted key may have caused the failure.
+        let max_events = if discovery.look_up_error.is_some() { 0 } else { wanted_keys::MAX_KEYS };
+        if look_up.keys.len() <= max_events
+            && let Some(wanted) = self.wanted.get_mut(&id)
+        {
+            look_up.keys.extend(wanted.start(lease, &is_allowed));
+            look_up.keys.sort_unstable();
+            look_up.keys.dedup();
+        }
         let mut ranges: Vec<_> = look_up.keys.iter().filter_map(|key| discovery.range_of(key)).collect();
         ranges.dedup_by_key(|range| range.start);
         look_up.ranges = ranges.into_iter().map(job::key_range).collect();
@@ -152,12 +209,21 @@ impl Events {
 
     /// Returns whether the lease belongs to a look-up that this leader started.
     pub(super) fn is_look_up(&self, lease: LeaseId) -> bool {
-        self.hints.corpus_of(lease).is_some()
+        self.corpus_of(lease).is_some()
+    }
+
+    fn corpus_of(&self, lease: LeaseId) -> Option<CorpusId> {
+        self.hints
+            .corpus_of(lease)
+            .or_else(|| self.wanted.iter().find(|(_, it)| it.has_lease(lease)).map(|(id, _)| *id))
     }
 
     /// Handles the end of a lease. Does nothing unless the lease belongs to a running look-up.
     pub(super) fn end_look_up(&mut self, state: &State, lease: LeaseId, succeeded: bool) {
-        let Some(id) = self.hints.corpus_of(lease) else { return };
+        let Some(id) = self.corpus_of(lease) else { return };
+        if let Some(wanted) = self.wanted.get_mut(&id) {
+            wanted.finish(state.now());
+        }
         let error = state.corpus(id).and_then(|corpus| corpus.discovery.look_up_error.as_deref());
         self.hints.finish(lease, if succeeded { Ok(()) } else { Err(error.unwrap_or("the job was interrupted")) });
         self.refresh(state, id);
@@ -176,17 +242,19 @@ impl Events {
         for (session, watches) in self.watches.reconcile(state, now, &|session| sessions.has_stream(session)) {
             sessions.send(session, Message::Watches(watches));
         }
-        for corpus in self.hints.corpora().collect::<Vec<_>>() {
+        self.wanted.retain(|_, wanted| wanted.expire(now));
+        for corpus in self.hints.corpora().chain(self.wanted.keys().copied()).collect::<BTreeSet<_>>() {
             self.refresh(state, corpus);
         }
         self.received.retain(|id, _| state.corpus(*id).is_some_and(|corpus| corpus.spec.events.is_some()));
-        let with_events = state.corpora().filter(|(_, corpus)| corpus.spec.events.is_some());
+        let with_look_ups = state.corpora().filter(|(_, corpus)| has_look_ups(corpus));
         let status = |id| {
             let watch = self.watches.get(id).map(|(session, error)| (session, error.to_owned()));
             let received = self.received.get(&id).cloned().unwrap_or_default();
-            EventStatus { queued_keys: self.hints.count(id) as u64, watch, received }
+            let queued = self.hints.count(id) + self.wanted.get(&id).map_or(0, WantedKeys::count);
+            EventStatus { queued_keys: queued as u64, watch, received }
         };
-        statuses.replace(with_events.map(|(id, _)| (id, status(id))).collect());
+        statuses.replace(with_look_ups.map(|(id, _)| (id, status(id))).collect());
         self.watches.unreliable(state, now).for_each(|corpus| self.relists.record_loss(corpus));
         self.relists.take_due(state, now)
     }
@@ -201,12 +269,14 @@ impl Events {
     fn refresh(&mut self, state: &State, id: CorpusId) {
         self.ready.remove(&id);
         let is_active = state.is_corpus_active(id) && job::corpus_ref(state, id).is_some();
-        let Some(corpus) = state.corpus(id).filter(|corpus| is_active && corpus.spec.events.is_some()) else {
+        let Some(corpus) = state.corpus(id).filter(|corpus| is_active && has_look_ups(corpus)) else {
+            self.wanted.remove(&id);
             self.hints.cancel(id);
             return self.collect_answers(id);
         };
         self.collect_answers(id);
-        if self.hints.waiting(id).take(CHECKED_KEYS).any(|key| !corpus.discovery.is_being_listed(key)) {
+        let wanted = self.wanted.get(&id).into_iter().flat_map(WantedKeys::waiting);
+        if self.hints.waiting(id).take(CHECKED_KEYS).chain(wanted).any(|key| !corpus.discovery.is_being_listed(key)) {
             self.ready.insert(id);
         }
     }

@@ -35,6 +35,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod unverified;
+mod wanted_keys;
 pub(crate) mod watches;
 mod wire;
 mod work_stealing;
@@ -131,6 +132,7 @@ pub(crate) enum Input {
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
     Notify { corpus: CorpusId, notice: Notice, reply: HintReply },
+    WantKey { corpus: CorpusId, key: Vec<u8>, reply: oneshot::Sender<bool> },
     FinishAdvance(Advance),
 }
 
@@ -169,6 +171,13 @@ impl Handle {
         let (reply, result) = oneshot::channel();
         self.send(Input::Notify { corpus, notice, reply }).await?;
         Ok(async { result.await.map_err(|_| Error::Interrupted)? })
+    }
+
+    /// Requests a look-up of a key of a gated corpus, and does not wait for it. The request may be dropped. Returns
+    /// whether a recent look-up found that listings skip the key.
+    pub(crate) async fn want_key(&self, corpus: CorpusId, key: Vec<u8>) -> bool {
+        let (reply, is_skipped) = oneshot::channel();
+        self.send(Input::WantKey { corpus, key, reply }).await.is_ok() && is_skipped.await.unwrap_or(false)
     }
 
     /// Answers a request from [`Config::advance_look_ups`] with the segments in which no added unit matches.
@@ -340,6 +349,7 @@ impl Driver {
             }
             Input::Worker { from, message } => leader_state.on_worker_message(&self.view, from, message),
             Input::Notify { corpus, notice, reply } => leader_state.on_notice(&self.view, corpus, notice, reply),
+            Input::WantKey { corpus, key, reply } => _ = reply.send(leader_state.want_key(&self.view, corpus, &key)),
             Input::FinishAdvance(advance) => leader_state.finish_advance(&self.view, advance),
         }
     }
@@ -421,7 +431,7 @@ fn reject(input: Input) {
         Input::Attach { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
         Input::Notify { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
         // The next leader requests its own look-up.
-        Input::FinishAdvance(_) => {}
+        Input::WantKey { .. } | Input::FinishAdvance(_) => {}
         Input::Worker { .. } => {} // its stream closed when the leader state was dropped
     }
 }

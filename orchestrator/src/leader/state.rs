@@ -17,7 +17,7 @@ use types::{CorpusId, LeaseId, Name, SessionId};
 use super::{
     Attached, Config, Error, Registration, ToWorker,
     changes::ChangedFiles,
-    events::{Events, HintReply, Notice, Sender},
+    events::{Events, HintReply, Notice, Sender, has_look_ups},
     hints::{Changes, HintError},
     job,
     moves::StalledMoves,
@@ -102,8 +102,25 @@ impl LeaderState {
 
     /// Handles a call from the receiver of a corpus's webhook.
     pub(crate) fn on_notice(&mut self, view: &StateView, corpus: CorpusId, notice: Notice, reply: HintReply) {
+        let waits = !matches!(notice, Notice::Queue { .. });
         let changes = self.events.receive(corpus, notice, view.time());
-        self.enqueue_changes(view, corpus, changes, Sender::Caller(reply));
+        if waits {
+            return self.enqueue_changes(view, corpus, changes, Sender::Caller(reply));
+        }
+        // A refusal is immediate. Otherwise the request stays queued as a caller's, so its failure causes a listing.
+        let (queued, mut answer) = oneshot::channel();
+        self.enqueue_changes(view, corpus, changes, Sender::Caller(queued));
+        self.events.flush(&mut self.sessions);
+        drop(reply.send(answer.try_recv().unwrap_or(Ok(Ok(())))));
+    }
+
+    /// See [`Handle::want_key`](super::Handle::want_key).
+    pub(crate) fn want_key(&mut self, view: &StateView, corpus: CorpusId, key: &[u8]) -> bool {
+        let now = view.time();
+        if view.read(|state| self.events.want(state, corpus, key, now)) {
+            self.planning.wake();
+        }
+        self.events.is_skipped(corpus, key)
     }
 
     /// Queues file change events from a webhook or from a worker that watches the corpus.
@@ -261,6 +278,9 @@ impl LeaderState {
                     });
                     self.queue.extend(lost.map(|command| (command, Origin::Driver)));
                 }
+                if let worker_message::Message::SettleListing(settle) = &message {
+                    view.read(|state| self.events.record_skipped(state, from.session, settle));
+                }
                 let uncover = view.read(|state| super::hash_index::uncover_changed(state, from.session, &message));
                 self.queue.extend(uncover.map(|command| (command, Origin::Driver)));
                 if let Some(request) = wire::request(message) {
@@ -364,7 +384,7 @@ impl LeaderState {
     }
 
     /// Queues look-ups for the changed files whose backoff has ended, and for the unverified files whose jobs have
-    /// ended. Corpora without events wait for their next listing instead.
+    /// ended. Corpora without events or verdicts wait for their next listing instead.
     pub(crate) fn look_up_postponed(&mut self, view: &StateView) {
         let mut due = self.changed.backoff.take_due(view.time());
         for (corpus, check) in view.read(|state| self.changed.unverified.take_due(state)) {
@@ -374,7 +394,7 @@ impl LeaderState {
             }
         }
         for (corpus, keys) in due {
-            if view.read(|state| state.corpus(corpus).is_some_and(|corpus| corpus.spec.events.is_some())) {
+            if view.read(|state| state.corpus(corpus).is_some_and(has_look_ups)) {
                 let (reply, _) = oneshot::channel();
                 self.enqueue_changes(view, corpus, Changes { keys, relist: false }, Sender::Caller(reply));
             }

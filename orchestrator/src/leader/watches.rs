@@ -145,13 +145,13 @@ pub(crate) fn event_error<'a>(status: &'a EventStatus, corpus: &'a Corpus) -> Op
     }
 }
 
-/// Returns the tenants that need a worker to watch for events, or to look up the files of queued events.
+/// Returns the tenants that need a worker to watch for events, or to look up queued keys.
 pub(crate) fn tenants_needing_workers(state: &State, statuses: &EventStatuses) -> BTreeSet<Tenant> {
-    let needs_worker = |id: CorpusId, source: &EventSource| {
-        let has_work = needs_watch(source) || statuses.get(id).is_some_and(|status| status.queued_keys > 0);
+    let needs_worker = |id: CorpusId, source: Option<&EventSource>| {
+        let has_work = source.is_some_and(needs_watch) || statuses.get(id).is_some_and(|status| status.queued_keys > 0);
         has_work && state.is_corpus_active(id) && job::corpus_ref(state, id).is_some()
     };
-    let corpora = state.corpora().filter(|(id, it)| it.spec.events.as_ref().is_some_and(|it| needs_worker(*id, it)));
+    let corpora = state.corpora().filter(|(id, it)| needs_worker(*id, it.spec.events.as_ref()));
     corpora.map(|(_, corpus)| corpus.key.tenant.clone()).collect()
 }
 
@@ -254,6 +254,7 @@ mod tests {
         let (mut state, statuses) = (state_with(&[("red", 0), ("blue", 0)]), EventStatuses::default());
         for (events, queued_keys, expected) in [
             (None, 0, vec![]),
+            (None, 1, vec!["red"]),
             (Some(EventSource::Inotify), 0, vec!["red"]),
             (Some(EventSource::Webhook), 0, vec![]),
             (Some(EventSource::Webhook), 1, vec!["red"]),

@@ -151,7 +151,7 @@ fn listing_command(settle: v1::SettleListing) -> Result<(LeaseId, Command), Conv
         v1::settle_listing::Result::Failed(reason) => ListingResult::Failed { reason: truncate(reason) },
         v1::settle_listing::Result::Split(v1::Split { boundaries }) => ListingResult::Split { boundaries },
         v1::settle_listing::Result::Ranges(listed) => super::listing::ranges(listed.ranges, settle.mounts)?,
-        v1::settle_listing::Result::LookedUp(v1::LookedUp {}) => ListingResult::LookedUp,
+        v1::settle_listing::Result::LookedUp(_) => ListingResult::LookedUp,
     };
     Ok((lease, Command::SettleListing { lease, result }))
 }

@@ -7,8 +7,8 @@ use types::{CorpusId, Lock as _, SessionId, Timestamp};
 /// Time before the expiry of a sender's API token from which its corpus has a warning: 14 days.
 const TOKEN_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 
-/// The status of change event processing, for each corpus with an event source. The leader's event loop replaces the
-/// map on every tick.
+/// The status of change event processing, for each corpus with an event source or verdicts. The leader's event loop
+/// replaces the map on every tick.
 #[derive(Debug, Default)]
 pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
 

@@ -6,8 +6,8 @@ use protocol::{
     client::channel,
     v1::{
         self, EventSourceKind, discovery_client::DiscoveryClient, grant::Job, leader_message::Message as FromLeader,
-        scan_client::ScanClient, settle_listing::Result as Listed, worker_client::WorkerClient,
-        worker_message::Message,
+        scan_client::ScanClient, search_client::SearchClient, settle_listing::Result as Listed,
+        worker_client::WorkerClient, worker_message::Message,
     },
 };
 use store::{Store, keys};
@@ -167,7 +167,7 @@ async fn new_file_is_looked_up_and_scanned_in_a_live_slot_of_a_busy_worker() {
         let look_up = worker.next_grant().await;
         assert!(look_up.in_live_slot && matches!(look_up.job, Some(Job::LookUp(_))), "{look_up:?}");
         worker.send(append(look_up.lease, 2, 1)).await;
-        worker.settle(look_up.lease, Listed::LookedUp(v1::LookedUp {})).await;
+        worker.settle(look_up.lease, Listed::LookedUp(v1::LookedUp::default())).await;
         worker.next_grant().await
     };
     let (answer, scan) = tokio::join!(notify(&channel, &["new"]), Box::pin(work));
@@ -199,7 +199,7 @@ async fn webhook_is_answered_after_its_look_up_which_avoids_running_ranges() {
         worker.send(Message::AppendSegments(append)).await;
         let ranges = vec![v1::KeyRange { pending: false, ..job.ranges[0].clone() }];
         worker.settle(range_lease, Listed::Ranges(v1::RangesListed { ranges })).await;
-        worker.settle(lease, Listed::LookedUp(v1::LookedUp {})).await;
+        worker.settle(lease, Listed::LookedUp(v1::LookedUp::default())).await;
 
         // The other range may be granted first.
         let (lease, look_up) = loop {
@@ -216,7 +216,7 @@ async fn webhook_is_answered_after_its_look_up_which_avoids_running_ranges() {
         answer = &mut call => panic!("answered before the look-up: {answer:?}"),
         lease = Box::pin(work) => lease,
     };
-    worker.settle(lease, Listed::LookedUp(v1::LookedUp {})).await;
+    worker.settle(lease, Listed::LookedUp(v1::LookedUp::default())).await;
     assert_eq!(call.await.unwrap(), (2, 0));
     wait_for_status(&cluster, &|it| {
         (it.ranges, it.pending_ranges, it.files_from_events, it.queued_keys) == (2, 1, 1, 0)
@@ -400,6 +400,73 @@ async fn queued_webhook_succeeds_and_its_failed_look_up_causes_a_listing() {
         worker.settle(lease, Listed::Failed("access denied".to_owned())).await;
     }
     assert!(matches!(worker.next_job().await.1, Job::List(_)), "the next listing was an hour away");
+}
+
+#[tokio::test]
+async fn webhook_that_does_not_wait_loses_no_key() {
+    let (mut cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    let queue = async |keys: Vec<Vec<u8>>| {
+        let (corpus, changes) = (Some(key("files")), Some(v1::Changes { keys, ..Default::default() }));
+        let request = v1::NotifyChangesRequest { corpus, changes, no_wait: true, ..Default::default() };
+        let response = DiscoveryClient::new(channel.clone()).notify_changes(request).await;
+        response.map(|response| response.into_inner().queued).map_err(|status| status.code())
+    };
+    for name in [b"a", b"b"] {
+        assert_eq!(queue(vec![name.to_vec()]).await, Ok(true));
+    }
+    for _ in 0..3 {
+        let (lease, Job::LookUp(look_up)) = worker.next_job().await else { panic!() };
+        assert_eq!(look_up.keys, [b"a", b"b"]);
+        worker.settle(lease, Listed::Failed("access denied".to_owned())).await;
+    }
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!("the failure caused no listing") };
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+
+    // 20 requests of 810 kB fill the queue.
+    let large: Vec<_> = (1_000..1_200_u32).map(|number| number.to_string().repeat(1_000).into_bytes()).collect();
+    for _ in 0..20 {
+        assert_eq!(queue(large.clone()).await, Ok(true));
+    }
+    assert_eq!(queue(large).await, Err(Code::ResourceExhausted));
+
+    cluster.kill(0);
+    cluster.restart(0);
+    eventually("there is a new leader", async || notify(&channel, &[]).await.ok()).await;
+    assert!(matches!(Worker::connect(&cluster, "two").await.next_job().await.1, Job::List(_)));
+}
+
+#[tokio::test]
+async fn verdict_request_is_looked_up_but_is_no_event_and_causes_no_listing() {
+    let (cluster, channel) = start().await;
+    let gating_rulesets = Some(["gate"].into_iter().collect());
+    let gated = v1::PutCorpusRequest { gating_rulesets, ..with_events("file:///in", EventSourceKind::Webhook, "") };
+    let corpus_id = put(&channel, gated).await.unwrap().id;
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    let verdict = async |name: &str| {
+        let request = v1::GetVerdictRequest { corpus: Some(key("files")), key: name.into(), ..Default::default() };
+        SearchClient::new(channel.clone()).get_verdict(request).await.unwrap().into_inner().verdict
+    };
+    for (name, expected) in [("a", "pending"), ("/in/a", "pending"), ("b", "pending"), ("../c", "incomplete")] {
+        assert_eq!(verdict(name).await, expected, "{name}");
+    }
+    wait_for_status(&cluster, &|status| (status.queued_keys, status.last_event_at_ms) == (2, 0)).await;
+    let (lease, Job::LookUp(look_up)) = worker.next_job().await else { panic!() };
+    assert_eq!(look_up.keys, [b"a", b"b"]);
+    let changes = Some(v1::Changes { relist: true, ..Default::default() });
+    worker.send(Message::Hints(v1::Hints { request: 7, corpus_id, changes })).await;
+    assert_eq!(worker.answer(7).await, "");
+    worker.settle(lease, Listed::Failed("access denied".to_owned())).await;
+
+    assert_eq!(verdict("c").await, "pending");
+    wait_for_status(&cluster, &|status| status.queued_keys == 1).await;
+    let (_, Job::LookUp(look_up)) = worker.next_job().await else { panic!("the request caused a listing") };
+    assert_eq!(look_up.keys, [b"c"]);
 }
 
 #[tokio::test]

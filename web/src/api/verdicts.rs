@@ -50,8 +50,9 @@ struct Params {
 
 /// Get a file's verdict
 ///
-/// Returns whether the corpus's gating rulesets found a file clean. An unknown key or version is `pending`. Name the
-/// version that you will use, because the file may have been replaced since its last listing or event.
+/// Returns whether the corpus's gating rulesets found a file clean. An unknown key or version is `pending`, and is
+/// looked up. A key that the corpus never scans is `incomplete`, with the cause `excluded`. Name the version that you
+/// will use, because the file may have been replaced since its last listing or event.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/corpora/{name}/verdict",

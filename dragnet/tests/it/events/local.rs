@@ -27,6 +27,7 @@ fn events_find_files_without_a_listing() {
     endpoint_rejects_bad_requests(&web, &token);
     expiring_ingest_token_causes_a_warning(&web, &token);
     refused_events_cause_a_listing(&web);
+    super::verdicts::requests_look_up_unknown_files(&web.cluster);
     let log = fs::read_to_string(web.cluster.data().join("logs/web.log")).unwrap();
     assert!(log.contains("SNS subscription needs confirmation") && log.contains("c0de"), "{log}");
     assert!(!log.contains(&token) && !web.cluster.ok(&["audit", "--json"]).contains(&token));
@@ -73,6 +74,13 @@ fn endpoint_looks_up_keys(web: &Web, token: &str) {
 
     sender.post(EVENTS, &json!({"relist": true})).ok();
     wait_for_counts(cluster, "hooked", [3, 1, 1, 1]);
+
+    cluster.write_dir("hooked", &[("unawaited", "needle")]);
+    let (url, keys) = (format!("{EVENTS}?wait=false&token={token}&other=1"), json!({"keys": ["unawaited"]}));
+    let reply = web.anonymous().post(&url, &keys);
+    assert_eq!((reply.status, reply.ok()), (202, json!({"accepted": 1, "ignored": 0})));
+    wait_for_finding(cluster, "hooked", "unawaited");
+    sender.post(&format!("{EVENTS}?wait=perhaps"), &keys).error(400);
 }
 
 fn endpoint_answers_handshakes(web: &Web, token: &str) {

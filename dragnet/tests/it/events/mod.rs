@@ -2,6 +2,7 @@
 
 mod buckets;
 mod local;
+mod verdicts;
 
 use serde_json::Value;
 

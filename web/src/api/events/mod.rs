@@ -18,7 +18,7 @@ use types::Name;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use crate::{ApiError, AppState, Json, LimitedBody, Path, Scope, login::Authenticated};
+use crate::{ApiError, AppState, Json, LimitedBody, Path, Query, Scope, login::Authenticated};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new().routes(routes!(receive, validate))
@@ -30,6 +30,15 @@ struct EventsPath {
     /// The name of the corpus.
     #[param(value_type = String, example = "samples")]
     name: Name,
+}
+
+// Unknown parameters are allowed, because senders add the token and parameters of their own.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct EventsParams {
+    /// Whether to wait for the look-up. Use `false` for a sender that posts one event at a time, such as MinIO.
+    /// Default: true.
+    wait: Option<bool>,
 }
 
 /// The result of a notification.
@@ -49,10 +58,10 @@ struct EventsAccepted {
 /// Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
 /// `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
 /// server responds after the files have been looked up and the result is committed, or after about 1 s if they are
-/// still queued. The API token may also be sent as the Basic authentication password or in the `token` query
-/// parameter.
+/// still queued. With `wait=false` it responds as soon as they are queued. The API token may also be sent as the Basic
+/// authentication password or in the `token` query parameter.
 #[utoipa::path(post, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "notify_changes", tag = "corpora",
-    params(EventsPath), request_body(content = Object, content_type = "application/json"),
+    params(EventsPath, EventsParams), request_body(content = Object, content_type = "application/json"),
     responses(
         (status = 200, description = "The files have been looked up", body = EventsAccepted),
         (status = 202, description = "The files are queued for a look-up", body = EventsAccepted),
@@ -63,6 +72,7 @@ async fn receive(
     scope: Scope,
     user: Authenticated,
     Path(EventsPath { name }): Path<EventsPath>,
+    Query(EventsParams { wait }): Query<EventsParams>,
     body: Body,
 ) -> Result<(StatusCode, Json<EventsAccepted>), ApiError> {
     let body = LimitedBody::new(body, notification::MAX_BYTES as u64)?.read_to_end().await?;
@@ -70,7 +80,7 @@ async fn receive(
     drop(body);
     // A handshake has no changes, but the cluster still checks the role and the corpus.
     let v1::NotifyChangesResponse { accepted, ignored, queued } =
-        notify(&scope, &user, &name, notification.changes).await?;
+        notify(&scope, &user, &name, notification.changes, wait.unwrap_or(true)).await?;
     let validation_response = match notification.handshake {
         Some(Handshake::EventGrid { code }) => Some(code),
         // Log the confirmation code for the administrator. Returning it would not help, because SNS discards the
@@ -102,7 +112,7 @@ async fn validate(
     Path(EventsPath { name }): Path<EventsPath>,
     request: HeaderMap,
 ) -> Result<HeaderMap, ApiError> {
-    notify(&scope, &user, &name, Changes::default()).await?;
+    notify(&scope, &user, &name, Changes::default(), true).await?;
     let mut headers = HeaderMap::new();
     headers.insert(header::ALLOW, HeaderValue::from_static("POST, OPTIONS"));
     if let Some(origin) = request.get("webhook-request-origin") {
@@ -117,11 +127,15 @@ async fn notify(
     user: &Authenticated,
     corpus: &Name,
     changes: Changes,
+    wait: bool,
 ) -> Result<v1::NotifyChangesResponse, ApiError> {
     let Changes { keys, objects, relist } = changes;
     let objects =
         objects.into_iter().map(|object| v1::ChangedObject { bucket: object.bucket, name: object.key.into() });
     let (cluster, changes) = (scope.cluster(), v1::Changes { keys, objects: objects.collect(), relist });
     let token_expires_at_ms = user.token_id().and_then(|_| user.expires_at.as_millisecond().try_into().ok());
-    Ok(cluster.notify_changes(cluster.key(corpus), changes, token_expires_at_ms.unwrap_or(0)).await?)
+    let (key, expiry) = (cluster.key(corpus), token_expires_at_ms.unwrap_or(0));
+    let call =
+        if wait { cluster.notify_changes(key, changes, expiry) } else { cluster.queue_changes(key, changes, expiry) };
+    Ok(call.await?)
 }

@@ -1,0 +1,130 @@
+//! Queues look-ups for the unknown files whose verdicts are requested.
+//!
+//! Unlike events, these keys are rate-limited, are not retried and never cause a listing. A waiting call repeats its
+//! request, so a dropped key only delays its verdict.
+
+use std::collections::BTreeMap;
+
+use types::{LeaseId, Timestamp};
+
+/// Time for which the result of a key's look-up is reused.
+const REUSE_MS: u64 = 2_000;
+/// The rate limit: 50 keys per second, in bursts of 500.
+const MS_PER_KEY: u64 = 20;
+const BURST_MS: u64 = 500 * MS_PER_KEY;
+/// Maximum number of keys of one corpus, which then take about 1 MiB.
+pub(super) const MAX_KEYS: usize = 1_000;
+/// Maximum length of a key, as in S3.
+const MAX_KEY_BYTES: usize = 1_024;
+
+/// The queued and recently checked keys of one corpus.
+#[derive(Default)]
+pub(super) struct WantedKeys {
+    keys: BTreeMap<Vec<u8>, Stage>,
+    /// The look-up job that has the running keys.
+    lease: Option<LeaseId>,
+    /// The time at which a full burst is allowed again.
+    refilled_at_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Waiting,
+    Running { is_skipped: bool },
+    Done { is_skipped: bool, until: Timestamp },
+}
+
+impl WantedKeys {
+    /// Queues a key, unless it is queued, was just looked up or exceeds a limit. Returns whether it did.
+    pub(super) fn push(&mut self, key: &[u8], now: Timestamp) -> bool {
+        let refilled_at_ms = self.refilled_at_ms.max(now.0).saturating_add(MS_PER_KEY);
+        let fits = refilled_at_ms - now.0 <= BURST_MS && self.keys.len() < MAX_KEYS && key.len() <= MAX_KEY_BYTES;
+        if !fits || self.keys.contains_key(key) {
+            return false;
+        }
+        self.refilled_at_ms = refilled_at_ms;
+        self.keys.insert(key.to_vec(), Stage::Waiting);
+        true
+    }
+
+    /// Returns whether a recent look-up found that listings skip this key.
+    pub(super) fn is_skipped(&self, key: &[u8]) -> bool {
+        matches!(self.keys.get(key), Some(Stage::Done { is_skipped: true, .. }))
+    }
+
+    /// Returns the keys that wait for a job.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().filter(|(_, stage)| **stage == Stage::Waiting).map(|(key, _)| key.as_slice())
+    }
+
+    /// Returns the number of keys that are waiting or being looked up.
+    pub(super) fn count(&self) -> usize {
+        self.keys.values().filter(|stage| !matches!(stage, Stage::Done { .. })).count()
+    }
+
+    pub(super) fn has_lease(&self, lease: LeaseId) -> bool {
+        self.lease == Some(lease)
+    }
+
+    /// Assigns the waiting keys that pass `is_allowed` to a job, and returns them.
+    pub(super) fn start(&mut self, lease: LeaseId, is_allowed: &dyn Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+        let keys: Vec<_> = self.waiting().filter(|key| is_allowed(key)).map(<[u8]>::to_vec).collect();
+        self.keys.extend(keys.iter().map(|key| (key.clone(), Stage::Running { is_skipped: false })));
+        self.lease = Some(lease);
+        keys
+    }
+
+    /// Records the running job's report that listings skip these keys.
+    pub(super) fn mark_skipped(&mut self, keys: &[Vec<u8>]) {
+        for key in keys {
+            if let Some(Stage::Running { is_skipped }) = self.keys.get_mut(key) {
+                *is_skipped = true;
+            }
+        }
+    }
+
+    /// Records the end of the running job, whether or not it succeeded.
+    pub(super) fn finish(&mut self, now: Timestamp) {
+        self.lease = None;
+        for stage in self.keys.values_mut() {
+            if let Stage::Running { is_skipped } = *stage {
+                *stage = Stage::Done { is_skipped, until: now.plus_ms(REUSE_MS) };
+            }
+        }
+    }
+
+    /// Removes the results that are too old to reuse. Returns whether any state remains.
+    pub(super) fn expire(&mut self, now: Timestamp) -> bool {
+        self.keys.retain(|_, stage| !matches!(*stage, Stage::Done { until, .. } if until <= now));
+        !self.keys.is_empty() || self.refilled_at_ms > now.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_is_queued_again_two_seconds_after_its_look_up() {
+        let mut wanted = WantedKeys::default();
+        assert_eq!([b"a", b"a", b"b", b"z"].map(|key| wanted.push(key, Timestamp(0))), [true, false, true, true]);
+        assert_eq!(wanted.start(LeaseId { index: 1, slot: 0 }, &|key| key != b"z"), [b"a", b"b"]);
+        wanted.mark_skipped(&[b"a".to_vec(), b"z".to_vec()]);
+        assert!(wanted.expire(Timestamp(5_000)) && !wanted.push(b"a", Timestamp(5_000)));
+        wanted.finish(Timestamp(5_000));
+        assert_eq!(([b"a", b"b", b"z"].map(|key| wanted.is_skipped(key)), wanted.count()), ([true, false, false], 1));
+        for (now, is_due) in [(6_999, false), (7_000, true)] {
+            wanted.expire(Timestamp(now));
+            assert_eq!((wanted.push(b"a", Timestamp(now)), wanted.is_skipped(b"a")), (is_due, !is_due));
+        }
+    }
+
+    #[test]
+    fn rate_number_and_length_of_keys_are_limited() {
+        let mut wanted = WantedKeys::default();
+        assert!(!wanted.push(&[b'a'; 1_025], Timestamp(0)));
+        let accepted = [0, 1_000, 60_000, 120_000]
+            .map(|now| (0..2_000_u32).filter(|key| wanted.push(&key.to_be_bytes(), Timestamp(now))).count());
+        assert_eq!(accepted, [500, 50, 450, 0]);
+    }
+}

@@ -92,7 +92,7 @@ impl<T: Send + 'static, E: Display + Send + 'static> Object<T, E> {
     pub async fn decode_in_pool(self, content: Option<Bytes>) -> Result<Result<T, Loss<E>>, store::Error> {
         let key = self.key.clone();
         let Some(bytes) = content else { return Ok(Err(Loss::Missing { key })) };
-        let weight = (self.weigh)(&bytes);
+        let weight = pool::weigh(&bytes, self.weigh).await;
         Box::pin(pool::run(weight, move || self.decode(Some(bytes)))).await.map_err(|panic| {
             let source = object_store::Error::Generic { store: "decoding", source: Box::new(panic) };
             store::Error::Get { key, source: Box::new(source) }

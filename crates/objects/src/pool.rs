@@ -9,6 +9,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock, mpsc},
 };
 
+use bytes::Bytes;
 use tokio::{
     sync::{Semaphore, oneshot},
     task::spawn_blocking,
@@ -24,6 +25,8 @@ const MAX_WEIGHT: u32 = 96 << 20;
 const MIN_WEIGHT: u32 = 64 << 10;
 /// Assumed ratio of an object's decoded size to its stored size.
 const EXPANSION: usize = 16;
+/// Maximum size of an object that is weighed on the calling thread.
+const MAX_INLINE_BYTES: usize = 64 << 10;
 
 static POOL: OnceLock<Option<Pool>> = OnceLock::new();
 
@@ -62,6 +65,17 @@ pub async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
 /// Estimates the memory for decoding an object whose format does not record its decoded size.
 pub const fn weight(stored_bytes: usize) -> usize {
     stored_bytes.saturating_mul(EXPANSION)
+}
+
+/// Returns `estimate` of an object, for [`run`]. A large object is weighed in the pool, because an estimate may verify
+/// its checksum. Returns 0 if there is no pool, and so no budget.
+pub async fn weigh(object: &Bytes, estimate: fn(&Bytes) -> usize) -> usize {
+    let Some(pool) = POOL.get().and_then(Option::as_ref) else { return 0 };
+    if object.len() <= MAX_INLINE_BYTES {
+        return estimate(object);
+    }
+    let object = object.clone();
+    Box::pin(pool.run(0, move || estimate(&object))).await.unwrap_or(usize::MAX)
 }
 
 impl Pool {

@@ -186,7 +186,7 @@ impl Chunks {
             object.extend_from_slice(&with_permit(&stored.key, rest).await?);
         }
         let object = Bytes::from(object);
-        let weight = findings::decoded_size(&object);
+        let weight = objects::pool::weigh(&object, findings::decoded_size).await;
         let copy = move || {
             let _permit = permit;
             // The client reports a corrupt object itself.

@@ -34,7 +34,8 @@ pub(super) async fn check(
     for key in findings_keys(state, tenant, file).unwrap_or_default() {
         let permit = CHECKS.acquire().await; // the semaphore is never closed
         let Some(bytes) = Box::pin(with_timeout(&key, store.get_optional(&key))).await? else { continue };
-        let checked = objects::pool::run(findings::decoded_size(&bytes), move || {
+        let weight = objects::pool::weigh(&bytes, findings::decoded_size).await;
+        let checked = objects::pool::run(weight, move || {
             let _permit = permit;
             // A corrupt object allows nothing, and the scrub repairs it.
             let rows = objects::findings(key).decode(Some(bytes)).unwrap_or_default();

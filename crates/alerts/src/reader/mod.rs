@@ -163,7 +163,7 @@ impl Reader {
             let decode = decode.clone();
             let _turn = self.decoding.acquire().await;
             // The first estimate is 0 for a manifest.
-            let memory = findings::decoded_size(&bytes).max(pool::weight(bytes.len()));
+            let memory = pool::weigh(&bytes, findings::decoded_size).await.max(pool::weight(bytes.len()));
             let decoded = Box::pin(pool::run(memory, move || decode(bytes))).await;
             match decoded.map_err(|error| ReadError { key: key.to_owned(), reason: error.to_string() })? {
                 Ok(value) => return Ok(Some(value)),

@@ -3,20 +3,20 @@
 //! [`scheduling::Gate`] has the rules, and this crate reads the objects that they need. A [`Tracker`] finds the
 //! verdicts that have changed, and [`Queries`] answers for single files. The `alerts` crate delivers the changes.
 
-mod enabled_rules;
 mod evaluation;
 mod files;
 mod key_cache;
 mod query;
+mod rule_sources;
 mod tracker;
 
 use std::time::Duration;
 
-pub use enabled_rules::has_enabled_rules;
 pub use evaluation::{files_with_failed_rules, recorded_causes};
 pub use files::{FileVersion, SegmentFiles};
 pub use objects::ReadError;
 pub use query::{Answer, Place, Queries, Wanted};
+pub use rule_sources::has_enabled_rules;
 use service::task::blocking;
 pub use tracker::Tracker;
 

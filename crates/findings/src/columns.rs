@@ -22,6 +22,15 @@ use crate::{
 const UTC: &str = "+00:00";
 /// The name of the last column, which is written only if a row has a value. Earlier releases ignore it.
 const ID_NAMESPACE: &str = "id_namespace";
+/// The columns that [`Detail::Outline`] omits.
+pub(crate) const DETAILS: [&str; 3] = ["matches", "metadata", "enrichment"];
+
+/// The columns that a batch has.
+#[derive(Clone, Copy)]
+pub(crate) enum Detail {
+    Full,
+    Outline,
+}
 
 static MATCH_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     Fields::from(vec![
@@ -215,8 +224,8 @@ fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
 }
 
 /// Appends the rows of a batch to `findings`. The error describes the schema mismatch.
-pub(crate) fn from_batch(batch: &RecordBatch, findings: &mut Vec<Finding>) -> Result<(), &'static str> {
-    let columns = Columns::from_batch(batch).ok_or("a column is missing or has the wrong type")?;
+pub(crate) fn from_batch(batch: &RecordBatch, detail: Detail, findings: &mut Vec<Finding>) -> Result<(), &'static str> {
+    let columns = Columns::from_batch(batch, detail).ok_or("a column is missing or has the wrong type")?;
     for row in 0..batch.num_rows() {
         findings.push(columns.row(row).ok_or("invalid row")?);
     }
@@ -237,11 +246,11 @@ struct Columns<'a> {
     namespace: &'a StringArray,
     rule: &'a StringArray,
     tags: &'a ListArray,
-    metadata: &'a StringArray,
+    metadata: Option<&'a StringArray>,
     unit: &'a StringArray,
     engine: &'a StringArray,
     engine_version: &'a StringArray,
-    matches: &'a ListArray,
+    matches: Option<&'a ListArray>,
     matches_truncated: &'a BooleanArray,
     found_in: &'a UInt32Array,
     /// The enrichment column, or `None` for Parquet files that were written before the column was added.
@@ -254,11 +263,15 @@ struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    fn from_batch(batch: &'a RecordBatch) -> Option<Self> {
+    fn from_batch(batch: &'a RecordBatch, detail: Detail) -> Option<Self> {
         fn column<'a, T: 'static>(batch: &'a RecordBatch, name: &str) -> Option<&'a T> {
             let column = batch.column_by_name(name)?;
             if column.null_count() > 0 { None } else { column.as_any().downcast_ref() }
         }
+        let (metadata, matches) = match detail {
+            Detail::Full => (Some(column(batch, "metadata")?), Some(column(batch, "matches")?)),
+            Detail::Outline => (None, None),
+        };
         Some(Self {
             tenant: column(batch, "tenant")?,
             ruleset: column(batch, "ruleset")?,
@@ -273,11 +286,11 @@ impl<'a> Columns<'a> {
             namespace: column(batch, "namespace")?,
             rule: column(batch, "rule")?,
             tags: column(batch, "tags")?,
-            metadata: column(batch, "metadata")?,
+            metadata,
             unit: column(batch, "unit")?,
             engine: column(batch, "engine")?,
             engine_version: column(batch, "engine_version")?,
-            matches: column(batch, "matches")?,
+            matches,
             matches_truncated: column(batch, "matches_truncated")?,
             found_in: column(batch, "found_in")?,
             enrichment: match batch.column_by_name("enrichment") {
@@ -320,11 +333,11 @@ impl<'a> Columns<'a> {
             id_namespace: self.id_namespace.filter(|namespaces| namespaces.is_valid(row)).map(text),
             rule: text(self.rule),
             tags: read_tags(&self.tags.value(row))?,
-            metadata: text(self.metadata),
+            metadata: self.metadata.map_or("[]", |column| column.value(row)).to_owned(),
             unit: self.unit.value(row).parse().ok()?,
             engine: text(self.engine),
             engine_version: text(self.engine_version),
-            matches: read_matches(&self.matches.value(row))?,
+            matches: self.matches.map_or(Some(Vec::new()), |matches| read_matches(&matches.value(row)))?,
             matches_truncated: self.matches_truncated.value(row),
             found_in: self.found_in.value(row),
             first_found: match self.first_found.filter(|times| times.is_valid(row)) {

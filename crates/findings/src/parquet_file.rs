@@ -11,7 +11,11 @@ use parquet::{
     file::{metadata::KeyValue, properties::WriterProperties},
 };
 
-use crate::{Finding, checksum, columns, mark_twins};
+use crate::{
+    Finding, checksum,
+    columns::{self, Detail},
+    mark_twins,
+};
 
 /// The Parquet metadata key that holds the format version. See [`FORMAT`].
 const FORMAT_KEY: &str = "dragnet.findings.format";
@@ -19,6 +23,8 @@ const FORMAT_KEY: &str = "dragnet.findings.format";
 const FORMAT: &str = "1";
 /// Number of rows converted to Arrow at a time, which bounds the uncompressed data in memory.
 const BATCH_ROWS: usize = 4096;
+/// Approximate memory of a decoded value besides its data, including the overhead of its allocation.
+const VALUE_BYTES: usize = 40;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -68,6 +74,18 @@ pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
 /// Like [`decode`], but adds no marks, so the findings have the IDs that release 0.5 derives from the same object.
 pub fn decode_stored(bytes: Bytes) -> Result<Vec<Finding>, Error> {
     read_verified(bytes, |bytes| read_rows(open(bytes)?))
+}
+
+/// Estimates the memory that the result of [`decode`] takes, from the file's footer. Returns 0 if the file is corrupt.
+pub fn decoded_size(bytes: &Bytes) -> usize {
+    let Ok(file) = read_verified(bytes.clone(), open) else { return 0 };
+    let count = |number: i64| usize::try_from(number).unwrap_or(0);
+    let sizes = file.metadata().row_groups().iter().flat_map(|group| group.columns()).map(|column| {
+        // A dictionary stores a repeated string once, but each decoded row has a copy.
+        let data = column.unencoded_byte_array_data_bytes().unwrap_or_else(|| column.uncompressed_size());
+        count(column.num_values()).saturating_mul(VALUE_BYTES).saturating_add(count(data))
+    });
+    sizes.fold(0, usize::saturating_add)
 }
 
 /// Verifies the checksum and then calls `read`.
@@ -135,7 +153,7 @@ pub(crate) fn batches(
 pub(crate) fn read_rows(file: ParquetRecordBatchReaderBuilder<Bytes>) -> Result<Vec<Finding>, Error> {
     let mut findings = Vec::new();
     for batch in batches(file)? {
-        columns::from_batch(&batch?, &mut findings).map_err(|reason| Error::Corrupt { reason })?;
+        columns::from_batch(&batch?, Detail::Full, &mut findings).map_err(|reason| Error::Corrupt { reason })?;
     }
     Ok(findings)
 }

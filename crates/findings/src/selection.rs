@@ -57,24 +57,27 @@ pub fn decode_rules(
 /// Decodes the findings in the files with these ordinals, in row order. Fails in the same cases as [`decode_rules`].
 pub fn decode_files(bytes: Bytes, files: &BTreeSet<u32>) -> Result<Vec<Finding>, Error> {
     parquet_file::read_verified(bytes, |bytes| {
-        let file = parquet_file::open(bytes.clone())?;
-        let columns = ProjectionMask::columns(file.parquet_schema(), ["file"]);
-        let mut filters = Vec::new();
-        for batch in parquet_file::batches(file.with_projection(columns))? {
-            let batch = batch?;
-            let ordinals = batch.column_by_name("file").and_then(|it| it.as_any().downcast_ref::<UInt32Array>());
-            let ordinals = ordinals.ok_or(Error::Corrupt { reason: "a column is missing or has the wrong type" })?;
-            let filter: Vec<bool> = ordinals.values().iter().map(|ordinal| files.contains(ordinal)).collect();
-            filters.push(BooleanArray::from(filter));
-        }
-        let selection = RowSelection::from_filters(&filters);
-        if !selection.selects_any() {
-            return Ok(Vec::new());
-        }
+        let Some(selection) = rows_of_files(bytes.clone(), files)? else { return Ok(Vec::new()) };
         let mut findings = parquet_file::read_rows(parquet_file::open(bytes)?.with_row_selection(selection))?;
         mark_twins(&mut findings, &[]);
         Ok(findings)
     })
+}
+
+/// Selects the rows of `files` in a verified object. Returns `None` if there are none.
+pub(crate) fn rows_of_files(bytes: Bytes, files: &BTreeSet<u32>) -> Result<Option<RowSelection>, Error> {
+    let file = parquet_file::open(bytes)?;
+    let columns = ProjectionMask::columns(file.parquet_schema(), ["file"]);
+    let mut filters = Vec::new();
+    for batch in parquet_file::batches(file.with_projection(columns))? {
+        let batch = batch?;
+        let ordinals = batch.column_by_name("file").and_then(|it| it.as_any().downcast_ref::<UInt32Array>());
+        let ordinals = ordinals.ok_or(Error::Corrupt { reason: "a column is missing or has the wrong type" })?;
+        let filter: Vec<bool> = ordinals.values().iter().map(|ordinal| files.contains(ordinal)).collect();
+        filters.push(BooleanArray::from(filter));
+    }
+    let selection = RowSelection::from_filters(&filters);
+    Ok(selection.selects_any().then_some(selection))
 }
 
 struct FirstPass<F> {

@@ -29,6 +29,7 @@ type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState
 pub struct Matcher {
     policy: Arc<FindingPolicy>,
     key: Digest,
+    valid_from: Timestamp,
     valid_until: Option<Timestamp>,
     hashes: HashMap<[u8; 32], SuppressionId>,
     /// The globs of suppressions that name one rule, by rule name.
@@ -96,19 +97,30 @@ impl Matcher {
         }
         let (key, overrides) = (key_of(&active, &policy), overrides_by_rule(&policy));
         let valid_until = active.iter().filter_map(|(_, it)| it.expires_at).min();
-        Self { policy, key, valid_until, hashes, named, wildcards, prefilter, overrides }
+        Self { policy, key, valid_from: now, valid_until, hashes, named, wildcards, prefilter, overrides }
     }
 
     /// Returns a matcher that suppresses only `target`, for previewing a suppression.
     pub fn of_target(target: SuppressionTarget) -> Self {
+        Self::of_targets(vec![target])
+    }
+
+    /// Returns a matcher that suppresses only `targets`.
+    pub fn of_targets(targets: Vec<SuppressionTarget>) -> Self {
         let at = Timestamp(0);
-        let suppression = Suppression { target, reason: String::new(), expires_at: None, user: String::new(), at };
-        let suppressions = BTreeMap::from([(SuppressionId(0), suppression)]);
+        let suppress =
+            |target| Suppression { target, reason: String::new(), expires_at: None, user: String::new(), at };
+        let suppressions = (0..).map(SuppressionId).zip(targets.into_iter().map(suppress)).collect();
         Self::new(Arc::new(FindingPolicy { suppressions, ..FindingPolicy::default() }), at)
     }
 
     pub fn policy(&self) -> &Arc<FindingPolicy> {
         &self.policy
+    }
+
+    /// Returns the targets of the suppressions that this matcher applies.
+    pub fn targets(&self) -> impl Iterator<Item = &SuppressionTarget> {
+        self.policy.suppressions.values().filter(|it| !it.is_expired(self.valid_from)).map(|it| &it.target)
     }
 
     /// Returns a cache key. Matchers with equal keys suppress the same findings.

@@ -9,6 +9,8 @@ mod lifecycle;
 #[cfg(test)]
 mod ndjson;
 #[cfg(test)]
+mod outline;
+#[cfg(test)]
 mod policy;
 #[cfg(test)]
 mod sample;

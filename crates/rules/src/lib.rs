@@ -100,7 +100,7 @@ pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;
 pub use syntax::{SyntaxProblem, syntax_problems};
 pub use units::{DecodedUnits, EncodedUnits, Unit, Units};
-pub use variables::{Replaced, replace_variables};
+pub use variables::{DATASET_VARIABLES, Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
 /// A hash of the analyzer's source code. Cached results are valid only if they were produced with the same hash.

@@ -1,67 +1,83 @@
-//! Reads a segment's findings, and decides which of them block their files.
+//! Combines a segment's assessed findings with its identities and releases, for both queries and the tracker.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use findings::{Finding, Matcher, RuleFailureRecord};
-use objects::Object;
-use scheduling::{Coverage, Evidence, FindingsObject, Gate, GatingHunt, Triage, TriageState};
-use store::{Store, keys};
-use types::{Cause, CorpusKey, FileOrdinal, FileVerdict, RulesetKey, SegmentOrdinal, Timestamp};
+use corpus::Identities;
+use roaring::RoaringBitmap;
+use scheduling::{Evidence, FileRelease, Gate, GatingHunt};
+use store::Store;
+use types::{Cause, Digest, FileOrdinal, FileVerdict, RulesetKey, SegmentOrdinal};
 
-use crate::{READ_TIMEOUT, ReadError, blocking, has_enabled_rules};
+use crate::{ReadError, assessment::Assessment, has_enabled_rules};
 
-/// The findings of all gating rulesets in one segment.
-#[derive(Default)]
+/// The facts in one segment's objects. The default describes a segment without findings or releasable files.
+#[derive(Clone, Default)]
 pub(crate) struct Evaluation {
-    pub(crate) evidence: Evidence,
-    pub(crate) findings: Vec<Assessed>,
+    pub(crate) assessments: Vec<Arc<Assessment>>,
+    /// The files whose own content has a blocking finding.
+    blocking: RoaringBitmap,
+    /// The [releasable](Gate::releasable) files whose SHA-256 is known.
+    pub(crate) releasable: Vec<(u32, Digest)>,
     /// Whether a findings object is missing or corrupt. It could have named any file, so none is clean.
     pub(crate) has_lost_findings: bool,
 }
 
-/// The parts of a finding that verdicts need.
-pub(crate) struct Assessed {
-    pub(crate) id: u128,
-    pub(crate) file: u32,
-    pub(crate) ruleset: String,
-    pub(crate) rule: String,
-    pub(crate) is_blocking: bool,
-}
-
 impl Evaluation {
-    /// Evaluates a live segment. Reads none of its objects if it has no findings.
-    pub(crate) async fn read(
+    /// Evaluates a segment. `None` stands for a lost object. Without identities, every finding counts and no file is
+    /// released.
+    pub(crate) fn new(
+        gate: &Gate,
+        segment: SegmentOrdinal,
+        assessments: Vec<Option<Arc<Assessment>>>,
+        identities: Option<&Identities>,
+    ) -> Self {
+        let has_lost_findings = assessments.iter().any(Option::is_none);
+        let assessments: Vec<_> = assessments.into_iter().flatten().collect();
+        let contents = assessments.iter().flat_map(|it| &it.blocking);
+        let blocking = contents.filter(|it| !it.is_other_version(identities)).map(|it| it.file).collect();
+        let with_hash = |file: u32| Some((file, identities?.get(FileOrdinal(file))?.hashes.sha256));
+        let releasable = gate.releasable(segment).iter().filter_map(with_hash).collect();
+        Self { assessments, blocking, releasable, has_lost_findings }
+    }
+
+    /// Adds the gate's current rules and releases. Reads none of the segment's objects.
+    pub(crate) async fn evidence(
+        &self,
         store: &Store,
         gate: &Gate,
-        matcher: &Arc<Matcher>,
         segment: SegmentOrdinal,
-    ) -> Result<Self, ReadError> {
-        let mut all = Self::default();
-        for hunt in &gate.hunts {
-            if lacks_rules(store, gate, hunt, segment).await? {
-                all.evidence.without_rules.push(hunt.ruleset.clone());
-            }
-            let Some(&FindingsObject { version, lease, .. }) = object_of(hunt, segment) else { continue };
-            let (matcher, triage) = (Arc::clone(matcher), gate.triage.clone());
-            let key = keys::findings(&hunt.ruleset, version, &gate.corpus.key, segment, lease);
-            let assessed = objects::findings(key).map(move |rows| assess(rows, &matcher, triage.as_deref()));
-            let Ok(findings) = assessed.read_within(store, READ_TIMEOUT).await? else {
-                all.has_lost_findings = true;
-                all.evidence.blocking |= gate.corpus.verdicts_of(segment).matched;
-                all.evidence.doubtful.insert_range(0..gate.corpus.segment(segment).map_or(0, |it| it.files));
-                continue;
-            };
-            if let Some(coverage) = &hunt.coverage {
-                let failed = files_with_failed_rules(store, &hunt.ruleset, &gate.corpus.key, coverage, segment).await?;
-                all.evidence.doubtful.extend(failed.unwrap_or_else(|| findings.iter().map(|it| it.file).collect()));
-            }
-            all.evidence.blocking.extend(findings.iter().filter(|it| it.is_blocking).map(|it| it.file));
-            all.findings.extend(findings);
+    ) -> Result<Evidence, ReadError> {
+        let without_rules = without_rules(store, gate, segment).await?;
+        let mut evidence = Evidence { blocking: self.blocking.clone(), without_rules, ..Evidence::default() };
+        for assessment in &self.assessments {
+            evidence.doubtful |= &assessment.doubtful;
         }
-        Ok(all)
+        if self.has_lost_findings {
+            evidence.blocking |= gate.corpus.verdicts_of(segment).matched;
+            evidence.doubtful.insert_range(0..gate.corpus.segment(segment).map_or(0, |it| it.files));
+        }
+        // An archive's problem hides the failure of a rule on the same file.
+        if !self.has_unlisted_failures(gate, segment) {
+            evidence.released.extend(self.releases(gate).map(|(file, _)| file));
+        }
+        Ok(evidence)
+    }
+
+    /// Returns the releasable files that have a release.
+    pub(crate) fn releases<'a>(&'a self, gate: &'a Gate) -> impl Iterator<Item = (u32, &'a FileRelease)> {
+        let releases = gate.corpus.verdicts.releases();
+        self.releasable.iter().filter_map(move |(file, sha256)| Some((*file, releases.get(sha256)?)))
+    }
+
+    pub(crate) fn has_lost_failures(&self) -> bool {
+        self.assessments.iter().any(|it| it.has_lost_failures)
+    }
+
+    /// Returns whether a rule failed on unknown files. The state locates their list only through a findings object.
+    pub(crate) fn has_unlisted_failures(&self, gate: &Gate, segment: SegmentOrdinal) -> bool {
+        let mut coverages = gate.hunts.iter().flat_map(|hunt| &hunt.coverage);
+        self.has_lost_failures()
+            || coverages.any(|it| it.rule_failures_of(segment) > 0 && it.findings_of(segment).is_none())
     }
 }
 
@@ -72,14 +88,21 @@ pub async fn recorded_causes(
     segment: SegmentOrdinal,
 ) -> Result<BTreeMap<FileOrdinal, Vec<String>>, ReadError> {
     let recorded = gate.corpus.verdicts_of(segment);
-    let mut evidence = Evidence { doubtful: recorded.incomplete.clone(), ..Evidence::default() };
-    for hunt in &gate.hunts {
-        if lacks_rules(store, gate, hunt, segment).await? {
-            evidence.without_rules.push(hunt.ruleset.clone());
-        }
-    }
+    let without_rules = without_rules(store, gate, segment).await?;
+    let evidence = Evidence { doubtful: recorded.incomplete.clone(), without_rules, ..Evidence::default() };
     let decisions = gate.decisions(segment, &evidence).filter(|(file, _)| recorded.of(*file) != FileVerdict::Clean);
     Ok(decisions.map(|(file, decision)| (file, Cause::codes(&decision.causes))).collect())
+}
+
+/// Returns the value of [`Evidence::without_rules`].
+async fn without_rules(store: &Store, gate: &Gate, segment: SegmentOrdinal) -> Result<Vec<RulesetKey>, ReadError> {
+    let mut rulesets = Vec::new();
+    for hunt in &gate.hunts {
+        if lacks_rules(store, gate, hunt, segment).await? {
+            rulesets.push(hunt.ruleset.clone());
+        }
+    }
+    Ok(rulesets)
 }
 
 /// Returns whether no rule of the segment's last scan counts. A disabled rule's findings stop blocking at once, before
@@ -95,54 +118,4 @@ async fn lacks_rules(
     let now = gate.policy.as_ref().map(|policy| policy.disabled_rules(&hunt.ruleset.name)).unwrap_or_default();
     Ok(!has_enabled_rules(store, version, ruleset.disabled_rules(version.number)).await?
         || !has_enabled_rules(store, version, now).await?)
-}
-
-/// Returns the files on which a rule failed, if the segment has findings, or `None` if their list is lost.
-///
-/// Before log format 13, only that list recorded a failure on a matched file. [`Coverage::causes_of`] has the others.
-pub async fn files_with_failed_rules(
-    store: &Store,
-    ruleset: &RulesetKey,
-    corpus: &CorpusKey,
-    coverage: &Coverage,
-    segment: SegmentOrdinal,
-) -> Result<Option<Vec<u32>>, ReadError> {
-    let Some(object) = coverage.findings_of(segment).filter(|_| coverage.rule_failures_of(segment) > 0) else {
-        return Ok(Some(Vec::new()));
-    };
-    let key = keys::rule_failures(ruleset, object.version, corpus, segment, object.lease);
-    let failures = Object::new(key, |bytes| RuleFailureRecord::decode(&bytes));
-    Ok(failures.map(|all| all.iter().map(|it| it.file).collect()).read_within(store, READ_TIMEOUT).await?.ok())
-}
-
-fn assess(findings: Vec<Finding>, matcher: &Matcher, triage: Option<&Triage>) -> Vec<Assessed> {
-    let ids: Vec<_> = findings.iter().map(|it| u128::from(it.id())).collect();
-    // Members with the same name used to share an ID, so an older decision may have been about any one of them.
-    let marked = findings.iter().filter(|it| it.base_namespace() != it.namespace_in_id());
-    let twins: HashSet<_> = marked.flat_map(|it| [it.id(), it.shared_id()]).map(u128::from).collect();
-    let assess = |(id, finding): (u128, Finding)| {
-        let decision = triage.and_then(|it| it.get(id)).filter(|it| it.is_exact || !twins.contains(&id));
-        let is_false_positive = decision.is_some_and(|it| it.state == TriageState::FalsePositive);
-        let is_blocking = !is_false_positive && matcher.verdict(&finding).suppression.is_none();
-        Assessed { id, file: finding.file, ruleset: finding.ruleset, rule: finding.rule, is_blocking }
-    };
-    ids.into_iter().zip(findings).map(assess).collect()
-}
-
-pub(crate) fn object_of(hunt: &GatingHunt, segment: SegmentOrdinal) -> Option<&FindingsObject> {
-    hunt.coverage.as_ref()?.findings_of(segment)
-}
-
-/// Returns whether `matcher` has the gate's policy, and none of its suppressions has expired.
-pub(crate) fn is_current(matcher: &Matcher, gate: &Gate, now: Timestamp) -> bool {
-    gate.policy.as_ref().map_or(matcher.policy().is_empty(), |policy| matcher.is_current(policy, now))
-}
-
-/// Returns `matcher` if it is [current](is_current), and otherwise a new one.
-pub(crate) async fn refresh(matcher: Arc<Matcher>, gate: &Gate, now: Timestamp) -> Arc<Matcher> {
-    if is_current(&matcher, gate, now) {
-        return matcher;
-    }
-    let policy = gate.policy.clone().unwrap_or_default();
-    Arc::new(blocking(move || Matcher::new(policy, now)).await)
 }

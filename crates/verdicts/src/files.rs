@@ -1,10 +1,10 @@
 //! Identifies the version of each file that a segment's results describe.
 
-use corpus::{Identities, Manifest};
+use corpus::{Contents, Identities, Manifest};
 use futures::future::try_join;
 use scheduling::Corpus;
 use store::{Store, opaque_etag};
-use types::{Digest, FileOrdinal, SegmentOrdinal, Timestamp};
+use types::{Digest, FileOrdinal, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{READ_TIMEOUT, ReadError};
 
@@ -12,7 +12,7 @@ use crate::{READ_TIMEOUT, ReadError};
 #[derive(Default)]
 pub struct SegmentFiles {
     manifest: Option<Manifest>,
-    identities: Option<Identities>,
+    pub(crate) identities: Option<Identities>,
 }
 
 /// One version of a file.
@@ -33,9 +33,9 @@ impl SegmentFiles {
     pub async fn read(store: &Store, corpus: &Corpus, segment: SegmentOrdinal) -> Result<Self, ReadError> {
         let Some(digest) = corpus.segment(segment).map(|it| it.manifest) else { return Ok(Self::default()) };
         let manifest = objects::manifest(digest).read_within(store, READ_TIMEOUT);
-        let identities = objects::identities(&corpus.key.tenant, digest).read_within(store, READ_TIMEOUT);
+        let identities = read_identities(store, &corpus.key.tenant, digest);
         let (manifest, identities) = try_join(manifest, identities).await?;
-        Ok(Self { manifest: manifest.ok(), identities: identities.ok() })
+        Ok(Self { manifest: manifest.ok(), identities })
     }
 
     pub fn has_identities(&self) -> bool {
@@ -55,4 +55,17 @@ impl SegmentFiles {
             modified_at: identity.and_then(|it| it.modified_at),
         })
     }
+}
+
+/// Reads a segment's identities without their archive members. Returns `None` if they are missing or corrupt.
+pub(crate) async fn read_identities(
+    store: &Store,
+    tenant: &Tenant,
+    manifest: Digest,
+) -> Result<Option<Identities>, ReadError> {
+    let drop_members = |mut identities: Identities| {
+        identities.files.iter_mut().flatten().for_each(|identity| identity.contents = Contents::Unknown);
+        identities
+    };
+    Ok(objects::identities(tenant, manifest).map(drop_members).read_within(store, READ_TIMEOUT).await?.ok())
 }

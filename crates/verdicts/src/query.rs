@@ -8,22 +8,24 @@ use std::{
 };
 
 use findings::Matcher;
-use futures::future::{try_join, try_join_all};
+use futures::future::try_join_all;
 use scheduling::{Corpus, Gate};
 use store::{Store, opaque_etag};
 use tokio::sync::Semaphore;
 use types::{Cause, Digest, FileOrdinal, FileVerdict, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{
-    FileVersion, ReadError, SegmentFiles,
-    evaluation::{self, Evaluation},
+    FileVersion, ReadError,
+    assessment::{self, Assessment},
+    evaluation::Evaluation,
+    explanation::{Facts, changed_datasets},
     key_cache::KeyCache,
+    shared_reads::{SegmentObjects, SharedReads},
 };
 
 const CONCURRENT_MANIFESTS: usize = 64;
 /// Maximum number of segments whose objects are in memory for answers, at a few megabytes each.
 const CONCURRENT_ANSWERS: usize = 32;
-const MAX_REASONS: usize = 20;
 
 /// The position of a stored file.
 pub type Place = (SegmentOrdinal, FileOrdinal);
@@ -48,12 +50,15 @@ pub struct Answer {
     pub rulesets: BTreeMap<Name, RulesetVersion>,
     /// Explanations for people.
     pub reasons: Vec<String>,
+    /// Whether the file is clean only because a curator released it.
+    pub released: bool,
 }
 
 /// Finds files and derives their verdicts.
 pub struct Queries {
     store: Store,
     keys: KeyCache,
+    reads: SharedReads,
     matchers: Mutex<BTreeMap<Tenant, Arc<Matcher>>>,
     answers: Semaphore,
 }
@@ -86,6 +91,7 @@ impl Queries {
         Self {
             store,
             keys: KeyCache::default(),
+            reads: SharedReads::default(),
             matchers: Mutex::default(),
             answers: Semaphore::new(CONCURRENT_ANSWERS),
         }
@@ -114,16 +120,12 @@ impl Queries {
         wanted: &Wanted,
         now: Timestamp,
     ) -> Result<Answer, ReadError> {
+        let ticket = self.reads.ticket();
         let (matcher, mut answers) = (self.matcher(gate, now).await, Vec::new());
-        for &(segment, file) in places {
+        for &place in places {
             let _permit = self.answers.acquire().await;
-            let files = SegmentFiles::read(&self.store, &gate.corpus, segment);
-            let evaluation = Evaluation::read(&self.store, gate, &matcher, segment);
-            let (files, evaluation) = try_join(files, evaluation).await?;
-            let answer = explain(gate, (segment, file), &evaluation, wanted);
-            if let Some(version) = files.get(file).filter(|version| wanted.accepts(version, answer.verdict)) {
-                answers.push(Answer { file: Some(version), ..answer });
-            }
+            let shared = self.reads.read(&self.store, gate, place.0, ticket).await?;
+            answers.extend(self.answer_at(gate, &matcher, place, &shared.objects, wanted).await?);
         }
         let mut answer = match (answers.pop(), answers.is_empty()) {
             (Some(answer), true) => answer,
@@ -139,49 +141,36 @@ impl Queries {
         Ok(answer)
     }
 
+    /// Returns the verdict of one stored file, or `None` if it is not the wanted version.
+    async fn answer_at(
+        &self,
+        gate: &Gate,
+        matcher: &Arc<Matcher>,
+        (segment, file): Place,
+        objects: &SegmentObjects,
+        wanted: &Wanted,
+    ) -> Result<Option<Answer>, ReadError> {
+        let Some(version) = objects.files.get(file) else { return Ok(None) };
+        let (identities, mut assessments) = (objects.files.identities.as_ref(), Vec::new());
+        for download in &objects.downloads {
+            assessments.push(Assessment::decode(download.clone(), gate, matcher, Some(file)).await?);
+        }
+        let evaluation = Evaluation::new(gate, segment, assessments, identities);
+        let evidence = evaluation.evidence(&self.store, gate, segment).await?;
+        let mut answer = Facts { gate, segment, file, identities, evaluation, evidence }.explain(wanted);
+        if !wanted.accepts(&version, answer.verdict) {
+            return Ok(None);
+        }
+        answer.reasons.extend(changed_datasets(&self.store, gate, segment).await?);
+        Ok(Some(Answer { file: Some(version), ..answer }))
+    }
+
     async fn matcher(&self, gate: &Gate, now: Timestamp) -> Arc<Matcher> {
         let (tenant, matchers) =
             (&gate.corpus.key.tenant, || self.matchers.lock().unwrap_or_else(PoisonError::into_inner));
         let cached = matchers().get(tenant).cloned().unwrap_or_default();
-        let matcher = evaluation::refresh(cached, gate, now).await;
+        let matcher = assessment::refresh(cached, gate, now).await;
         matchers().insert(tenant.clone(), Arc::clone(&matcher));
         matcher
     }
-}
-
-/// Returns a stored file's verdict and its reasons.
-fn explain(gate: &Gate, (segment, file): Place, evaluation: &Evaluation, wanted: &Wanted) -> Answer {
-    let decision = gate.decisions(segment, &evaluation.evidence).find(|(it, _)| *it == file);
-    let (verdict, causes) = decision.map_or((FileVerdict::Clean, BTreeSet::new()), |(_, it)| (it.verdict, it.causes));
-    let mut answer = Answer { verdict, causes, ..Answer::default() };
-    let findings = evaluation.findings.iter().filter(|finding| finding.file == file.0);
-    let rules: BTreeSet<_> = findings.map(|it| (!it.is_blocking, &it.ruleset, &it.rule)).collect();
-    for (is_ignored, ruleset, rule) in rules.into_iter().take(MAX_REASONS) {
-        let but = if is_ignored { ", but the finding is suppressed or a false positive" } else { "" };
-        answer.reasons.push(format!("rule {rule} of ruleset {ruleset} matched{but}"));
-    }
-    for hunt in &gate.hunts {
-        let name = &hunt.ruleset.name;
-        answer.rulesets.extend(hunt.version_of(segment).map(|version| (name.clone(), version)));
-        let skipped = hunt.stored.as_ref().zip(hunt.version_of(segment)).map(|(it, at)| it.disabled_rules(at).len());
-        let disabled = gate.policy.as_ref().map(|policy| policy.disabled_rules(name).len());
-        if evaluation.evidence.without_rules.contains(&hunt.ruleset) {
-            answer.reasons.push(format!("all rules of ruleset {name} were disabled or private"));
-        } else if let Some(disabled @ 1..) = skipped.max(disabled) {
-            answer.reasons.push(format!("overrides disable {disabled} of the rules of ruleset {name}"));
-        }
-        answer.reasons.push(match hunt.unscanned(segment).find(|(it, _)| *it == file) {
-            Some((_, Cause::Changed)) if !wanted.names_version() => {
-                return Answer::pending("the file was changed or deleted after it was listed");
-            }
-            Some((_, cause)) => format!("ruleset {name} did not scan all of the file: {cause}"),
-            None if hunt.has_scanned(segment) || hunt.obstacle.is_some() => continue,
-            None if hunt.holds_rules(segment) => format!("a read budget holds some rules of ruleset {name}"),
-            None => format!("ruleset {name} has yet to scan the file"),
-        });
-    }
-    if evaluation.has_lost_findings {
-        answer.reasons.push("the findings of the file's segment are lost; see `dragnet status`".to_owned());
-    }
-    answer
 }

@@ -1,4 +1,4 @@
-//! Finds the ruleset versions in which every rule is disabled or private. Their scans say nothing about a file.
+//! Reads the sources of a ruleset version to learn whether it has an enabled rule, and whether it uses datasets.
 
 use std::sync::{Arc, LazyLock};
 
@@ -6,22 +6,43 @@ use objects::Object;
 use scheduling::Version;
 use store::{Store, keys};
 use tokio::sync::OnceCell;
-use types::{DisabledRules, WeightedCache};
+use types::{Digest, DisabledRules, RulesetArtifact, WeightedCache};
 
 use crate::{READ_TIMEOUT, ReadError};
 
 const ENTRY_BYTES: usize = 128;
 
-/// The answers for at least 32,768 versions. They depend only on their keys, so all callers share them.
+/// At least 32,768 answers. They depend only on their keys, so all callers share them.
 static ANSWERS: LazyLock<WeightedCache<Arc<OnceCell<bool>>, { 4 << 20 }>> = LazyLock::new(WeightedCache::default);
 
 /// Returns whether a version has a rule that is neither private nor `disabled`. Reads its sources once.
 pub async fn has_enabled_rules(store: &Store, version: &Version, disabled: DisabledRules) -> Result<bool, ReadError> {
     // If the sources are lost, only the number of rules is known.
     let estimate = disabled.len() < version.units_new.saturating_add(version.units_carried) as usize;
-    let answer = ANSWERS.get_or_insert(disabled.digest_with(version.digest), Arc::default(), ENTRY_BYTES);
+    let key = disabled.digest_with(version.digest);
+    let test = move |artifact: RulesetArtifact| rules::has_enabled_rules(&artifact, &disabled);
+    Ok(test_sources(store, version, key, test).await?.unwrap_or(estimate))
+}
+
+/// Returns whether a version mentions a variable that datasets supply, or its sources are lost.
+pub(crate) async fn may_use_datasets(store: &Store, version: &Version) -> Result<bool, ReadError> {
+    let key = Digest::of_parts(["datasets".as_bytes(), version.digest.as_bytes().as_slice()]);
+    let test = |artifact: RulesetArtifact| {
+        artifact.sources.iter().any(|source| rules::mentions(&source.text, rules::DATASET_VARIABLES))
+    };
+    Ok(test_sources(store, version, key, test).await?.unwrap_or(true))
+}
+
+/// Returns the result of `test`, which is cached under `key`, or `None` if the sources are lost.
+async fn test_sources(
+    store: &Store,
+    version: &Version,
+    key: Digest,
+    test: impl FnOnce(RulesetArtifact) -> bool + Send + 'static,
+) -> Result<Option<bool>, ReadError> {
+    let answer = ANSWERS.get_or_insert(key, Arc::default(), ENTRY_BYTES);
     let artifact = Object::new(keys::ruleset(&version.digest), |bytes| serde_json::from_slice(&bytes));
-    let has_rules = artifact.map(move |artifact| rules::has_enabled_rules(&artifact, &disabled));
-    let read = || async { has_rules.read_within(store, READ_TIMEOUT).await.map_err(Some)?.map_err(|_| None) };
-    answer.get_or_try_init(read).await.copied().or_else(|error| error.map_or(Ok(estimate), Err))
+    let tested = artifact.map(test);
+    let read = || async { tested.read_within(store, READ_TIMEOUT).await.map_err(Some)?.map_err(|_| None) };
+    answer.get_or_try_init(read).await.copied().map(Some).or_else(|error| error.map_or(Ok(None), Err))
 }

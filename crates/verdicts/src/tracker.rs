@@ -3,30 +3,27 @@
 //! A tracker compares states instead of following commands, so no command can bypass it. It is not replicated: a new
 //! one evaluates every segment once.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    sync::Arc,
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
 use findings::Matcher;
 use futures::future::join_all;
 use roaring::RoaringBitmap;
-use scheduling::{Gate, SegmentVerdicts, Triage, VerdictCommand};
+use scheduling::{Evidence, Gate, SegmentVerdicts, VerdictCommand};
 use store::Store;
 use tokio::time::Instant;
 use types::{SegmentOrdinal, Timestamp};
 
 use crate::{
-    blocking,
-    evaluation::{self, Evaluation, object_of},
+    ReadError, assessment,
+    evaluation::Evaluation,
+    footprint::Difference,
+    on_pool,
+    summaries::{Summaries, Summary},
 };
 
 /// Maximum number of segments in one step, which limits its command to about 4 MB.
 const MAX_SEGMENTS: usize = 512;
-/// A step ends once it has this many findings, or about 50 MB in memory. An object counts as at least 1,000, which
-/// limits the concurrent reads.
+/// A step ends once it has this many findings to read.
 const MAX_FINDINGS: u32 = 32_000;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -40,14 +37,17 @@ pub struct Tracker {
     proposed: Vec<(SegmentOrdinal, SegmentVerdicts)>,
     /// The segments to evaluate.
     stale: RoaringBitmap,
-    /// The segments whose findings could not be read.
+    /// The segments whose objects could not be read, or whose findings are lost.
     failed: RoaringBitmap,
+    /// The segments whose identities are lost. They are retried too, but have verdicts in the meantime.
+    unidentified: RoaringBitmap,
     /// The segments for which a ruleset had no enabled rule.
     without_rules: RoaringBitmap,
+    /// The segments that have had a file with a release. An added rule can fail on it without changing its outcome.
+    with_releases: RoaringBitmap,
     retry_at: Option<Instant>,
     error: Option<String>,
-    /// The IDs of each segment's findings, 16 bytes each. Triage names only those.
-    finding_ids: BTreeMap<u32, BTreeSet<u128>>,
+    summaries: Summaries,
 }
 
 impl Tracker {
@@ -57,7 +57,7 @@ impl Tracker {
             || !self.proposed.is_empty()
             || self.retry_at.is_some_and(|at| at <= Instant::now())
             || !self.seen.as_ref().is_some_and(|seen| gate.is_same_as(seen))
-            || !evaluation::is_current(&self.matcher, gate, now)
+            || !assessment::is_current(&self.matcher, gate, now)
     }
 
     /// Returns the last error, until every segment has been evaluated.
@@ -68,22 +68,23 @@ impl Tracker {
     /// Evaluates the newest of the segments that may have changed, and returns the command that records the changes.
     /// The next step repeats them unless the command has been applied by then.
     pub async fn step(&mut self, store: &Store, gate: Gate, now: Timestamp) -> Option<VerdictCommand> {
-        let matcher = evaluation::refresh(Arc::clone(&self.matcher), &gate, now).await;
+        let matcher = assessment::refresh(Arc::clone(&self.matcher), &gate, now).await;
         let (tracker, current) = (mem::take(self), gate.clone());
-        *self = blocking(move || tracker.observe(current, matcher)).await;
+        *self = on_pool(move || tracker.observe(current, matcher)).await;
         let (batch, mut error) = (self.take_batch(&gate), None);
-        let reads: Vec<_> =
-            batch.iter().map(|segment| Evaluation::read(store, &gate, &self.matcher, *segment)).collect();
-        let evaluations = join_all(reads).await;
-        for (segment, evaluation) in batch.into_iter().zip(evaluations) {
-            if !evaluation.as_ref().is_ok_and(|it| !it.has_lost_findings) {
-                self.failed.insert(segment.0);
-                self.retry_at.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
+        let reads: Vec<_> = batch.iter().map(|segment| self.evaluate(store, &gate, *segment)).collect();
+        let results = join_all(reads).await;
+        for (segment, result) in batch.into_iter().zip(results) {
+            match result {
+                Ok((summary, evidence)) => self.record(&gate, segment, summary, &evidence),
+                Err(failure) => {
+                    self.failed.insert(segment.0);
+                    error = Some(failure);
+                }
             }
-            match evaluation {
-                Ok(evaluation) => self.record(&gate, segment, &evaluation),
-                Err(failure) => error = Some(failure),
-            }
+        }
+        if !self.failed.is_empty() || !self.unidentified.is_empty() {
+            self.retry_at.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
         }
         match error {
             Some(error) => self.error = Some(format!("corpus {}: {error}", gate.corpus.key)),
@@ -99,37 +100,32 @@ impl Tracker {
 
     /// Marks the segments that may have changed since the last step.
     fn observe(mut self, gate: Gate, matcher: Arc<Matcher>) -> Self {
-        let proposed = mem::take(&mut self.proposed);
-        match self.seen.take().filter(|seen| is_expected(&gate, seen, &proposed)) {
+        let (seen, proposed) = (self.seen.take(), mem::take(&mut self.proposed));
+        // Summaries outlive a failed commit, so they must follow every change.
+        if let Some(seen) = &seen {
+            self.stale |= self.summaries.follow(&seen.corpus, &gate.corpus);
+            let triage = [seen.triage.as_deref(), gate.triage.as_deref()];
+            if let Some(difference) = Difference::between(triage, [&*self.matcher, &*matcher]) {
+                self.stale |= self.summaries.discard(&difference);
+            }
+        }
+        match seen.filter(|seen| is_expected(&gate, seen, &proposed)) {
             None => self.stale = gate.corpus.live(),
             Some(seen) => {
-                self.stale |= gate.changes_since(&seen, &self.without_rules);
+                self.stale |= gate.changes_since(&seen, &(&self.without_rules | &self.with_releases));
                 // A merge can copy verdicts that were stale.
                 self.stale.insert_range(seen.corpus.next_ordinal().0..gate.corpus.next_ordinal().0);
-                for dropped in gate.corpus.dropped() - seen.corpus.dropped() {
-                    self.finding_ids.remove(&dropped);
-                }
                 // An override can decide whether a pending file has been scanned with any rule that counts.
                 if matcher.key() != self.matcher.key() {
                     self.stale |= mem::take(&mut self.without_rules);
                 }
-                match triaged(seen.triage.as_deref(), gate.triage.as_deref()) {
-                    Some(ids) if matcher.key() == self.matcher.key() => self.mark_segments_with(&ids),
-                    Some(_) | None => self.stale.extend(self.finding_ids.keys()),
-                }
             }
         }
         if self.retry_at.take_if(|at| *at <= Instant::now()).is_some() {
-            self.stale |= mem::take(&mut self.failed);
+            self.stale |= mem::take(&mut self.failed) | mem::take(&mut self.unidentified);
         }
         self.stale -= gate.corpus.dropped();
         Self { seen: Some(gate), matcher, ..self }
-    }
-
-    fn mark_segments_with(&mut self, ids: &BTreeSet<u128>) {
-        if !ids.is_empty() {
-            self.stale.extend(self.finding_ids.iter().filter(|(_, own)| !own.is_disjoint(ids)).map(|(it, _)| it));
-        }
     }
 
     /// Takes the newest stale segments, so that new files never wait for a retrohunt.
@@ -140,20 +136,33 @@ impl Tracker {
             && let Some(segment) = self.stale.max().map(SegmentOrdinal)
         {
             self.stale.remove(segment.0);
-            let objects = gate.hunts.iter().filter_map(|hunt| object_of(hunt, segment));
-            findings = objects.map(|object| object.findings.max(1_000)).fold(findings, u32::saturating_add);
+            findings = findings.saturating_add(self.summaries.cost(gate, segment));
             batch.push(segment);
         }
         batch
     }
 
-    fn record(&mut self, gate: &Gate, segment: SegmentOrdinal, evaluation: &Evaluation) {
-        match evaluation.findings.is_empty() {
-            true => self.finding_ids.remove(&segment.0),
-            false => self.finding_ids.insert(segment.0, evaluation.findings.iter().map(|it| it.id).collect()),
-        };
-        self.without_rules.extend(evaluation.evidence.without_rules.first().map(|_| segment.0));
-        let verdicts = gate.verdicts(segment, &evaluation.evidence);
+    async fn evaluate(
+        &self,
+        store: &Store,
+        gate: &Gate,
+        segment: SegmentOrdinal,
+    ) -> Result<(Option<Summary>, Evidence), ReadError> {
+        let (summary, empty) = (self.summaries.read(store, gate, &self.matcher, segment).await?, Evaluation::default());
+        let evaluation = summary.as_ref().map_or(&empty, |summary| &summary.evaluation);
+        let evidence = evaluation.evidence(store, gate, segment).await?;
+        Ok((summary, evidence))
+    }
+
+    fn record(&mut self, gate: &Gate, segment: SegmentOrdinal, summary: Option<Summary>, evidence: &Evidence) {
+        if let Some(summary) = &summary {
+            self.failed.extend(summary.evaluation.has_lost_findings.then_some(segment.0));
+            self.with_releases.extend(summary.evaluation.releases(gate).next().map(|_| segment.0));
+            self.unidentified.extend(summary.has_lost_identities.then_some(segment.0));
+        }
+        self.summaries.set(segment, summary);
+        self.without_rules.extend(evidence.without_rules.first().map(|_| segment.0));
+        let verdicts = gate.verdicts(segment, evidence);
         if !verdicts.changes_from(&gate.corpus.verdicts_of(segment)).is_empty() {
             self.proposed.push((segment, verdicts));
         }
@@ -166,11 +175,4 @@ fn is_expected(gate: &Gate, seen: &Gate, proposed: &[(SegmentOrdinal, SegmentVer
     let mut live = proposed.iter().filter(|(segment, _)| gate.corpus.segment(*segment).is_some());
     gate.corpus.verdicts.sequence().cmp(&seen.corpus.verdicts.sequence()) == proposed.len().cmp(&0)
         && live.all(|(segment, verdicts)| verdicts.changes_from(&gate.corpus.verdicts_of(*segment)).is_empty())
-}
-
-/// Returns the findings whose triage has changed, or `None` if that is no longer known.
-fn triaged(before: Option<&Triage>, now: Option<&Triage>) -> Option<BTreeSet<u128>> {
-    let Some(now) = now else { return before.is_none().then(BTreeSet::new) };
-    let revision = Some(before.map_or(0, Triage::revision)).filter(|it| *it >= now.oldest_revision())?;
-    Some(now.changes_after(revision).into_iter().flat_map(|(_, findings)| findings).collect())
 }

@@ -1,0 +1,353 @@
+//! A gated corpus whose scans the tests perform. A segment's verdicts are written as their first letters.
+//!
+//! Each segment has 4 files. A member of the first matches the rule `common`, the second matches `rareN` in segment N,
+//! the third is releasable, and the last is clean.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use corpus::{Contents, FileEntry, Identities, Identity, Manifest};
+use findings::{Finding, RuleFailureRecord};
+use scheduling::{
+    AttemptResult, Command, Event, Gate, Grant, ListingResult, PolicyChange, PolicyCommand, Priority, RescanScope,
+    RulesetState, ScanDone, SegmentGrant, SetTriage, Stamp, State, TriageState, VerdictCommand, Work,
+};
+use store::{Store, keys};
+use testbucket::Bucket;
+use types::{
+    ContentHashes, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, Exception, FileOrdinal,
+    IdentityLevel, LeaseId, Member, OverrideSpec, RuleFailures, RuleRef, RulesetId, RulesetKey, RulesetSource,
+    SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, SuppressionTarget, Tenant, Timestamp,
+};
+
+use crate::{Answer, Queries, Tracker, Wanted, download::Source};
+
+const CORPUS: CorpusId = CorpusId(1);
+const RULESET: RulesetId = RulesetId(1);
+const FILES: u32 = 4;
+
+/// The result that the next scan of a segment reports.
+#[derive(Clone)]
+pub(super) struct Scan {
+    pub(super) rows: Vec<Finding>,
+    pub(super) excepted: Vec<(FileOrdinal, Exception)>,
+    /// The file on which a rule fails.
+    pub(super) failed: Option<u32>,
+}
+
+pub(super) struct World {
+    pub(super) bucket: Bucket,
+    pub(super) store: Store,
+    pub(super) tracker: Tracker,
+    pub(super) now: Timestamp,
+    pub(super) scans: Vec<Scan>,
+    scanned: BTreeMap<u32, Scan>,
+    state: State,
+}
+
+impl World {
+    /// Sets up scanned segments with recorded verdicts.
+    pub(super) async fn new(segments: u32) -> Self {
+        let scan = |segment| Scan {
+            rows: vec![finding(segment, 0), finding(segment, 1)],
+            excepted: vec![(FileOrdinal(2), Exception::TooLarge)],
+            failed: None,
+        };
+        let bucket = Bucket::in_memory();
+        let mut world = Self {
+            store: bucket.store(),
+            bucket,
+            tracker: Tracker::default(),
+            now: Timestamp(1_000_000),
+            scans: (0..segments).map(scan).collect(),
+            scanned: BTreeMap::new(),
+            state: State::default(),
+        };
+        let spec = CorpusSpec {
+            url: "file:///files".to_owned(),
+            max_file_bytes: 1 << 30,
+            listing_interval_ms: 3_600_000,
+            gating_rulesets: [ruleset_key().name].into(),
+            ..CorpusSpec::default()
+        };
+        world.apply(Command::EnableFormat14);
+        world.apply(Command::PutCorpus { key: corpus_key(), spec });
+        world.list(segments).await;
+        world.push(1).await;
+        world.scan().await;
+        world.settle().await;
+        world
+    }
+
+    pub(super) fn gate(&self) -> Gate {
+        self.state.gate(CORPUS).unwrap()
+    }
+
+    /// Pushes the rules that match, and `unused` others.
+    pub(super) async fn push(&mut self, unused: u32) {
+        let rare = (0..self.scans.len()).map(|number| format!("rare{number}"));
+        let names = rare.chain((0..unused).map(|number| format!("unused{number}"))).chain(["common".to_owned()]);
+        let text = Vec::from_iter(names.map(|name| format!("rule {name} {{ condition: filesize > 1 }}"))).join("\n");
+        let artifact = rules::split(vec![RulesetSource { namespace: "main".to_owned(), text }]);
+        let (digest, mut units) = (artifact.digest(), artifact.unit_digests());
+        units.sort_unstable();
+        self.put(&keys::ruleset(&digest), serde_json::to_vec(&artifact).unwrap()).await;
+        self.apply(Command::PutRuleset {
+            key: ruleset_key(),
+            digest,
+            units,
+            corpora: CorpusSelection::All,
+            source_bytes: 100,
+            priority: Priority::default(),
+            engine: Engine::Libyara,
+            by: None,
+        });
+    }
+
+    /// Commits [`Self::scans`] for the pending segments, unless the ruleset is paused.
+    pub(super) async fn scan(&mut self) {
+        if self.gate().hunts[0].obstacle.is_some() {
+            return;
+        }
+        let (session, version) = (self.session(), self.state.ruleset(RULESET).unwrap().current().number);
+        let pending = self.state.coverage(CORPUS, RULESET).unwrap().pending(version, &self.gate().corpus);
+        for segment in pending.into_iter().map(SegmentOrdinal) {
+            let grants = vec![SegmentGrant { session, corpus: CORPUS, segment, rulesets: vec![RULESET] }];
+            let (lease, scan) = (self.grant(Command::GrantSegments { grants }), self.scans[segment.0 as usize].clone());
+            let done = scan.report(self.scanned.insert(segment.0, scan.clone()));
+            if !done.unchanged && !scan.rows.is_empty() {
+                let key = keys::findings(&ruleset_key(), version, &corpus_key(), segment, lease);
+                self.put(&key, findings::encode(&scan.rows).unwrap()).await;
+            }
+            if let Some(file) = scan.failed {
+                let (path, rule, reason) = (key_of(segment.0, file), "common".to_owned(), "slow".to_owned());
+                let failure = RuleFailureRecord { file, path, rule, unit: Digest::of(b"unit"), reason };
+                let key = keys::rule_failures(&ruleset_key(), version, &corpus_key(), segment, lease);
+                self.put(&key, RuleFailureRecord::encode(&[failure])).await;
+            }
+            let events =
+                self.apply(Command::SettleCompact { lease, outcome: AttemptResult::Done(done), others: Vec::new() });
+            assert!(events.iter().any(|it| matches!(it, Event::SegmentDone { .. })), "{events:?}");
+        }
+        self.apply(Command::EndSessions { sessions: vec![session] });
+    }
+
+    pub(super) fn discard_results(&mut self) {
+        let scope = RescanScope::Everything { before: Timestamp(u64::MAX) };
+        self.apply(Command::Rescan { hunts: vec![(CORPUS, RULESET)], scope });
+    }
+
+    /// Scans all segments again, and records their verdicts.
+    pub(super) async fn rescan(&mut self) {
+        self.discard_results();
+        self.scan().await;
+        self.settle().await;
+    }
+
+    pub(super) fn pause(&mut self, is_paused: bool) {
+        let state = if is_paused { RulesetState::Paused } else { RulesetState::Active };
+        self.apply(Command::SetRulesetState { key: ruleset_key(), state });
+    }
+
+    /// Adds a suppression for 10 s, or removes the one that exists.
+    pub(super) fn toggle_suppression(&mut self, target: SuppressionTarget) {
+        let (id, expires_at) = (target.id(), Some(self.now.plus_ms(10_000)));
+        let change = match self.gate().policy.is_some_and(|policy| policy.suppressions.contains_key(&id)) {
+            true => PolicyChange::Unsuppress { id },
+            false => PolicyChange::Suppress { target, reason: "test".to_owned(), expires_at },
+        };
+        self.change_policy(change);
+    }
+
+    pub(super) fn disable_only(&mut self, rule: Option<String>) {
+        let spec = OverrideSpec { disabled: true, severity: None, reason: "noisy".to_owned() };
+        let set = Vec::from_iter(rule.map(|rule| (RuleRef { rule, namespace: None }, spec)));
+        self.change_policy(PolicyChange::SetOverrides {
+            ruleset: ruleset_key().name,
+            set,
+            clear: Vec::new(),
+            managed: true,
+        });
+    }
+
+    pub(super) fn triage(&mut self, finding: &Finding, state: TriageState) {
+        let (tenant, findings) = (Tenant::default(), vec![u128::from(finding.id())]);
+        self.apply(Command::SetTriage(SetTriage { tenant, findings, state, note: None, user: "ada".to_owned() }));
+    }
+
+    /// Releases a segment's releasable file, or withdraws its release.
+    pub(super) fn release(&mut self, segment: u32, is_released: bool) {
+        let sha256 = hash_of(segment, 2);
+        let command = match is_released {
+            true => VerdictCommand::Release { sha256, by: "ada".to_owned(), reason: "known sender".to_owned() },
+            false => VerdictCommand::Withdraw { sha256 },
+        };
+        self.apply(Command::Verdicts { corpus: CORPUS, command });
+    }
+
+    pub(super) async fn put_identities(&self, segment: u32, first_seen: Option<Timestamp>) {
+        let identity = |file| {
+            let hashes = ContentHashes::new(hash_of(segment, file));
+            Some(Identity { hashes, first_seen, modified_at: None, contents: Contents::Unknown })
+        };
+        let identities = Identities::new((0..FILES).map(identity).collect());
+        self.put(&identities_key(segment), identities.encode(&manifest(segment).0)).await;
+    }
+
+    pub(super) fn findings_key(&self, segment: u32) -> String {
+        Source::all(&self.gate(), SegmentOrdinal(segment)).remove(0).key
+    }
+
+    pub(super) async fn put(&self, key: &str, content: impl Into<Bytes>) {
+        Box::pin(self.store.put(key, content.into())).await.unwrap();
+    }
+
+    /// Runs one step of the tracker, and returns its command without committing it.
+    pub(super) async fn step(&mut self) -> Option<VerdictCommand> {
+        let gate = self.gate();
+        Box::pin(self.tracker.step(&self.store, gate, self.now)).await
+    }
+
+    /// Records all changed verdicts, and returns the number of reads that this took.
+    pub(super) async fn settle(&mut self) -> usize {
+        let before = self.bucket.reads();
+        while self.tracker.has_work(&self.gate(), self.now) {
+            if let Some(command) = self.step().await {
+                self.apply(Command::Verdicts { corpus: CORPUS, command });
+            }
+        }
+        self.bucket.reads() - before
+    }
+
+    pub(super) async fn answer(&self, queries: &Queries, segment: u32, file: u32) -> Answer {
+        let wanted = Wanted { key: key_of(segment, file).into_bytes(), ..Wanted::default() };
+        let (gate, places) = (self.gate(), [(SegmentOrdinal(segment), FileOrdinal(file))]);
+        Box::pin(queries.answer(&gate, &places, &wanted, self.now)).await.unwrap()
+    }
+
+    /// Returns a segment's recorded verdicts, and checks that queries give the same.
+    pub(super) async fn verdicts(&self, segment: u32) -> String {
+        let (queries, mut letters) = (Queries::new(self.store.clone()), String::new());
+        for file in 0..FILES {
+            let recorded = self.gate().corpus.verdicts_of(SegmentOrdinal(segment)).of(FileOrdinal(file));
+            assert_eq!(self.answer(&queries, segment, file).await.verdict, recorded, "file {segment}/{file}");
+            letters.push_str(&recorded.as_str()[..1]);
+        }
+        letters
+    }
+
+    async fn list(&mut self, count: u32) {
+        let mut segments = Vec::new();
+        for segment in 0..count {
+            let (manifest, bytes) = manifest(segment);
+            self.put(&keys::manifest(&manifest), bytes).await;
+            self.put_identities(segment, Some(self.now)).await;
+            segments.push(SegmentDescriptor { manifest, files: FILES, bytes: 400 });
+        }
+        let grants = vec![Grant { session: self.session(), work: Work::List { corpus: CORPUS } }];
+        let lease = self.grant(Command::GrantLeases { grants });
+        self.apply(Command::AppendSegments { lease, segments, gone: Vec::new() });
+        self.apply(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
+    }
+
+    fn session(&mut self) -> SessionId {
+        let events = self.apply(Command::OpenSession { worker: format!("worker-{}", self.now.0) });
+        let [Event::SessionOpened { session }] = events.as_slice() else { panic!("{events:?}") };
+        *session
+    }
+
+    fn grant(&mut self, command: Command) -> LeaseId {
+        let events = self.apply(command);
+        let [Event::LeaseGranted { lease, .. }] = events.as_slice() else { panic!("{events:?}") };
+        *lease
+    }
+
+    fn change_policy(&mut self, change: PolicyChange) {
+        self.apply(Command::Policy(PolicyCommand { tenant: Tenant::default(), user: "ada".to_owned(), change }));
+    }
+
+    fn apply(&mut self, command: Command) -> Vec<Event> {
+        self.now = self.now.plus_ms(1);
+        let events = self.state.apply(Stamp { index: self.now.0, at: self.now, first_slot: 0 }, command);
+        assert!(!events.iter().any(|it| matches!(it, Event::Rejected { .. })), "{events:?}");
+        events
+    }
+}
+
+impl Scan {
+    fn report(&self, earlier: Option<Self>) -> ScanDone {
+        let matched = self.rows.iter().filter(|row| self.excepted.iter().all(|(file, _)| file.0 != row.file));
+        ScanDone {
+            matched: u32::try_from(matched.count()).unwrap(),
+            findings: u32::try_from(self.rows.len()).unwrap(),
+            unchanged: !self.rows.is_empty()
+                && earlier.is_some_and(|it| it.rows == self.rows && it.failed == self.failed),
+            excepted: self.excepted.clone(),
+            rule_failures: RuleFailures { files: self.failed.is_some().into(), ..RuleFailures::default() },
+            identity_level: Some(IdentityLevel::WRITTEN),
+            ..ScanDone::default()
+        }
+    }
+}
+
+pub(super) fn finding(segment: u32, file: u32) -> Finding {
+    Finding {
+        tenant: "default".to_owned(),
+        ruleset: "gate".to_owned(),
+        version: 1,
+        corpus: "files".to_owned(),
+        segment,
+        file,
+        key: key_of(segment, file).into_bytes(),
+        path: format!("/files/{}", key_of(segment, file)).into_bytes(),
+        size: 100,
+        sha256: hash_of(segment, file),
+        member: (file == 0).then(|| Member::new(vec![format!("member{segment}")], 1, member_hash(segment))),
+        namespace: "main".to_owned(),
+        id_namespace: None,
+        rule: if file == 0 { "common".to_owned() } else { format!("rare{segment}") },
+        tags: Vec::new(),
+        metadata: "[]".to_owned(),
+        unit: Digest::of(b"unit"),
+        engine: "yara".to_owned(),
+        engine_version: "4".to_owned(),
+        matches: Vec::new(),
+        matches_truncated: false,
+        found_in: 1,
+        first_found: None,
+        enrichment: Vec::new(),
+        severity_override: None,
+        host: None,
+        lifecycle: None,
+        gone_reason: None,
+    }
+}
+
+pub(super) fn hash_of(segment: u32, file: u32) -> Digest {
+    Digest::of(key_of(segment, file).as_bytes())
+}
+
+pub(super) fn member_hash(segment: u32) -> Digest {
+    Digest::of(&segment.to_le_bytes())
+}
+
+pub(super) fn identities_key(segment: u32) -> String {
+    keys::identities(&Tenant::default(), &manifest(segment).0)
+}
+
+fn key_of(segment: u32, file: u32) -> String {
+    format!("dir{segment}/file{file}")
+}
+
+fn manifest(segment: u32) -> (Digest, Bytes) {
+    let entry = |file| FileEntry { key: key_of(segment, file).into_bytes(), size: 100, etag: "etag".to_owned() };
+    Manifest { files: (0..FILES).map(entry).collect(), discriminator: 0 }.encode()
+}
+
+fn corpus_key() -> CorpusKey {
+    CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() }
+}
+
+fn ruleset_key() -> RulesetKey {
+    RulesetKey { tenant: Tenant::default(), name: "gate".parse().unwrap() }
+}

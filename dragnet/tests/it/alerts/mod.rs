@@ -5,8 +5,10 @@ mod commands;
 mod compaction;
 mod delivery;
 mod durability;
+mod gates;
 mod hosts;
 mod lifecycle;
+mod releases;
 mod reports;
 mod secrets;
 mod standard_webhooks;
@@ -15,6 +17,7 @@ mod tags;
 mod triage;
 mod unrouted;
 mod verdicts;
+mod versions;
 
 use std::{collections::BTreeSet, fs};
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     cluster::{eventually, stdout},
+    enrichment,
     router::start_site,
     web::Web,
 };
@@ -29,7 +30,7 @@ impl Fixture {
     }
 
     /// Gates the corpus by the ruleset `gate`, and sends only its verdicts to a new receiver.
-    fn gate(&self) -> Receiver {
+    pub(super) fn gate(&self) -> Receiver {
         let receiver = Receiver::start();
         self.ok("corpus set files --gating-ruleset gate");
         self.ok(&format!(
@@ -42,7 +43,7 @@ impl Fixture {
 
 /// Returns a file's verdicts and causes in the order of arrival, and checks that their sequence numbers increase.
 #[track_caller]
-fn history(receiver: &Receiver, key: &str) -> String {
+pub(super) fn history(receiver: &Receiver, key: &str) -> String {
     let mut events = receiver.alerts("/app");
     events.retain(|event| event["type"] == "dragnet.file_verdict" && event["data"]["key"] == key);
     assert!(events.is_sorted_by(|a, b| a["data"]["sequence"].as_u64() < b["data"]["sequence"].as_u64()), "{events:#?}");
@@ -124,6 +125,35 @@ fn false_positive_clears_no_other_member_and_a_verdict_names_its_gaps() {
     fixture.ok("rules disable gate thread --reason test");
     let answer = stdout(&fixture.command("verdict files both.tar --json").output().unwrap());
     assert!(answer.contains("disable 1 of the rules"), "{answer}");
+}
+
+#[test]
+fn verdict_names_a_changed_dataset_until_the_rescan() {
+    const RESCAN: &str = "hunt rescan gate --corpus files";
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::of(enrichment::up(&dir, &[("needle tool 0", json!({"known_good": true}))], 1));
+    fixture.ok("corpus set files --dataset packages --gating-ruleset gate --gating-ruleset plain");
+    fixture.push("gate", &[r#"rule needle { strings: $a = "needle" condition: $a and not known_good }"#]);
+    fixture.push("plain", &[THREAD]);
+    fixture.add_files("tool", 1, "needle");
+    assert_eq!(fixture.verdict("tool/0 --wait 2m"), "clean");
+    let answer = || {
+        let output = fixture.command("verdict files tool/0 --json").output().unwrap();
+        let answer: Value = serde_json::from_str(&stdout(&output)).unwrap();
+        json!([answer["verdict"], answer["reasons"]])
+    };
+
+    enrichment::build_named(dir.path(), "packages", &[("other", json!({"known_good": true}))], 1);
+    let reason = format!(
+        "ruleset gate may have used an earlier version of dataset packages; renew the verdict with `dragnet {RESCAN}`"
+    );
+    eventually("the verdict names the dataset", || answer() == json!(["clean", [reason]]));
+    // The reason may stem from the leader's first record of the dataset, so one rescan may be too early.
+    eventually("a rescan renews the verdict", || {
+        fixture.ok(RESCAN);
+        fixture.wait_scanned(1);
+        answer() == json!(["matched", ["rule needle of ruleset gate matched"]])
+    });
 }
 
 #[test]

@@ -70,15 +70,20 @@ impl Verifier {
         })
     }
 
-    /// Returns the key for a user password, if it is correct (algorithms 2 and 6).
+    /// Returns the key for a user password, if it is correct. A file may have been encrypted without its identifier.
     fn legacy_key(&self, password: &[u8]) -> Option<Vec<u8>> {
+        self.legacy_key_with(password, &self.id).or_else(|| self.legacy_key_with(password, b""))
+    }
+
+    /// Returns the key for a user password and a file identifier, if both are correct (algorithms 2 and 6).
+    fn legacy_key_with(&self, password: &[u8], id: &[u8]) -> Option<Vec<u8>> {
         let metadata: &[u8] = if self.has_plain_metadata { &[0xff; 4] } else { &[] };
         let permissions = &self.permissions.to_le_bytes()[..4];
-        let seed = [&pad(password), self.owner.get(..32)?, permissions, &self.id, metadata].concat();
+        let seed = [&pad(password), self.owner.get(..32)?, permissions, id, metadata].concat();
         let key = self.stretch(&seed, self.key_bytes);
         let mut expected = match self.revision {
             2 => PADDING.to_vec(),
-            _ => Md5::new().chain_update(PADDING).chain_update(&self.id).finalize().to_vec(),
+            _ => Md5::new().chain_update(PADDING).chain_update(id).finalize().to_vec(),
         };
         self.apply_rc4(&key, &mut expected);
         self.user.starts_with(&expected).then_some(key)

@@ -149,8 +149,11 @@ fn find_dictionary<'a>(document: &Document<'a>, trailers: &[Value<'a>]) -> Optio
         let objects = document.objects.iter().filter(|object| !object.is_nested);
         return objects.map(|object| object.value).rfind(is_encryption).map(|value| (value, Value::default()));
     }
+    // The last trailer of a linearized file may repeat `/Encrypt` without `/ID`.
+    let latest_id = trailers.iter().map(|trailer| trailer.fields(["ID"])[0]).rfind(|id| !id.is_null());
     let mut found = trailers.iter().rev().filter_map(|trailer| {
         let [dictionary, id] = trailer.fields(["Encrypt", "ID"]);
+        let id = id.or(latest_id.unwrap_or_default());
         let id = || document.setting(document.setting(id).items().next().unwrap_or_default());
         (!dictionary.is_null()).then(|| (document.setting(dictionary), id()))
     });

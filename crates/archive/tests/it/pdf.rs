@@ -82,6 +82,33 @@ fn every_revision_of_the_encryption_is_opened_with_either_password() {
 }
 
 #[test]
+fn last_trailer_needs_no_identifier() {
+    const PROGRAM: &str = r"
+from hashlib import md5
+def rc4(key, data):
+    s, j, result = list(range(256)), 0, bytearray()
+    for i in range(256): j = (j + s[i] + key[i % len(key)]) % 256; s[i], s[j] = s[j], s[i]
+    j = 0
+    for i, byte in enumerate(data, 1):
+        j = (j + s[i]) % 256; s[i], s[j] = s[j], s[i]; result.append(byte ^ s[(s[i] + s[j]) % 256])
+    return bytes(result)
+padding, owner = bytes.fromhex('28bf4e5e4e758a4164004e56fffa01082e2e00b6d0683e802f0ca9fe6453697a'), bytes(32)
+key = md5(padding + owner + struct.pack('<i', -4) + identifier).digest()[:5]
+put('trailer << /Root 1 0 R /Encrypt 3 0 R /ID [(first) (first)] >>\n')
+obj(1, '<< /Type /Catalog >>')
+stream(2, '', rc4(md5(key + b'\2\0\0\0\0').digest()[:10], b'secret'))
+obj(3, f'<< /Filter /Standard /V 1 /R 2 /P -4 /O <{owner.hex()}> /U <{rc4(key, padding).hex()}> >>')
+put('trailer << /Encrypt 3 0 R >>')";
+    let encrypted_with = |id: &str| unpack(&pdf(&format!("identifier = b'{id}'{PROGRAM}")));
+    for id in ["first", ""] {
+        let unpacked = encrypted_with(id);
+        assert_eq!(unpacked.problems(), [], "{id}");
+        assert_eq!(unpacked.content("object 2"), b"secret");
+    }
+    assert_eq!(encrypted_with("other").problems(), [Encrypted]);
+}
+
+#[test]
 fn identity_streams_are_scanned_without_the_password() {
     let unpacked = unpack(&pdf(r"
 stream(1, '/Filter [/Crypt /FlateDecode]', z(b'open'))

@@ -149,10 +149,11 @@ impl Message {
             let epilogue = body[start..].trim_ascii_start();
             return if crate::is_archive(epilogue, "") { walker.trailing(epilogue) } else { Ok(()) };
         }
-        walker.problem(Fault::damaged("the last MIME boundary is missing"));
         if is_in_part {
+            // Bounces often lack the closing delimiter, which hides nothing.
             self.unpack(&body[start..], default_type, nesting + 1, walker)
         } else {
+            walker.problem(Fault::damaged("the body has no MIME boundary"));
             self.unpack_body(headers, body, nesting, walker)
         }
     }

@@ -142,14 +142,25 @@ fn headers_can_be_long() {
 
 #[test]
 fn faults_are_reported_and_other_attachments_are_scanned() {
-    let message = mail("out.write(message(a=b'first', b=bytes(50000), c=b'last').as_bytes())");
+    let message = mail(
+        "packed = io.BytesIO()
+with zipfile.ZipFile(packed, 'w') as z: z.writestr('inner', bytes(50000))
+out.write(message(a=b'first', b=packed.getvalue(), c=b'last').as_bytes())",
+    );
     let truncated = unpack(&message[..message.len() / 2]);
-    assert_eq!(truncated.names(), ["a", "b"]);
+    assert_eq!(truncated.names()[..2], ["a", "b"]);
     assert_eq!(truncated.problems(), [Damaged]);
 
     let limited = unpack_with(&message, Settings { max_member_bytes: 1000, ..Settings::default() });
     assert_eq!(limited.names(), ["a", "c"]);
     assert_eq!(limited.problems(), [MemberSizeLimit]);
+}
+
+#[test]
+fn bounce_without_its_last_boundary_is_complete() {
+    let body = "--b\n\nundeliverable\n--b\nContent-Transfer-Encoding: base64\n\nYWJj\n";
+    let bounce = single_part("Content-Type: multipart/report; boundary=b", body);
+    unpack(&bounce).assert_complete(&members(&[("part 2.txt", "abc")]));
 }
 
 #[test]

@@ -124,7 +124,12 @@ impl Downloader {
         Err(Failure::Unreadable(reason))
     }
 
-    async fn read(&self, entry: &Entry, range_bytes: u64, usage: &Usage) -> Result<Downloaded, AttemptError> {
+    pub(crate) async fn read(
+        &self,
+        entry: &Entry,
+        range_bytes: u64,
+        usage: &Usage,
+    ) -> Result<Downloaded, AttemptError> {
         let (file, version) = (memfd::create(entry.bytes)?, OnceLock::new());
         let read_range = |range| self.read_range(entry, range, &file, &version, usage);
         stream::iter(ranges(entry.bytes, range_bytes))

@@ -24,11 +24,19 @@ const UNSTABLE_ETAG: &str = "the object has another ETag in every listing";
 impl Downloader {
     /// Downloads an object without a precondition, and returns it if it proves to be the listed version.
     pub(crate) async fn settle(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, AttemptError> {
-        let _permit = self.concurrency.acquire().await;
+        let permit = self.concurrency.acquire().await;
         let (returned, read) = self.store().read_stored(&entry.key, self.observer(usage)).await?;
         let content = content(read)?;
-        if !returned.has_etag(&entry.etag) {
-            self.check_listing(entry, &returned, usage).await.map_err(AttemptError::Final)?;
+        if !returned.has_etag(&entry.etag)
+            && let Err(failure) = self.check_listing(entry, &returned, usage).await
+        {
+            if failure == Failure::Gone {
+                return Err(AttemptError::Final(failure));
+            }
+            // The next read needs a permit of its own.
+            drop(content);
+            drop(permit);
+            return Box::pin(self.rule_out_overwrites(entry, &returned, failure, usage)).await;
         }
         let failure = match save(content, returned.bytes, entry.bytes, usage).await {
             Ok((file, size)) if size == entry.bytes => {
@@ -39,6 +47,28 @@ impl Downloader {
             Err(error) => return Err(error),
         };
         Err(AttemptError::Final(failure))
+    }
+
+    /// Fails with `inconsistency`, unless overwrites explain why the listing and the `returned` version disagree.
+    /// Returns the listed content if it has been uploaded again.
+    async fn rule_out_overwrites(
+        &self,
+        entry: &Entry,
+        returned: &Version,
+        inconsistency: Failure,
+        usage: &Usage,
+    ) -> Result<Downloaded, AttemptError> {
+        match self.read(entry, u64::MAX, usage).await {
+            Err(AttemptError::Final(Failure::Gone)) => {}
+            result => return result,
+        }
+        let mut is_replaced = false;
+        if returned.id.is_some() {
+            usage.record(1, 0);
+            let current = self.store().current_version(&entry.key).await?;
+            is_replaced = current.is_none_or(|current| current.id.is_some() && current.id != returned.id);
+        }
+        Err(AttemptError::Final(if is_replaced { Failure::Gone } else { inconsistency }))
     }
 
     /// Succeeds if a new listing shows that `returned` is the version of `entry`, although its ETag differs.

@@ -127,6 +127,14 @@ impl Bucket {
         Ok(file)
     }
 
+    /// Returns whether another download of the listed version fails because of the object. Records no read.
+    pub(crate) async fn is_still_missing(&self, entry: &FileEntry) -> bool {
+        let key = String::from_utf8_lossy(&entry.key).into_owned();
+        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
+        let downloaded = Box::pin(self.downloader.download_with_version(&listed, &self.usage)).await;
+        !matches!(downloaded, Ok(_) | Err(Failure::Transient(_)))
+    }
+
     pub(crate) fn record_reads(&self, entry: &FileEntry, more: ObjectReads) {
         let mut all = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
         let reads = all.entry(entry.key.clone()).or_default();

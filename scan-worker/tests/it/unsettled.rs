@@ -118,6 +118,21 @@ async fn replaced_object_is_gone_and_listed_again() {
 }
 
 #[tokio::test]
+async fn object_that_is_overwritten_and_restored_is_not_unreadable() {
+    let (fixture, s3, segment, rules) = fixture(None).await;
+    let (lease, _) = fixture.scan(&segment, vec![target(1, &rules)]).await;
+    // The reads are: conditional, unconditional, conditional, HEAD, the copy, and the check after the scan.
+    for (overwritten_reads, expected) in
+        [(2, None), (5, Some(FileException::Gone)), (100, Some(FileException::Unreadable))]
+    {
+        let quirk = Quirk::OverwrittenUntil(s3.bucket().reads + overwritten_reads);
+        s3.bucket().quirks.insert("in/clean".to_owned(), quirk);
+        let (_, results) = fixture.scan(&segment, retry(&rules, lease)).await;
+        assert_eq!(results.excepted(1, &segment).remove("clean"), expected, "{overwritten_reads}");
+    }
+}
+
+#[tokio::test]
 async fn first_hash_records_the_modification_time_with_or_without_a_precondition() {
     for (quirk, is_backfill) in [(None, false), (None, true), (Some(Quirk::NewEtagInDownloads(MODIFIED)), false)] {
         let (fixture, _s3, segment, rules) = fixture(quirk).await;

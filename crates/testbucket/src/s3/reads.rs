@@ -23,6 +23,8 @@ pub enum Quirk {
     /// The response has one more byte.
     Long,
     NewEtagInListings,
+    /// Every response has a new, unlisted version, until the bucket has had this many reads.
+    OverwrittenUntil(u64),
     /// Every response has a new ETag, and this `Last-Modified`.
     NewEtagInDownloads(&'static str),
 }
@@ -81,6 +83,9 @@ impl Bucket {
         let etag = self.etag(key);
         let mut reply = match self.quirks.get(key) {
             Some(Quirk::ListedAs(listed)) => object(content, listed),
+            Some(Quirk::OverwrittenUntil(last)) if self.reads <= *last => object("interim", "\"interim\"")
+                .with("last-modified", "Sat, 23 Nov 2024 20:00:00 GMT")
+                .with("x-amz-version-id", self.reads.to_string()),
             _ if request.headers.get("if-match").is_some_and(|wanted| *wanted != etag) => return Reply::new(412, ""),
             Some(Quirk::Transcoded) if request.header("accept-encoding").is_empty() => {
                 object([b'x'; 100], &format!("W/{etag}"))

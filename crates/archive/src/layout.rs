@@ -6,9 +6,10 @@
 use std::ops::Range;
 
 use memchr::memchr;
+use types::ContentEncoding;
 
 use crate::{
-    disk,
+    content_encoding, disk,
     embedded::{self, Program, Scope},
     error::{Error, Result},
     format::{AppendedZip, DISK, Format, NSIS, ZIP, ZLIB_START},
@@ -27,13 +28,21 @@ pub(crate) struct Layout<'a> {
     /// The part of the file that no container in `direct` or `trailing` accounts for.
     unclaimed: Range<usize>,
     appended_zip: AppendedZip,
+    encoding: ContentEncoding,
 }
 
 impl<'a> Layout<'a> {
     /// Returns `None` if the file neither is nor holds an archive. `name` is the last component of the file's path.
     pub(crate) fn detect(bytes: &'a [u8], name: &str) -> Option<Self> {
+        Self::detect_encoded(bytes, name, ContentEncoding::default())
+    }
+
+    /// Like [`Self::detect`]. A file with an `encoding` is always an archive, unless it is empty.
+    pub(crate) fn detect_encoded(bytes: &'a [u8], name: &str, encoding: ContentEncoding) -> Option<Self> {
+        let encoding = if bytes.is_empty() { ContentEncoding::default() } else { encoding };
         let (direct, embedded, unclaimed) = (Vec::new(), Vec::new(), 0..bytes.len());
-        let mut layout = Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct };
+        let mut layout =
+            Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct, encoding };
         if let Some(format) = Format::detect(bytes, name) {
             layout.add(format, 0);
             if !format.is(&DISK) && disk::is_polyglot(bytes) {
@@ -55,7 +64,7 @@ impl<'a> Layout<'a> {
                 layout.embedded.retain(|range| !ZIP.matches(&bytes[range.clone()], ""));
             }
         }
-        (!layout.direct.is_empty() || !layout.embedded.is_empty()).then_some(layout)
+        (!layout.direct.is_empty() || !layout.embedded.is_empty() || encoding.is_encoded()).then_some(layout)
     }
 
     /// Passes all members to the walker. A fault in one container does not affect the others.
@@ -76,7 +85,8 @@ impl<'a> Layout<'a> {
                 walker.member(&format!("[offset {}]", range.start), archive)?;
             }
         }
-        self.trailing.map_or(Ok(()), |zip| walker.trailing(zip))
+        self.trailing.map_or(Ok(()), |zip| walker.trailing(zip))?;
+        content_encoding::unpack(self.encoding, self.bytes, walker)
     }
 
     fn add(&mut self, format: &'static Format, start: usize) {

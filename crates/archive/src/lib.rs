@@ -35,6 +35,7 @@ mod code_pages;
 mod compressed_rtf;
 mod compression;
 mod content;
+mod content_encoding;
 mod cpio;
 mod disk;
 mod embedded;
@@ -64,7 +65,7 @@ mod zip;
 
 use std::ops::ControlFlow;
 
-use types::{ArchiveLimits, ArchiveProblem, ArchiveReport};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding};
 
 pub use crate::names::MAX_NAME_BYTES;
 use crate::{layout::Layout, walker::Walker};
@@ -93,18 +94,20 @@ pub type Visit<'a> = dyn FnMut(&[String], &[u8], bool) -> ControlFlow<ArchivePro
 /// `name` is the last component of the file's path. It identifies formats that have no signature, and names the single
 /// member of a compressed file.
 pub fn unpack(bytes: &[u8], name: &str, options: &Options<'_>, visit: &mut Visit<'_>) -> Option<ArchiveReport> {
-    unpack_noting_passwords(bytes, name, options, visit).map(|(report, _)| report)
+    unpack_stored(bytes, name, ContentEncoding::default(), options, visit).map(|(report, _)| report)
 }
 
-/// Like [`unpack`], but also returns whether [`Options::passwords`] were consulted. If not, the result is the same with
-/// any passwords.
-pub fn unpack_noting_passwords(
+/// Like [`unpack`], for a file that is stored with `encoding`. The decoded content is an additional member.
+///
+/// Also returns whether [`Options::passwords`] were consulted. If not, the result is the same with any passwords.
+pub fn unpack_stored(
     bytes: &[u8],
     name: &str,
+    encoding: ContentEncoding,
     options: &Options<'_>,
     visit: &mut Visit<'_>,
 ) -> Option<(ArchiveReport, bool)> {
-    let layout = Layout::detect(bytes, name)?;
+    let layout = Layout::detect_encoded(bytes, name, encoding)?;
     Some(Walker::new(name, options, visit).run(&layout))
 }
 

@@ -35,12 +35,13 @@ pub(crate) enum Codec {
     Zstd,
     Lzma,
     Zlib,
+    Deflate,
     Lz4,
     Brotli,
 }
 
 impl Codec {
-    /// Identifies any codec but Brotli, which has no header.
+    /// Identifies any codec but Brotli and Deflate, which have no header.
     pub(crate) fn detect(mut head: &[u8]) -> Option<Self> {
         if skippable_frame_bytes(head).is_none() {
             return Self::from_header(head);
@@ -50,6 +51,11 @@ impl Codec {
             head = clamp(head, length, u64::MAX);
         }
         Self::from_header(head).filter(|codec| codec.has_skippable_frames())
+    }
+
+    /// Returns the codec of a Deflate stream that may have a zlib header.
+    pub(crate) fn of_deflate(bytes: &[u8]) -> Self {
+        if probe::has_zlib_header(bytes) { Self::Zlib } else { Self::Deflate }
     }
 
     /// Returns a reader of the concatenated streams in `bytes`.
@@ -91,6 +97,7 @@ impl Codec {
             Self::Zstd => engines::zstd(),
             Self::Lzma => return (lzma(bytes), bytes.get(probe::LZMA_HEADER_BYTES..).unwrap_or_default()),
             Self::Zlib => Ok(Box::new(Inflate::new(true, 15))),
+            Self::Deflate => Ok(Box::new(engines::deflate())),
             Self::Lz4 => Ok(Box::<Lz4>::default()),
             Self::Brotli => engines::brotli(bytes),
         };
@@ -102,7 +109,7 @@ impl Codec {
         let suffixes: &[&str] = match self {
             Self::Gzip | Self::Bzip2 | Self::Xz | Self::Zstd => &["gz", "gzip", "bz2", "bzip2", "xz", "zst", "zstd"],
             Self::Lzma => &["lzma"],
-            Self::Zlib => &["zlib", "zz", "z"],
+            Self::Zlib | Self::Deflate => &["zlib", "zz", "z"],
             Self::Lz4 => &["lz4"],
             Self::Brotli => &["br", "brotli"],
         };

@@ -19,13 +19,14 @@ const OUTPUT_BYTES: usize = 1 << 20;
 const TEXT_BYTES: usize = 4 << 10;
 
 pub(super) fn is_zlib(bytes: &[u8]) -> bool {
+    has_zlib_header(bytes) && decodes(Codec::Zlib, bytes)
+}
+
+pub(super) fn has_zlib_header(bytes: &[u8]) -> bool {
     const HAS_DICTIONARY: u8 = 1 << 5;
     let [method, flags, ..] = *bytes else { return false };
     // The method is Deflate with a window of at most 32 KiB.
-    method & 0x8f == 8
-        && flags & HAS_DICTIONARY == 0
-        && u16::from_be_bytes([method, flags]).is_multiple_of(31)
-        && decodes(Codec::Zlib, bytes)
+    method & 0x8f == 8 && flags & HAS_DICTIONARY == 0 && u16::from_be_bytes([method, flags]).is_multiple_of(31)
 }
 
 pub(super) fn is_lzma(bytes: &[u8]) -> bool {

@@ -2,6 +2,7 @@
 
 mod cab;
 mod compression;
+mod content_encoding;
 mod detection;
 mod disk;
 mod documents;

@@ -9,7 +9,7 @@ use std::ops::{
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use tokio::time::Instant;
-use types::{ArchiveProblem, ArchiveReport, Digest, Member};
+use types::{ArchiveProblem, ArchiveReport, ContentEncoding, Digest, Member};
 
 use super::{Details, Outcome, Report, Request, strings};
 
@@ -26,7 +26,7 @@ pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {
     let examiner = Examiner { request, deadline: Instant::now() + request.time_limit };
     match request.member {
         Some(sha256) => examiner.find_member(bytes, sha256),
-        None => examiner.describe(bytes, &request.name),
+        None => examiner.describe(bytes, &request.name, request.encoding),
     }
 }
 
@@ -40,31 +40,31 @@ impl Examiner<'_> {
     /// need not be unique.
     fn find_member(&self, bytes: &[u8], sha256: Digest) -> Outcome {
         let mut found = None;
-        let report = self.unpack(bytes, &self.request.name, &mut |path, content, _| {
+        let report = self.unpack(bytes, &self.request.name, self.request.encoding, &mut |path, content, _| {
             if Digest::of(content) != sha256 {
                 return Continue(());
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
-            found = Some(self.describe(content, name));
+            found = Some(self.describe(content, name, ContentEncoding::default()));
             // `Break` needs an `ArchiveProblem`. Any value will do, because the report is discarded.
             Break(ArchiveProblem::MemberLimit)
         });
         found.unwrap_or_else(|| Outcome::NoSuchMember(report.unwrap_or_default()))
     }
 
-    fn describe(&self, content: &[u8], name: &str) -> Outcome {
+    fn describe(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Outcome {
         Outcome::Inspected(Box::new(Report {
             size: content.len() as u64,
             windows: self.request.windows.iter().map(|range| window(content, range).to_vec()).collect(),
-            details: self.request.details.then(|| self.details(content, name)),
+            details: self.request.details.then(|| self.details(content, name, encoding)),
             format: self.request.format.then(|| engine::describe(content)),
             strings: self.request.strings_from.map(|offset| strings::page(content, offset)),
         }))
     }
 
-    fn details(&self, content: &[u8], name: &str) -> Details {
+    fn details(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Details {
         let (mut members, mut names_bytes) = (Vec::new(), 0);
-        let archive = self.unpack(content, name, &mut |path, content, _| {
+        let archive = self.unpack(content, name, encoding, &mut |path, content, _| {
             if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
                 names_bytes += path.iter().map(String::len).sum::<usize>();
                 members.push(Member::new(path.to_vec(), content.len() as u64, Digest::of(content)));
@@ -75,14 +75,20 @@ impl Examiner<'_> {
     }
 
     /// Unpacks `bytes`. Returns `None` if unpacking is disabled or `bytes` is not an archive.
-    fn unpack(&self, bytes: &[u8], name: &str, visit: &mut archive::Visit<'_>) -> Option<ArchiveReport> {
+    fn unpack(
+        &self,
+        bytes: &[u8],
+        name: &str,
+        encoding: ContentEncoding,
+        visit: &mut archive::Visit<'_>,
+    ) -> Option<ArchiveReport> {
         let options = archive::Options {
             limits: self.request.archives?,
             max_member_bytes: self.request.max_member_bytes,
             passwords: self.request.passwords.as_slice(),
             is_expired: &|| Instant::now() >= self.deadline,
         };
-        archive::unpack(bytes, name, &options, visit)
+        archive::unpack_stored(bytes, name, encoding, &options, visit).map(|(report, _)| report)
     }
 }
 
@@ -104,6 +110,7 @@ mod tests {
         Request {
             sha256: Digest::of(content),
             name: "sample".to_owned(),
+            encoding: ContentEncoding::default(),
             member: None,
             details: true,
             format: false,
@@ -137,6 +144,13 @@ mod tests {
     #[test]
     fn windows_end_with_the_content() {
         assert_eq!(report(b"abc", &request(b"abc")).windows, [&b"b"[..], b"c", b""]);
+    }
+
+    #[test]
+    fn decoded_member_is_found_and_not_decoded_again() {
+        let (stored, encoding) = (b"\x20\0\x10abc\x03", ContentEncoding::parse("br"));
+        let member = report(stored, &Request { member: Some(Digest::of(b"abc")), encoding, ..request(stored) });
+        assert_eq!((member.size, member.details.unwrap().archive), (3, None));
     }
 
     #[test]

@@ -29,7 +29,7 @@ use tokio::{
     process::Command,
     time::timeout,
 };
-use types::{ArchiveLimits, ArchiveReport, Digest, FileFormat, FileStrings, Member};
+use types::{ArchiveLimits, ArchiveReport, ContentEncoding, Digest, FileFormat, FileStrings, Member};
 
 use crate::{
     Launcher, Passwords,
@@ -54,6 +54,8 @@ pub struct Request {
     /// The last component of the file's path. Used to name the single member of a compressed stream, such as a gzip
     /// file.
     pub name: String,
+    /// The encoding with which the file was downloaded.
+    pub encoding: ContentEncoding,
     /// The SHA-256 of the archive member to inspect instead of the file itself.
     pub member: Option<Digest>,
     /// Whether to report [`Details`].

@@ -76,7 +76,7 @@ impl Container<'_> {
             scan.visit(scanner, path, content, is_archive)
         };
         let (mut report, uses_passwords) =
-            archive::unpack_noting_passwords(bytes, &file_name(self.path), &options, &mut visit)?;
+            archive::unpack_stored(bytes, &file_name(self.path), self.unpack.encoding, &options, &mut visit)?;
         // The index does not depend on the rules, so their failures do not concern it.
         if let Some((indexer, members)) = indexer.zip(members) {
             indexer.members = members.finish(&report, uses_passwords);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use corpus::MemberIdentity;
 use serde::{Deserialize, Serialize};
-use types::{ArchiveLimits, ArchiveReport, Digest};
+use types::{ArchiveLimits, ArchiveReport, ContentEncoding, Digest};
 
 use super::{EnrichmentVars, HashPolicy};
 use crate::Passwords;
@@ -18,6 +18,8 @@ pub struct Unpack {
     pub limits: ArchiveLimits,
     /// Size limit for each member, in bytes.
     pub max_member_bytes: u64,
+    /// The encoding with which the file was downloaded.
+    pub encoding: ContentEncoding,
     /// The passwords to try. They are sent to the scanner in a separate request, and only when the list changes from
     /// one file to the next.
     #[serde(skip)]
@@ -35,6 +37,7 @@ impl Unpack {
         Self {
             limits,
             max_member_bytes,
+            encoding: ContentEncoding::default(),
             passwords,
             hash_members: false,
             list_members: HashPolicy::Never,

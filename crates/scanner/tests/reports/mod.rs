@@ -19,7 +19,7 @@ use scanner::{
     },
 };
 use sha1::Sha1;
-use types::{ArchiveLimits, ContentHashes, Digest, RulesetSource};
+use types::{ArchiveLimits, ContentEncoding, ContentHashes, Digest, RulesetSource};
 
 use super::{PROGRAM, next_event};
 
@@ -115,6 +115,7 @@ fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {
     let request = inspector::Request {
         sha256: Digest::of(content),
         name: "sample".to_owned(),
+        encoding: ContentEncoding::default(),
         member: None,
         details: true,
         format: true,

@@ -36,6 +36,11 @@ impl Signature {
         Self { members, ..self }
     }
 
+    /// Marks the file as a possible archive.
+    pub fn assume_archive(&mut self) {
+        self.facts.assume_archive();
+    }
+
     /// Returns whether the file is an archive whose members the signature does not describe.
     pub fn lacks_members(&self) -> bool {
         self.facts.is_archive() && self.members.is_none()

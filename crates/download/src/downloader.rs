@@ -23,10 +23,11 @@ pub const RANGE_BYTES: u64 = 8 << 20;
 /// Maximum number of concurrent ranges per object. At 80 MB/s each, they exceed the speed of one scanner.
 const MAX_CONCURRENT_RANGES: usize = 16;
 
-/// The listed version of an object.
+/// One version of an object.
 #[derive(Debug)]
 pub struct Downloaded {
     pub file: File,
+    pub size: u64,
     /// The version that the responses described.
     pub version: Version,
 }
@@ -74,12 +75,7 @@ impl Downloader {
     /// Downloads the listed version of an object into an anonymous file.
     ///
     /// The file has the listed size, and never mixes two versions.
-    pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<File, Failure> {
-        Ok(self.download_with_version(entry, usage).await?.file)
-    }
-
-    /// Like [`Downloader::download`], but also returns the object's version. That costs no further request.
-    pub async fn download_with_version(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, Failure> {
+    pub async fn download(&self, entry: &Entry, usage: &Usage) -> Result<Downloaded, Failure> {
         // The second attempt reads the whole object at once, in case the server does not support ranges.
         let attempt = |is_first| self.read(entry, if is_first { RANGE_BYTES } else { u64::MAX }, usage);
         match self.try_twice(&entry.key, attempt).await {
@@ -88,12 +84,12 @@ impl Downloader {
         }
     }
 
-    /// Downloads whichever version of an object exists now, and returns it with its size.
-    pub async fn download_current(&self, key: &str, max_bytes: u64, usage: &Usage) -> Result<(File, u64), Failure> {
+    /// Downloads whichever version of an object exists now.
+    pub async fn download_current(&self, key: &str, max_bytes: u64, usage: &Usage) -> Result<Downloaded, Failure> {
         let attempt = |_| async move {
             let _permit = self.concurrency.acquire().await;
             let (version, read) = self.store.read_current(key, self.observer(usage)).await?;
-            save(content(read)?, version.bytes, max_bytes, usage).await
+            save(content(read)?, version, max_bytes, usage).await
         };
         self.try_twice(key, attempt).await
     }
@@ -137,7 +133,7 @@ impl Downloader {
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
         memfd::seal(&file);
-        Ok(Downloaded { file, version: version.into_inner().unwrap_or_default() })
+        Ok(Downloaded { file, size: entry.bytes, version: version.into_inner().unwrap_or_default() })
     }
 
     async fn read_range(
@@ -192,14 +188,14 @@ pub(crate) fn content(read: Read) -> Result<Content, AttemptError> {
     }
 }
 
-/// Writes a whole object to an anonymous file, and returns it with its size. `bytes` is the size that the server has
-/// announced, if any.
+/// Writes a whole object to an anonymous file.
 pub(crate) async fn save(
     mut content: Content,
-    bytes: Option<u64>,
+    version: Version,
     max_bytes: u64,
     usage: &Usage,
-) -> Result<(File, u64), AttemptError> {
+) -> Result<Downloaded, AttemptError> {
+    let bytes = version.bytes;
     if bytes.is_some_and(|bytes| bytes > max_bytes) {
         return Err(AttemptError::Final(Failure::TooLarge));
     }
@@ -216,7 +212,7 @@ pub(crate) async fn save(
         return Err(AttemptError::Final(Failure::Gone));
     }
     memfd::seal(&file);
-    Ok((file, size))
+    Ok(Downloaded { file, size, version })
 }
 
 /// Writes `content` to `range` of `file`. Content of another length belongs to another version.
@@ -281,7 +277,7 @@ mod tests {
         objects.put(&key, old.clone().into()).await.unwrap();
         let entry = downloader.store().entries().next().await.unwrap().unwrap();
 
-        let Downloaded { file, version } = downloader.download_with_version(&entry, &usage).await.unwrap();
+        let Downloaded { file, version, size: _ } = downloader.download(&entry, &usage).await.unwrap();
         assert!(read_all(file) == old);
         let modified_secs = objects.head(&key).await.unwrap().last_modified.timestamp();
         assert_eq!(version.modified_ms(), Some(modified_secs.cast_unsigned() * 1000));
@@ -291,7 +287,7 @@ mod tests {
         assert_eq!(downloader.download(&entry, &usage).await.err(), Some(Failure::Gone));
         assert_eq!(downloader.download_current("large", 3, &usage).await.err(), Some(Failure::TooLarge));
         objects.put(&key, "new".into()).await.unwrap();
-        let (file, size) = downloader.download_current("large", 3, &usage).await.unwrap();
+        let Downloaded { file, size, version: _ } = downloader.download_current("large", 3, &usage).await.unwrap();
         assert_eq!((read_all(file), size), (b"new".to_vec(), 3));
         assert_eq!(downloader.download_current("missing", 3, &usage).await.err(), Some(Failure::Gone));
     }

@@ -38,10 +38,8 @@ impl Downloader {
             drop(permit);
             return Box::pin(self.rule_out_overwrites(entry, &returned, failure, usage)).await;
         }
-        let failure = match save(content, returned.bytes, entry.bytes, usage).await {
-            Ok((file, size)) if size == entry.bytes => {
-                return Ok(Downloaded { file, version: returned });
-            }
+        let failure = match save(content, returned, entry.bytes, usage).await {
+            Ok(downloaded) if downloaded.size == entry.bytes => return Ok(downloaded),
             Ok(_) => Failure::Unreadable(SHORTER.to_owned()),
             Err(AttemptError::Final(Failure::TooLarge)) => Failure::Unsettled(LONGER.to_owned()),
             Err(error) => return Err(error),

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, fs::File, path::PathBuf, sync::Arc};
 
-use types::Exception;
+use types::{ContentEncoding, Exception};
 
 /// A file to scan, with its size at listing time.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub enum Content {
     AtPath,
     /// The file is already open, and its path is only a name, such as a URL. `guard` is dropped when the file's scan
     /// ends, without waiting for the results of earlier files.
-    Open { file: Arc<File>, guard: Arc<dyn Debug + Send + Sync> },
+    Open { file: Arc<File>, encoding: ContentEncoding, guard: Arc<dyn Debug + Send + Sync> },
     /// The file is reported as [`crate::ScanFailure::Unavailable`] without being scanned.
     Unavailable(Exception, String),
 }
@@ -27,6 +27,13 @@ pub enum Content {
 impl ListedFile {
     pub fn at_path(path: PathBuf, size: u64) -> Self {
         Self { path, size, content: Content::AtPath }
+    }
+
+    pub(crate) fn encoding(&self) -> ContentEncoding {
+        match self.content {
+            Content::Open { encoding, .. } => encoding,
+            Content::AtPath | Content::Unavailable(..) => ContentEncoding::default(),
+        }
     }
 
     /// Returns a file that is only counted, with an outcome and a reason.

@@ -18,7 +18,7 @@ use std::{
 use rustix::fs::makedev;
 use scanner::{
     driver::{Driver, Event, Exit, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
-    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId, ScanOutcome, owner_in, owner_of},
+    wire::{HashPolicy, LoadPart, MAX_FILES_PER_BATCH, ProgramId, ScanOutcome, Unpack, owner_in, owner_of},
 };
 use tokio::time::Instant;
 use types::Exception;
@@ -128,7 +128,7 @@ impl<'a> ScannerSlot<'a> {
             match content_of(&queued.file, &self.working_dir) {
                 Ok(Opened { file, size, owner, path, watched }) => {
                     let (path, hash) = (path.into_os_string().into_vec(), self.plan.hash);
-                    let unpack = self.plan.unpack.clone();
+                    let unpack = self.plan.unpack.clone().map(|it| Unpack { encoding: queued.file.encoding(), ..it });
                     inputs.push(ScanInput {
                         context: (queued, watched.filter(|_| self.plan.watches_files)),
                         file,
@@ -283,7 +283,7 @@ fn content_of(listed: &ListedFile, working_dir: &Path) -> Result<Opened, ScanFai
             let (file, size, owner) = (Arc::clone(&open.file), open.opened.len(), owner_in(&open.opened));
             Ok(Opened { file, size, owner, path, watched: Some(open) })
         }
-        Content::Open { file, guard: _ } => {
+        Content::Open { file, encoding: _, guard: _ } => {
             Ok(Opened { file: Arc::clone(file), size: *size, owner: owner_of(file), path: path.clone(), watched: None })
         }
         Content::Unavailable(exception, reason) => Err(ScanFailure::Unavailable(*exception, reason.clone())),

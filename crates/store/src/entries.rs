@@ -124,7 +124,7 @@ impl Store {
         match self.inner.objects.get_opts(&path, options).await {
             Ok(found) if client_encryption::is_encrypted(&found.attributes) => unreadable(client_encryption::REASON),
             Ok(found) if is_wanted(&Version::of(&found.meta)) => {
-                Ok((Version::of(&found.meta), Read::Content(self.observed_stream(key, path, found, observer))))
+                Ok((Version::of_download(&found), Read::Content(self.observed_stream(key, path, found, observer))))
             }
             // A missing bucket is a 404 too.
             Err(source) if is_storage_failure(&source) => Err(to_error(source)),

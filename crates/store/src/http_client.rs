@@ -211,6 +211,14 @@ fn write_timeout(request: &HttpRequest) -> Option<Duration> {
 /// `object_store` rejects such headers.
 fn sanitize_headers(mut response: HttpResponse) -> HttpResponse {
     let headers = response.headers_mut();
+    // `object_store` reads only the first `Content-Encoding` line, and other text must not get a coding removed below.
+    let lines: Vec<_> = headers.get_all("content-encoding").iter().map(HeaderValue::as_bytes).collect();
+    let codings: Vec<u8> = lines.join(&b',').into_iter().filter(u8::is_ascii).collect();
+    if !codings.is_empty()
+        && let Ok(codings) = HeaderValue::from_bytes(&codings)
+    {
+        headers.insert("content-encoding", codings);
+    }
     let non_ascii: Vec<_> =
         headers.iter().filter(|(_, value)| value.to_str().is_err()).map(|(name, _)| name.clone()).collect();
     for name in non_ascii {
@@ -269,6 +277,15 @@ mod tests {
     fn reads_have_an_idle_timeout_but_no_total_timeout() {
         assert!(options().get_config_value(&ClientConfigKey::ReadTimeout).is_some());
         assert_eq!(options().get_config_value(&ClientConfigKey::Timeout), None);
+    }
+
+    #[test]
+    fn all_content_codings_are_kept() {
+        let mut response = HttpResponse::new(bytes::Bytes::new().into());
+        for line in ["gzip", "br,é"] {
+            response.headers_mut().append("content-encoding", HeaderValue::from_bytes(line.as_bytes()).unwrap());
+        }
+        assert_eq!(sanitize_headers(response).headers()["content-encoding"], "gzip,br,");
     }
 
     #[test]

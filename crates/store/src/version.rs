@@ -3,7 +3,8 @@
 //! Servers spell one ETag in several ways. Some list it without quotes, and some add `W/` when they decompress the
 //! object. An object whose ETag is absent or empty gets a synthetic one, made of its modification time and size.
 
-use object_store::ObjectMeta;
+use object_store::{Attribute, GetResult, ObjectMeta};
+use types::ContentEncoding;
 
 use crate::Entry;
 
@@ -21,6 +22,8 @@ pub struct Version {
     pub modified_secs: i64,
     /// The version ID, if the bucket has versioning. Listings have none.
     pub id: Option<String>,
+    /// The `Content-Encoding`. Only downloads report it.
+    pub encoding: ContentEncoding,
 }
 
 impl Version {
@@ -31,7 +34,13 @@ impl Version {
             etag: etag_of(object),
             // S3 reuses `null` for every upload while versioning is off.
             id: object.version.clone().filter(|id| !id.is_empty() && id != "null"),
+            encoding: ContentEncoding::default(),
         }
+    }
+
+    pub(crate) fn of_download(found: &GetResult) -> Self {
+        let encoding = found.attributes.get(&Attribute::ContentEncoding).map(|header| ContentEncoding::parse(header));
+        Self { encoding: encoding.unwrap_or_default(), ..Self::of(&found.meta) }
     }
 
     /// Returns the modification time in Unix milliseconds, or `None` if it is unknown or before 1970.

@@ -152,7 +152,7 @@ impl Runner {
         files.copies_changed = true;
         identities.request(job, prepared, &mut files);
         self.skip_unmatchable(&files, prepared, &mut passes).await;
-        files.reuse = self.plan_reuse(job, &files, prepared, &passes);
+        files.reuse = self.plan_reuse(job, &files, &identities.known, prepared, &passes);
 
         // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
         // only for a large segment.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use types::{Digest, FileOrdinal};
+use corpus::Identities;
+use types::{ContentEncoding, Digest, FileOrdinal};
 
 use super::{Runner, ScanJob, prepare::PreparedTarget};
 use crate::{
@@ -18,6 +19,7 @@ impl Runner {
         &self,
         job: &ScanJob,
         files: &SegmentFiles,
+        identities: &Identities,
         prepared: &[PreparedTarget],
         passes: &[Pass],
     ) -> Option<Arc<Reuse>> {
@@ -27,7 +29,10 @@ impl Runner {
         let pass = passes.iter().find(|pass| pass.pass_targets.iter().all(|it| !it.full))?;
         let may_stay_unread = |file: &FileOrdinal| {
             let has_exception = prepared.iter().any(|it| it.target.kept.contains_key(file));
-            files.is_opened(*file) && !has_exception && is_verifiable(job, files, *file)
+            files.is_opened(*file)
+                && !has_exception
+                && is_verifiable(job, files, *file)
+                && !may_be_decoded(files, identities, *file)
         };
         let with_hash = |file: FileOrdinal| Some((file, files.hashes.as_ref()?.get(file)?));
         let stored = pass.files.iter().copied().filter(may_stay_unread).filter_map(with_hash).collect();
@@ -45,6 +50,15 @@ fn is_verifiable(job: &ScanJob, files: &SegmentFiles, file: FileOrdinal) -> bool
         Origin::Bucket(_) => !job.corpus.is_gated,
         Origin::Uploaded(_) => false,
     }
+}
+
+/// Returns whether a scan may decode the file. Equal bytes without its `Content-Encoding` have another result.
+fn may_be_decoded(files: &SegmentFiles, identities: &Identities, file: FileOrdinal) -> bool {
+    let members = || identities.get(file)?.contents.all_members(files.unpack_fingerprint()?);
+    files.decodes_objects()
+        && members().is_none_or(|members| {
+            members.iter().filter_map(|it| it.path.first()).any(|name| name.starts_with(ContentEncoding::MEMBER_PREFIX))
+        })
 }
 
 /// Identifies the corpus and the way that its files are unpacked. It also changes whenever results are discarded.

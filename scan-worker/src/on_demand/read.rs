@@ -166,6 +166,7 @@ impl OpenFile {
         let request = inspector::Request {
             sha256: self.sha256,
             name: String::from_utf8_lossy(name).into_owned(),
+            encoding: self.source.object_reads(&self.entry).encoding,
             member,
             details,
             format,

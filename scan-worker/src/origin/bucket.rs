@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::B
 use serde::{Deserialize, Serialize};
 use store::{Entry, Store, Version};
 use tokio::runtime::Handle;
-use types::{Exception, Skipped, Timestamp};
+use types::{ContentEncoding, Exception, Skipped, Timestamp};
 
 use super::OpenError;
 
@@ -29,6 +29,8 @@ pub struct ObjectReads {
     pub modified_at: Option<Timestamp>,
     /// The ID of each version that was read. `None` stands for any version without one.
     pub version_ids: BTreeSet<Option<String>>,
+    /// The encoding of the latest download that had one.
+    pub encoding: ContentEncoding,
 }
 
 impl ObjectReads {
@@ -110,8 +112,8 @@ impl Bucket {
             return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
         let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
-        let downloaded = self.downloader.download_with_version(&listed, &self.usage).await;
-        let Downloaded { file, version } = downloaded.map_err(|failure| match failure {
+        let downloaded = self.downloader.download(&listed, &self.usage).await;
+        let Downloaded { file, version, size: _ } = downloaded.map_err(|failure| match failure {
             Failure::Gone => OpenError::Outcome(Exception::Gone),
             // The scan reads a copy, as for a replaced object, so that matches are still found.
             Failure::Unsettled(reason) => {
@@ -123,7 +125,8 @@ impl Bucket {
             Failure::Transient(reason) => OpenError::Transient(reason),
         })?;
         let modified_at = version.modified_ms().map(Timestamp);
-        self.record_reads(entry, ObjectReads { modified_at, version_ids: [version.id].into() });
+        let reads = ObjectReads { modified_at, version_ids: [version.id].into(), encoding: version.encoding };
+        self.record_reads(entry, reads);
         Ok(file)
     }
 
@@ -131,7 +134,7 @@ impl Bucket {
     pub(crate) async fn is_still_missing(&self, entry: &FileEntry) -> bool {
         let key = String::from_utf8_lossy(&entry.key).into_owned();
         let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
-        let downloaded = Box::pin(self.downloader.download_with_version(&listed, &self.usage)).await;
+        let downloaded = Box::pin(self.downloader.download(&listed, &self.usage)).await;
         !matches!(downloaded, Ok(_) | Err(Failure::Transient(_)))
     }
 
@@ -140,6 +143,9 @@ impl Bucket {
         let reads = all.entry(entry.key.clone()).or_default();
         reads.modified_at = more.modified_at.or(reads.modified_at);
         reads.version_ids.extend(more.version_ids);
+        if more.encoding.is_encoded() {
+            reads.encoding = more.encoding;
+        }
     }
 
     pub(super) fn reads_of(&self, entry: &FileEntry) -> ObjectReads {

@@ -7,9 +7,10 @@ use std::{
 };
 
 use corpus::{FileEntry, Source};
-use download::memfd;
+use download::{Downloaded, memfd};
 use futures::{StreamExt as _, stream};
 use tracing::debug;
+use types::ContentEncoding;
 
 use super::{Bucket, Origin};
 
@@ -22,6 +23,7 @@ pub struct Copied {
     pub size: u64,
     /// Whether the listed file was modified in place. Otherwise another file or object has taken its key.
     pub is_same_file: bool,
+    pub encoding: ContentEncoding,
 }
 
 impl Origin {
@@ -50,12 +52,12 @@ fn copy_file(source: &Source, entry: &FileEntry, max_bytes: u64) -> io::Result<(
     // The file may still grow or shrink.
     let size = io::copy(&mut file.take(size), &mut copy)?;
     memfd::seal(&copy);
-    Ok((copy, Copied { size, is_same_file }))
+    Ok((copy, Copied { size, is_same_file, encoding: ContentEncoding::default() }))
 }
 
 async fn copy_object(bucket: &Bucket, entry: &FileEntry, max_bytes: u64) -> io::Result<(File, Copied)> {
     let key = std::str::from_utf8(&entry.key).map_err(io::Error::other)?;
     let downloaded = bucket.downloader.download_current(key, max_bytes, &bucket.usage).await;
-    let (copy, size) = downloaded.map_err(|failure| io::Error::other(format!("{failure:?}")))?;
-    Ok((copy, Copied { size, is_same_file: false }))
+    let Downloaded { file, size, version } = downloaded.map_err(|failure| io::Error::other(format!("{failure:?}")))?;
+    Ok((file, Copied { size, is_same_file: false, encoding: version.encoding }))
 }

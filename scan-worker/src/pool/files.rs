@@ -13,7 +13,7 @@ use scanner::{
     driver::WatchedFile,
     wire::{EnrichmentVars, HashPolicy, Unpack},
 };
-use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
+use types::{ContentEncoding, Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
 use super::Reuse;
 use crate::{
@@ -133,14 +133,24 @@ impl SegmentFiles {
         self.source.object_reads(&self.manifest.files[file.0 as usize])
     }
 
+    /// Returns whether the job has downloaded the file with a [`ContentEncoding`].
+    pub fn is_encoded(&self, file: FileOrdinal) -> bool {
+        self.object_reads(file).encoding.is_encoded()
+    }
+
+    /// Returns whether a file's members can depend on a [`ContentEncoding`], and not only on its bytes and name.
+    pub fn decodes_objects(&self) -> bool {
+        self.unpack.is_some() && matches!(self.source, Origin::Bucket(_))
+    }
+
     pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {
         self.enrichment.get(&file).map(EnrichmentVars::from)
     }
 
-    pub(super) fn unpack(&self, file: FileOrdinal) -> Option<Unpack> {
+    pub(super) fn unpack(&self, file: FileOrdinal, encoding: ContentEncoding) -> Option<Unpack> {
         let member_enrichment = self.member_enrichment.get(&file).cloned().unwrap_or_default();
         let list_members = self.list_members_policy(file);
-        self.unpack.clone().map(|unpack| Unpack { member_enrichment, list_members, ..unpack })
+        self.unpack.clone().map(|unpack| Unpack { encoding, member_enrichment, list_members, ..unpack })
     }
 
     /// Returns when to hash and list the file's members.
@@ -217,6 +227,10 @@ impl SegmentFiles {
 
     /// Returns when to compute the file's MD5 and SHA-1.
     pub(super) fn all_hashes_policy(&self, file: FileOrdinal) -> HashPolicy {
+        // The stored identity may look complete, but lack the decoded member.
+        if self.identifies && self.decodes_objects() && !self.listed_archives.contains(&file) && self.is_encoded(file) {
+            return HashPolicy::Always;
+        }
         match (self.identifies && !self.identified.contains(&file), self.fully_hashed.contains(&file)) {
             (false, _) => HashPolicy::Never,
             (true, false) => HashPolicy::IfMatched,

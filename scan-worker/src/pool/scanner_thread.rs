@@ -477,6 +477,9 @@ fn scan_input(
     let hash = if is_touched { HashPolicy::Always } else { files.hash_policy(file) };
     let all_hashes = files.all_hashes_policy(file);
     let is_hashed = hash == HashPolicy::Always || all_hashes == HashPolicy::Always;
+    let encoding = copied.map_or_else(|| files.object_reads(file).encoding, |copied| copied.encoding);
+    // The cache's key covers only the bytes.
+    let reuse = reuse.filter(|_| !(files.decodes_objects() && encoding.is_encoded()));
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
     let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
     let context = InFlight {
@@ -498,7 +501,7 @@ fn scan_input(
         hash: if known_contents.is_some() { HashPolicy::Always } else { hash },
         all_hashes,
         enrichment: files.enrichment(file),
-        unpack: files.unpack(file),
+        unpack: files.unpack(file, encoding),
         index_percent: files.signature_percent(file),
         known_contents,
     }

@@ -257,12 +257,14 @@ async fn stolen_object_keeps_its_modification_time_and_version() {
     let (steal_id, files) = offer_steal(&pool, &[lease(1)]);
     let (file, modified_at) = (FileOrdinal(files[0]), Some(types::Timestamp(7)));
     let (hits, members, signature) = Default::default();
-    let reads = crate::origin::ObjectReads { modified_at, version_ids: [Some("v1".to_owned())].into() };
+    let encoding = types::ContentEncoding::parse("br");
+    let reads = crate::origin::ObjectReads { modified_at, version_ids: [Some("v1".to_owned())].into(), encoding };
     let result = StolenFileResult { file, hashes: None, reads, hits, archive: None, members, signature };
     assert_eq!(task.files.object_reads(file).modified_at, None);
     assert_eq!(pool.complete_steal(lease(1), steal_id, vec![result], Duration::ZERO), 1);
     assert_eq!(task.files.object_reads(file).modified_at, modified_at);
     assert_eq!(task.files.object_reads(file).version_id().unwrap(), "v1");
+    assert!(task.files.is_encoded(file));
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ async fn object_with_gzip_content_encoding_has_findings_for_its_text() {
     let fixture = Fixture::with_bucket(s3.environment(), "s3://files").await;
     let stored = pack(fixture.dir.path(), "gzip < text");
     s3.put("site.js", &stored);
-    s3.bucket().gzipped.push("site.js".to_owned());
+    s3.bucket().encodings.insert("site.js".to_owned(), "gzip");
     fixture.list().await;
     let (segment, rules) = (listed(&fixture, 0).await, fixture.rules(1, MARKER_RULE).await);
 

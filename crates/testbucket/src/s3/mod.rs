@@ -24,8 +24,8 @@ pub struct Bucket {
     pub forbidden: Vec<String>,
     /// Keys that fail with the given status and S3 error code.
     pub refused: BTreeMap<String, (u16, &'static str)>,
-    /// Keys that are served with `Content-Encoding: gzip`.
-    pub gzipped: Vec<String>,
+    /// The `Content-Encoding` by key.
+    pub encodings: BTreeMap<String, &'static str>,
     /// User metadata by key, which may be non-ASCII.
     pub notes: BTreeMap<String, &'static str>,
     /// Whether every read and listing fails with 400, which clients do not retry.

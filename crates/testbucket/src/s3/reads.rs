@@ -97,8 +97,8 @@ impl Bucket {
             }
             Some(_) | None => object(content, &etag),
         };
-        if self.gzipped.iter().any(|it| it == key) {
-            reply = reply.with("content-encoding", "gzip");
+        if let Some(encoding) = self.encodings.get(key) {
+            reply = reply.with("content-encoding", *encoding);
         }
         if let Some(note) = self.notes.get(key) {
             reply = reply.with("x-amz-meta-filename", *note);

@@ -106,7 +106,7 @@ pub enum FileOutcome {
 impl FileOutcome {
     /// Returns whether the scan failed or ended early in a way that one bad rule could explain, such as a timeout. Such
     /// a failure hits every rule, so the caller retries each ruleset separately.
-    pub(super) fn may_be_caused_by_rules(&self) -> bool {
+    pub(crate) fn may_be_caused_by_rules(&self) -> bool {
         use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
         match self {
             Self::Excepted(exception) => matches!(exception, Exception::TimedOut | Exception::Crashed),
@@ -145,7 +145,11 @@ impl Task {
     }
 
     pub(super) fn decode_signature(&self, file: FileOrdinal, encoded: &[u8]) -> Option<Signature> {
-        let signature = Signature::decode(encoded, self.files.size(file), self.files.signature_percent(file)?)?;
+        let mut signature = Signature::decode(encoded, self.files.size(file), self.files.signature_percent(file)?)?;
+        // A scanner that does not unpack is not given the encoding, and archives may be opened later.
+        if self.files.unpack.is_none() && self.files.is_encoded(file) {
+            signature.assume_archive();
+        }
         Some(signature.unpacked_with(self.files.unpacking()))
     }
 

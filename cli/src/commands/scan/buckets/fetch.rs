@@ -1,9 +1,9 @@
 //! Selects the listed objects, and downloads as many at a time as the buffer admits.
 
-use std::{fs::File, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use corpus::GlobFilter;
-use download::{Downloader, Failure, Reservation, Share, Usage, memfd::MAX_IN_MEMORY_BYTES};
+use download::{Downloaded, Downloader, Failure, Reservation, Share, Usage, memfd::MAX_IN_MEMORY_BYTES};
 use futures::StreamExt as _;
 use local_scan::{Content, ListedFile};
 use store::Entry;
@@ -82,8 +82,9 @@ impl Fetcher {
 
     async fn fetch(self: Arc<Self>, downloader: Downloader, entry: Entry, path: PathBuf, room: Reservation) {
         let file = match Box::pin(self.download(&downloader, &entry, room)).await {
-            Ok((file, size, room)) => {
-                ListedFile { path, size, content: Content::Open { file: Arc::new(file), guard: Arc::new(room) } }
+            Ok((Downloaded { file, size, version }, room)) => {
+                let content = Content::Open { file: Arc::new(file), encoding: version.encoding, guard: Arc::new(room) };
+                ListedFile { path, size, content }
             }
             Err(Failure::TooLarge) => too_large(path, self.max_bytes),
             Err(Failure::Gone) => {
@@ -96,17 +97,17 @@ impl Fetcher {
         self.send(Event::File(file)).await;
     }
 
-    /// Downloads the listed version of an object, or the current version if it has been replaced. Returns the content,
-    /// its size and its room in the buffer.
+    /// Downloads the listed version of an object, or the current version if it has been replaced. Returns the content
+    /// and its room in the buffer.
     async fn download(
         &self,
         downloader: &Downloader,
         entry: &Entry,
         mut room: Reservation,
-    ) -> Result<(File, u64, Reservation), Failure> {
+    ) -> Result<(Downloaded, Reservation), Failure> {
         match downloader.download(entry, &self.usage).await {
             Err(Failure::Gone | Failure::Unsettled(_)) => {}
-            result => return result.map(|file| (file, entry.bytes, room)),
+            result => return result.map(|downloaded| (downloaded, room)),
         }
         self.usage.add(1, 0);
         let current = downloader.store().entry(&entry.key).await;
@@ -119,8 +120,7 @@ impl Fetcher {
             room = self.reserve(size).await;
         }
         // Accept any version, so that an object that keeps changing is scanned too.
-        let (file, size) = downloader.download_current(&entry.key, self.max_bytes, &self.usage).await?;
-        Ok((file, size, room))
+        Ok((downloader.download_current(&entry.key, self.max_bytes, &self.usage).await?, room))
     }
 
     async fn send(&self, event: Event) {

@@ -145,13 +145,20 @@ impl Runner {
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
 
         let mut passes = plan_passes(&files, prepared);
-        let index = Box::pin(self.plan_index(job, &files, &identities.known, prepared)).await;
+        // The index and the stored members may predate an object's `Content-Encoding`, which only a download shows.
+        let may_skip = !(job.is_full_rescan && files.decodes_objects());
+        let mut index = Box::pin(self.plan_index(job, &files, &identities.known, prepared)).await;
+        if !may_skip {
+            index.exclude_nothing();
+        }
         let unread = index.restrict(&mut passes, job.lease);
         files.index_percent = index.percent_to_build();
         files.reindexed = index.reindexed();
         files.copies_changed = true;
         identities.request(job, prepared, &mut files);
-        self.skip_unmatchable(&files, prepared, &mut passes).await;
+        if may_skip {
+            self.skip_unmatchable(&files, prepared, &mut passes).await;
+        }
         files.reuse = self.plan_reuse(job, &files, &identities.known, prepared, &passes);
 
         // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
@@ -183,6 +190,8 @@ impl Runner {
             self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
         }
         checked?;
+        let checked = Box::pin(self.check_encodings(job, &mut index, &mut scanned)).await;
+        checked.map_err(|error| transient_failure(job, "failed to check the content index", &error))?;
         self.record_metrics(&scanned);
         self.metrics.record_index_excluded(unread as u64);
         let hashes = Box::pin(self.hashes_to_store(job, stored_hashes.as_ref(), &scanned)).await?;

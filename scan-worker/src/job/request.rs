@@ -31,6 +31,8 @@ pub struct ScanJob {
     pub results_epoch: Vec<u8>,
     /// Whether a file may get the result of an identical one.
     pub may_reuse_results: bool,
+    /// Whether the job is part of a rescan of all files.
+    pub is_full_rescan: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -119,6 +121,7 @@ impl ScanJob {
             predecessors,
             results_epoch,
             may_reuse_results,
+            is_full_rescan,
         } = job;
         let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
@@ -136,6 +139,7 @@ impl ScanJob {
             predecessor_findings: findings_keys,
             results_epoch,
             may_reuse_results,
+            is_full_rescan,
         })
     }
 }

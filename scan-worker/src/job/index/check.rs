@@ -38,16 +38,23 @@ impl Runner {
         if misses.is_empty() && !has_wrong_members {
             return Ok(());
         }
-        if has_wrong_members || misses.iter().any(|(target, file)| plan.index_excludes(*target, *file)) {
-            // The index may be a copy of one in an older format, to which searches would fall back.
-            for format in 1..=FORMAT {
-                if let Err(error) = self.inputs.store().remove(&keys::index(format, &job.segment.manifest)).await {
-                    warn!(segment = %job.ordinal, reason = chain(&error), "failed to delete a content index");
-                }
-            }
+        if (has_wrong_members || misses.iter().any(|(target, file)| plan.index_excludes(*target, *file)))
+            && let Err(error) = self.delete_index(job).await
+        {
+            warn!(segment = %job.ordinal, reason = chain(&error), "failed to delete a content index");
         }
         let file = if misses.is_empty() { "an archive that has other members" } else { "a matching file" };
         Err(Verdict::Hindered(format!("an index excluded {file}; the segment will be scanned again")))
+    }
+
+    /// Deletes the segment's content index in all formats, because searches would fall back to an older one.
+    pub(super) async fn delete_index(&self, job: &ScanJob) -> Result<(), store::Error> {
+        let mut result = Ok(());
+        for format in 1..=FORMAT {
+            let removed = self.inputs.store().remove(&keys::index(format, &job.segment.manifest)).await;
+            result = result.and(removed);
+        }
+        result
     }
 
     /// Looks for matches in excluded files, and returns the ruleset's position and the file for each. Disables the
@@ -66,6 +73,8 @@ impl Runner {
                 let part = prepared[pass_target.target].parts.part(pass_target);
                 if plan.excludes(pass_target.target, *file)
                     && !scanned.superseded.contains(file)
+                    // The rule is not at fault if the member was never indexed. See `check_encodings`.
+                    && (hit.member.is_none() || !scanned.files.is_encoded(*file))
                     && let Some(unit) = part.owners.get(&hit.namespace, &hit.rule)
                 {
                     misses.insert((pass_target.target, *file));

@@ -10,6 +10,7 @@
 mod build;
 mod by_hash;
 mod check;
+mod encodings;
 mod members;
 mod plan;
 mod read;

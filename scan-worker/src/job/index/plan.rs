@@ -35,7 +35,7 @@ pub(in crate::job) struct IndexPlan {
     /// The archives whose members the scan adds to the index, each with the index's size as a percentage.
     reindexed: BTreeMap<FileOrdinal, u8>,
     /// Whether the segment's content index is missing or damaged, although the leader reported that it exists.
-    is_lost: bool,
+    pub(super) is_lost: bool,
     percent_to_build: Option<u8>,
 }
 
@@ -137,6 +137,13 @@ impl IndexPlan {
         let has_results = |file: &FileOrdinal| !prepared.iter().any(|it| lacks_result(&it.target, *file));
         self.reindexed =
             unindexed_archives(files, index).into_iter().filter(has_results).map(|file| (file, percent)).collect();
+    }
+
+    /// Makes the scan read every file. It still builds or extends the index.
+    pub(in crate::job) fn exclude_nothing(&mut self) {
+        self.excluded.clear();
+        self.by_hash.clear();
+        self.archives.clear();
     }
 
     /// Returns the value for [`SegmentFiles::reindexed`].

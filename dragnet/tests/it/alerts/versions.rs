@@ -67,7 +67,7 @@ fn restored_content_has_its_own_verdict() {
         version: 1,
     }));
     let server = Server::start(move |request| respond(uploads.locked().as_mut_slice(), request));
-    let cluster = Cluster::start_with(|cluster| {
+    let cluster = Cluster::start_configured(|cluster| {
         cluster.env = environment(server.address).into_iter().map(|(name, value)| (name, &*value.leak())).collect();
     });
     let fixture = Fixture { cluster };

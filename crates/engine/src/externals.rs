@@ -206,3 +206,14 @@ fn c_string(bytes: &[u8]) -> CString {
     let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
     CString::new(&bytes[..end]).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::EXTERNALS;
+
+    #[test]
+    fn rules_crate_lists_the_dataset_variables() {
+        let names: Vec<_> = EXTERNALS.iter().filter(|it| it.from_datasets).map(|it| it.name).collect();
+        assert_eq!(names, rules::DATASET_VARIABLES);
+    }
+}

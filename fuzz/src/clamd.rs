@@ -9,8 +9,10 @@ use std::io::BufReader;
 const MAX_BYTES: u64 = 300;
 
 pub(crate) fn check(data: &[u8]) {
-    let mut rest = data;
-    while request::read_command(&mut rest).is_ok() {}
+    for is_session in [false, true] {
+        let mut rest = data;
+        while request::read_command(&mut rest, is_session).is_ok() {}
+    }
     let [whole, bytewise] = [data.len().max(1), 1].map(|capacity| {
         let mut content = Vec::new();
         let size = request::read_stream(&mut BufReader::with_capacity(capacity, data), &mut content, MAX_BYTES).ok();

@@ -1,8 +1,10 @@
 //! Serves one client: a single request, or a session whose replies are numbered and may be out of order.
 
 use std::{
-    io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Read},
-    os::fd::OwnedFd,
+    fs::File,
+    io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Read as _},
+    os::fd::{AsRawFd as _, OwnedFd},
+    path::Path,
     sync::{
         Arc, Mutex,
         mpsc::{Receiver, Sender, SyncSender, channel, sync_channel},
@@ -11,78 +13,60 @@ use std::{
     time::Duration,
 };
 
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    io::{Errno, retry_on_intr},
-    net::{
-        SendFlags, Shutdown, send, shutdown,
-        sockopt::{Timeout, set_socket_timeout},
-    },
+use rustix::net::{
+    Shutdown, shutdown,
+    sockopt::{Timeout, set_socket_timeout},
 };
 use tokio::time::Instant;
 use types::{Cause, Lock as _};
 
 use crate::{
-    POLL_INTERVAL, Server, Verdict,
-    request::{Command, StreamError, read_command, read_stream},
-    slot::Job,
+    BUFFER_BYTES, POLL_INTERVAL, Refusal, Server, Verdict, directory,
+    input::{Input, TimeBudget},
+    paths::{self, Opened},
+    queue::Queue,
+    reply::{Client, Reply, Subject},
+    request::{Command, Matches, StreamError, read_command, read_stream},
+    status,
 };
 
 /// Maximum number of a session's requests whose replies have not been sent. Further requests are not read.
 const MAX_UNANSWERED: usize = 256;
-const BUFFER_BYTES: usize = 128 << 10;
-/// The time for which input is discarded after the last reply. Most clients read an error only after sending a whole
-/// stream, and would fail earlier if the socket were closed.
+/// The time for which input is discarded after the last reply. Closing a socket with unread input resets the
+/// connection, and the client may then miss the reply.
 const LINGER_TIME: Duration = Duration::from_secs(5);
 
-/// The means to answer one request.
-pub(crate) struct Reply {
-    socket: Arc<OwnedFd>,
-    sender: Sender<String>,
-    /// The request's number, in a session.
-    number: Option<u64>,
-    terminator: u8,
+/// The step that follows a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Request,
+    Close,
+    /// Discard the rest of a failed stream; see [`crate::drain`].
+    Drain,
 }
 
-impl Reply {
-    /// Returns whether the client is known to have gone. Closing only its sending half does not count.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        poll(&mut [PollFd::new(&self.socket, PollFlags::empty())], Some(&Timespec::default())) == Ok(1)
-    }
-
-    pub(crate) fn send_verdict(self, verdict: &Verdict) {
-        let text = verdict.reply(self.number.is_some());
-        self.send(&text);
-    }
-
-    fn send(self, text: &str) {
-        let prefix = self.number.map(|number| format!("{number}: ")).unwrap_or_default();
-        // Fails only if the client has gone.
-        let _ = self.sender.send(format!("{prefix}{text}{}", char::from(self.terminator)));
-    }
-}
-
-pub(crate) fn serve(server: &Server, socket: &Arc<OwnedFd>, queue: &SyncSender<Job>) -> io::Result<()> {
+pub(crate) fn serve(queue: &Queue<'_>, socket: &Arc<OwnedFd>, drain: &SyncSender<Arc<OwnedFd>>) -> io::Result<()> {
+    let (server, client, answered) = (queue.server, &Client(Arc::clone(socket)), &Mutex::new(0));
     set_socket_timeout(socket, Timeout::Recv, Some(POLL_INTERVAL))?;
     set_socket_timeout(socket, Timeout::Send, Some(server.config.client_timeout))?;
-    let answered = &Mutex::new(0);
-    let mut input =
-        BufReader::with_capacity(BUFFER_BYTES, Input { socket, since: Instant::now(), limit: POLL_INTERVAL });
-    thread::scope(|scope| -> io::Result<()> {
+    let input = Input { socket, budget: TimeBudget::fixed(POLL_INTERVAL), descriptor: None };
+    let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
+    let next = thread::scope(|scope| -> io::Result<Next> {
         let ((replies, to_write), (unanswered, to_release)) = (channel(), sync_channel(MAX_UNANSWERED));
-        thread::Builder::new().spawn_scoped(scope, move || write_replies(socket, to_write, &to_release, answered))?;
-        Requests { server, input: &mut input, queue, replies, unanswered, answered }.read_all()
+        thread::Builder::new().spawn_scoped(scope, move || write_replies(client, to_write, &to_release, answered))?;
+        Requests { server, client, input: &mut input, queue, replies, unanswered, answered }.read_all()
     })?;
     shutdown(socket, Shutdown::Write)?;
-    input.get_mut().allow(if server.is_stopping() { POLL_INTERVAL } else { LINGER_TIME });
+    if next == Next::Drain && drain.send(Arc::clone(socket)).is_ok() {
+        return Ok(());
+    }
+    input.get_mut().budget = TimeBudget::fixed(if server.is_stopping() { POLL_INTERVAL } else { LINGER_TIME });
     io::copy(&mut input, &mut io::sink()).map(drop)
 }
 
-fn write_replies(socket: &OwnedFd, replies: Receiver<String>, unanswered: &Receiver<()>, answered: &Mutex<u64>) {
+fn write_replies(client: &Client, replies: Receiver<String>, unanswered: &Receiver<()>, answered: &Mutex<u64>) {
     for reply in replies {
-        // A blocking send is short only if it timed out.
-        if retry_on_intr(|| send(socket, reply.as_bytes(), SendFlags::NOSIGNAL)) != Ok(reply.len()) {
-            let _ = shutdown(socket, Shutdown::Both); // ends the reading thread, unless the socket has failed anyway
+        if !client.write(&reply) {
             return;
         }
         *answered.locked() += u64::from(unanswered.recv().is_ok());
@@ -92,8 +76,9 @@ fn write_replies(socket: &OwnedFd, replies: Receiver<String>, unanswered: &Recei
 /// The reading half of a connection.
 struct Requests<'r, 's> {
     server: &'r Server,
+    client: &'r Client,
     input: &'r mut BufReader<Input<'s>>,
-    queue: &'r SyncSender<Job>,
+    queue: &'r Queue<'r>,
     replies: Sender<String>,
     /// Holds one item for each request until its reply has been written.
     unanswered: SyncSender<()>,
@@ -101,37 +86,38 @@ struct Requests<'r, 's> {
 }
 
 impl Requests<'_, '_> {
-    fn read_all(mut self) -> io::Result<()> {
+    fn read_all(mut self) -> io::Result<Next> {
         let (mut is_session, mut requests) = (false, 0);
         while self.wait_for_request(requests)? {
-            self.input.get_mut().allow(self.server.config.client_timeout);
-            let (command, terminator) = read_command(self.input)?;
-            match (&command, is_session) {
-                (Command::StartSession, false) => is_session = true,
-                (Command::EndSession, true) => break,
-                _ => {
+            self.input.get_mut().budget = TimeBudget::fixed(self.server.config.client_timeout);
+            match read_command(self.input, is_session)? {
+                (Command::StartSession, _) => is_session = true,
+                (Command::EndSession, _) => break,
+                (command, terminator) => {
                     self.unanswered.send(()).map_err(|_| ErrorKind::BrokenPipe)?;
                     requests += 1;
                     let reply = Reply {
-                        socket: Arc::clone(self.input.get_ref().socket),
+                        client: self.client.clone(),
                         sender: self.replies.clone(),
                         number: is_session.then_some(requests),
                         terminator,
+                        matches: Matches::First,
                     };
-                    if !self.answer(command, reply) || !is_session || !self.server.takes_requests() {
-                        break;
+                    let next = self.answer(command, reply);
+                    if next != Next::Request || !is_session || !self.server.takes_requests() {
+                        return Ok(next);
                     }
                 }
             }
         }
-        Ok(())
+        Ok(Next::Close)
     }
 
     /// Returns whether another request has begun. A client does not time out while it waits for one of its `requests`.
     fn wait_for_request(&mut self, requests: u64) -> io::Result<bool> {
         let mut idle_since = Instant::now();
         loop {
-            self.input.get_mut().allow(POLL_INTERVAL);
+            self.input.get_mut().budget = TimeBudget::fixed(POLL_INTERVAL);
             match self.input.fill_buf() {
                 Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 received => return Ok(!received?.is_empty()),
@@ -140,76 +126,91 @@ impl Requests<'_, '_> {
                 idle_since = Instant::now();
             }
             if self.server.is_stopping() || idle_since.elapsed() >= self.server.config.client_timeout {
+                if requests == 0 {
+                    // A request may be on its way, and clamdscan takes silence about a directory for OK.
+                    self.client.write("COMMAND READ TIMED OUT\n");
+                }
                 return Ok(false);
             }
         }
     }
 
-    /// Answers or queues a request. Returns `false` if the start of the next one is unknown.
-    fn answer(&mut self, command: Command, reply: Reply) -> bool {
+    /// Answers or queues a request.
+    fn answer(&mut self, command: Command, reply: Reply) -> Next {
         match command {
             Command::Ping => reply.send("PONG"),
-            Command::Version => {
-                let rules = self.server.rules().map_or_else(|| "no rules".to_owned(), |rules| rules.version());
-                reply.send(&format!("Dragnet {}/{rules}", env!("CARGO_PKG_VERSION")));
+            Command::Version => reply.send(&status::version(self.server)),
+            Command::VersionCommands => {
+                reply.send(&format!("{}| COMMANDS: {}", status::version(self.server), status::COMMANDS));
+            }
+            Command::Stats => reply.send(&status::stats(self.server)),
+            Command::Reload => {
+                self.server.reloads.locked().request();
+                reply.send("RELOADING");
+            }
+            Command::Scan { path, matches } => {
+                let reply = Reply { matches, ..reply };
+                match paths::open(&self.server.config.allowed_dirs, &path) {
+                    Ok(Opened::Directory(dir)) => directory::scan(self.queue, path, dir, reply),
+                    Ok(Opened::File(file)) => self.scan(Subject::Path(path), file, reply),
+                    Err(refusal) => self.refuse(&Subject::Path(path), &Verdict::Refused(refusal), reply),
+                }
             }
             Command::Stream => return self.receive_stream(reply),
-            Command::StartSession => return self.refuse(&Verdict::UnknownCommand("IDSESSION".to_owned()), reply),
-            Command::EndSession => return self.refuse(&Verdict::UnknownCommand("END".to_owned()), reply),
-            Command::Unknown(text) => return self.refuse(&Verdict::UnknownCommand(text), reply),
+            Command::Descriptor => return self.receive_descriptor(reply),
+            Command::Unknown(text) => {
+                self.refuse(&Subject::Request, &Verdict::UnknownCommand(text), reply);
+                return Next::Close;
+            }
+            Command::StartSession | Command::EndSession => unreachable!("these have no reply"),
         }
-        true
+        Next::Request
     }
 
-    fn receive_stream(&mut self, reply: Reply) -> bool {
+    fn receive_stream(&mut self, reply: Reply) -> Next {
         let config = &self.server.config;
+        self.input.get_mut().budget = TimeBudget::for_stream(config.client_timeout, config.min_rate);
         let stored = tempfile::tempfile().map_err(StreamError::Write).and_then(|file| {
-            let size =
-                read_stream(self.input, &mut BufWriter::with_capacity(BUFFER_BYTES, &file), config.max_stream_bytes)?;
-            Ok((file, size))
+            read_stream(self.input, &mut BufWriter::with_capacity(BUFFER_BYTES, &file), config.max_stream_bytes)?;
+            Ok(file)
         });
         let verdict = match stored {
-            Ok((file, size)) => return self.queue.send(Job { file: file.into(), size, reply }).is_ok(),
-            Err(StreamError::TooLong) => Verdict::TooLong,
-            Err(StreamError::Incomplete) => {
-                Verdict::incomplete(Cause::Unreadable, "the stream ended early or timed out")
+            Ok(file) => {
+                self.scan(Subject::Stream, file, reply);
+                return Next::Request;
             }
+            Err(StreamError::TooLong) => config.policy.oversized(true),
+            Err(StreamError::Incomplete) => Verdict::incomplete(
+                Cause::Unreadable,
+                "the stream ended early, paused for --client-timeout, or was slower than --min-rate",
+            ),
             Err(StreamError::Write(error)) => {
                 Verdict::incomplete(Cause::Failed, format!("failed to write a temporary file: {error}"))
             }
         };
-        self.refuse(&verdict, reply)
+        self.refuse(&Subject::Stream, &verdict, reply);
+        Next::Drain
     }
 
-    /// Logs and sends a refusal. Returns `false`, because the rest of the request is unread.
-    fn refuse(&self, verdict: &Verdict, reply: Reply) -> bool {
-        (self.server.config.report)(verdict);
-        reply.send_verdict(verdict);
-        false
+    /// Reads the byte after `FILDES`, which carries the descriptor.
+    fn receive_descriptor(&mut self, reply: Reply) -> Next {
+        let read = self.input.read_exact(&mut [0]);
+        let Some(descriptor) = read.ok().and(self.input.get_mut().descriptor.take()) else {
+            self.refuse(&Subject::Request, &Verdict::Refused(Refusal::NoDescriptor), reply);
+            return Next::Close;
+        };
+        self.scan(Subject::Descriptor(descriptor.as_raw_fd()), descriptor.into(), reply);
+        Next::Request
     }
-}
 
-/// A socket whose reads share one time limit, so that a client cannot extend it by sending slowly.
-struct Input<'s> {
-    socket: &'s Arc<OwnedFd>,
-    since: Instant,
-    limit: Duration,
-}
-
-impl Input<'_> {
-    fn allow(&mut self, limit: Duration) {
-        (self.since, self.limit) = (Instant::now(), limit);
+    fn scan(&self, subject: Subject, file: File, reply: Reply) {
+        let path = subject.path().map(Path::to_path_buf);
+        self.queue.push(Ok(file), path, self.client.clone(), move |verdict| reply.send_verdict(&subject, &verdict));
     }
-}
 
-impl Read for Input<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.since.elapsed() < self.limit {
-            match rustix::io::read(self.socket, &mut *buffer) {
-                Err(Errno::AGAIN | Errno::INTR) => {}
-                read => return Ok(read?),
-            }
-        }
-        Err(ErrorKind::TimedOut.into())
+    /// Logs and sends a verdict that needs no scan.
+    fn refuse(&self, subject: &Subject, verdict: &Verdict, reply: Reply) {
+        self.server.report(subject.path(), verdict);
+        reply.send_verdict(subject, verdict);
     }
 }

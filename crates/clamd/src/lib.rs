@@ -1,27 +1,40 @@
-//! A server for the protocol of ClamAV's daemon, which scans streams with YARA rules in the sandbox.
+//! A server for the protocol of ClamAV's daemon, which scans streams and files with YARA rules in the sandbox.
 //!
 //! ```text
-//!  Listener ──► connection (a reading and a writing thread) ──temporary file──► queue ──► slot ──► scanner process
+//!  Listener ──► connection (a reading and a writing thread) ────open file─────► queue ──► slot ──► scanner process
 //!                        ▲                                                                 │
 //!                        └──────────────────────────── Verdict ────────────────────────────┘
 //! ```
 //!
-//! The caller loads the rules, and may replace them at any time. A stream is scanned with the rules that are current
+//! The caller loads the rules, and may replace them at any time. A file is scanned with the rules that are current
 //! when its scan starts.
 
 mod connection;
+mod directory;
+mod drain;
+mod input;
 mod listener;
+mod paths;
+mod policy;
+mod queue;
+mod reload;
+mod reply;
 mod request;
 mod slot;
+mod status;
 mod verdict;
 
 pub use listener::{BindError, Listener};
-pub use verdict::{Rules, Ruleset, Verdict};
+pub use paths::AllowedDir;
+pub use policy::{Answer, ReplyPolicy};
+pub use verdict::{Gaps, MatchedRule, Refusal, Rules, Ruleset, Verdict};
 
 use std::{
     io,
+    path::Path,
     sync::{
         Arc, Mutex, OnceLock,
+        atomic::AtomicUsize,
         mpsc::{channel, sync_channel},
     },
     thread,
@@ -32,8 +45,11 @@ use scanner::{Launcher, wire::Unpack};
 use tokio::time::Instant;
 use types::Lock as _;
 
+use queue::Queue;
+use reload::Reloads;
 use slot::Slot;
 
+const BUFFER_BYTES: usize = 128 << 10;
 /// Interval at which waiting threads check whether the server is stopping.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which a stopping server still takes requests from clients that keep sending them.
@@ -45,13 +61,18 @@ pub struct Config {
     pub scanners: usize,
     /// The settings for unpacking archives, or `None` if unpacking is disabled.
     pub unpack: Option<Unpack>,
+    pub policy: ReplyPolicy,
+    pub allowed_dirs: Vec<AllowedDir>,
+    /// Maximum size of a stream or file.
     pub max_stream_bytes: u64,
     /// Further clients wait in the kernel's backlog.
     pub max_connections: usize,
-    /// The time in which a client must send a whole request, or accept a reply.
+    /// The time in which a client must send a command or accept a reply, and the longest pause in a stream.
     pub client_timeout: Duration,
-    /// Receives the verdict of each stream that is not clean, and of each refused request.
-    pub report: fn(&Verdict),
+    /// Minimum rate of a stream in bytes per second. A stream may fall behind it by `client_timeout`.
+    pub min_rate: u64,
+    /// Receives each verdict that is not clean, with the file's path if it has one.
+    pub report: fn(Option<&Path>, &Verdict),
     /// Receives the name of a rule that the prefilter wrongly skipped; see [`scanner::driver::ScannedFile`].
     pub report_false_negative: fn(&str),
 }
@@ -60,17 +81,31 @@ pub struct Config {
 pub struct Server {
     config: Config,
     rules: Mutex<Option<Rules>>,
+    reloads: Mutex<Reloads>,
+    /// Number of files that are queued or being scanned.
+    unfinished_jobs: AtomicUsize,
     stopped_at: OnceLock<Instant>,
 }
 
 impl Server {
     pub fn new(config: Config, rules: Rules) -> Self {
-        Self { config, rules: Mutex::new(Some(rules)), stopped_at: OnceLock::new() }
+        Self {
+            config,
+            rules: Mutex::new(Some(rules)),
+            reloads: Mutex::default(),
+            unfinished_jobs: AtomicUsize::new(0),
+            stopped_at: OnceLock::new(),
+        }
     }
 
     /// Replaces the rules. Without rules, every stream gets an error.
     pub fn set_rules(&self, rules: Option<Rules>) {
         *self.rules.locked() = rules;
+    }
+
+    /// Returns whether the caller should reload the rules because a client has asked. True at most once a minute.
+    pub fn take_reload_request(&self) -> bool {
+        self.reloads.locked().take(Instant::now())
     }
 
     /// Makes [`Server::serve`] return once it has answered the requests that have arrived or begun.
@@ -83,22 +118,25 @@ impl Server {
     /// Each connection, each scanner and each place in the queue holds at most one stream. The queue has 2 places per
     /// scanner.
     pub fn serve(&self, mut listeners: Vec<Listener>) -> io::Result<()> {
-        let (queue, jobs) = sync_channel(2 * self.config.scanners);
+        let (sender, jobs) = sync_channel(2 * self.config.scanners);
+        let queue = Queue { server: self, sender };
         let jobs = &Mutex::new(jobs);
         thread::scope(move |scope| {
             for _ in 0..self.config.scanners {
                 thread::Builder::new().spawn_scoped(scope, || Slot::new(self).run(jobs))?;
             }
+            let (drain, to_drain) = sync_channel(drain::MAX_SOCKETS);
+            thread::Builder::new().spawn_scoped(scope, move || drain::run(&to_drain))?;
             let ((close, closed), mut open) = (channel(), 0);
             while self.takes_requests() {
                 open -= closed.try_iter().count();
                 if open >= self.config.max_connections {
                     open -= usize::from(closed.recv_timeout(POLL_INTERVAL).is_ok());
                 } else if let Some(socket) = listener::accept(&mut listeners, POLL_INTERVAL) {
-                    let (queue, close) = (queue.clone(), close.clone());
+                    let (queue, drain, close) = (queue.clone(), drain.clone(), close.clone());
                     let serve = move || {
                         // A connection's errors concern only its client, which sees it close.
-                        let _ = connection::serve(self, &Arc::new(socket), &queue);
+                        let _ = connection::serve(&queue, &Arc::new(socket), &drain);
                         close.send(())
                     };
                     open += usize::from(thread::Builder::new().spawn_scoped(scope, serve).is_ok());
@@ -108,6 +146,12 @@ impl Server {
             }
             Ok(())
         })
+    }
+
+    fn report(&self, path: Option<&Path>, verdict: &Verdict) {
+        if *verdict != Verdict::Clean {
+            (self.config.report)(path, verdict);
+        }
     }
 
     fn rules(&self) -> Option<Rules> {

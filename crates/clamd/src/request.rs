@@ -3,20 +3,44 @@
 //! A command starts with `z` and ends with NUL, or starts with `n` and ends with a newline. Its reply ends in the same
 //! way. A stream is a series of chunks, each after its length as a big-endian `u32`, and ends with the length 0.
 
-use std::io::{self, BufRead, ErrorKind, Read as _, Write};
+use std::{
+    ffi::OsStr,
+    io::{self, BufRead, ErrorKind, Read as _, Write},
+    os::unix::ffi::OsStrExt as _,
+    path::PathBuf,
+};
 
-/// More than the length of any supported command.
-const MAX_COMMAND_BYTES: usize = 32;
+/// More than the length of any command's name.
+const MAX_NAME_BYTES: usize = 32;
+/// Enough for a name and a path of `PATH_MAX` bytes.
+const MAX_COMMAND_BYTES: usize = MAX_NAME_BYTES + 4096;
 
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Command {
     Ping,
     Version,
+    VersionCommands,
+    Stats,
+    Reload,
     Stream,
+    Descriptor,
+    Scan {
+        path: PathBuf,
+        matches: Matches,
+    },
     StartSession,
     EndSession,
-    /// The start of an unsupported or unfinished command.
+    /// The start of an unsupported, misplaced or unfinished command.
     Unknown(String),
+}
+
+/// The matches that a reply lists.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Matches {
+    /// The reply has one line, even for a directory.
+    First,
+    FirstPerFile,
+    All,
 }
 
 #[derive(Debug)]
@@ -28,15 +52,19 @@ pub(crate) enum StreamError {
 }
 
 /// Reads a command, and returns it with the byte that must end its reply.
-pub(crate) fn read_command(input: &mut impl BufRead) -> io::Result<(Command, u8)> {
+pub(crate) fn read_command(input: &mut impl BufRead, is_session: bool) -> io::Result<(Command, u8)> {
     let received = input.fill_buf()?;
     let terminator = match received.first().ok_or(ErrorKind::UnexpectedEof)? {
         b'z' => 0,
         b'n' => b'\n',
-        // Health checks still use the old form, which has no prefix and may have no terminator.
+        // Exim and others still use the old form, which has no prefix and may have no terminator.
         _ => {
-            let command = Some(parse(received)).filter(|command| matches!(command, Command::Ping | Command::Version));
-            let (command, length) = (command.unwrap_or_else(|| unknown(received)), received.len());
+            // Only the byte that carries a descriptor may follow such a command.
+            let length = if received.starts_with(b"FILDES\n") { b"FILDES\n".len() } else { received.len() };
+            let text = received[..length].strip_suffix(b"\n").unwrap_or(received);
+            let command = parse(text, is_session)
+                .filter(|it| length <= MAX_COMMAND_BYTES && !matches!(it, Command::Stream | Command::StartSession))
+                .unwrap_or_else(|| unknown(text));
             input.consume(length);
             return Ok((command, b'\n'));
         }
@@ -44,23 +72,41 @@ pub(crate) fn read_command(input: &mut impl BufRead) -> io::Result<(Command, u8)
     let mut line = Vec::new();
     // A command that times out gets a reply too, because some clients take silence for OK.
     let read = input.take(MAX_COMMAND_BYTES as u64).read_until(terminator, &mut line);
-    let name = read.ok().and(line[1..].strip_suffix(&[terminator]));
-    Ok((name.map_or_else(|| unknown(&line[1..]), parse), terminator))
+    let text = read.ok().and(line[1..].strip_suffix(&[terminator]));
+    let command = text.and_then(|text| parse(text, is_session));
+    Ok((command.unwrap_or_else(|| unknown(text.unwrap_or(&line[1..]))), terminator))
 }
 
 fn unknown(text: &[u8]) -> Command {
-    Command::Unknown(String::from_utf8_lossy(text[..text.len().min(MAX_COMMAND_BYTES)].trim_ascii_end()).into_owned())
+    Command::Unknown(String::from_utf8_lossy(text[..text.len().min(MAX_NAME_BYTES)].trim_ascii_end()).into_owned())
 }
 
-fn parse(name: &[u8]) -> Command {
-    match name.trim_ascii_end() {
+fn parse(text: &[u8], is_session: bool) -> Option<Command> {
+    Some(match text.trim_ascii_end() {
         b"PING" => Command::Ping,
         b"VERSION" => Command::Version,
+        b"VERSIONCOMMANDS" => Command::VersionCommands,
+        b"STATS" => Command::Stats,
         b"INSTREAM" => Command::Stream,
-        b"IDSESSION" => Command::StartSession,
-        b"END" => Command::EndSession,
-        _ => unknown(name),
-    }
+        b"FILDES" => Command::Descriptor,
+        b"RELOAD" if !is_session => Command::Reload,
+        b"IDSESSION" if !is_session => Command::StartSession,
+        b"END" if is_session => Command::EndSession,
+        _ => parse_scan(text, is_session)?,
+    })
+}
+
+/// Parses a command with a path. The path is not trimmed, because it would then name another file.
+fn parse_scan(text: &[u8], is_session: bool) -> Option<Command> {
+    let mut parts = text.splitn(2, |byte| *byte == b' ');
+    let matches = match parts.next()? {
+        b"SCAN" => Matches::First,
+        // A session allows only one line per request.
+        b"CONTSCAN" | b"MULTISCAN" if !is_session => Matches::FirstPerFile,
+        b"ALLMATCHSCAN" if !is_session => Matches::All,
+        _ => return None,
+    };
+    Some(Command::Scan { path: OsStr::from_bytes(parts.next()?).into(), matches })
 }
 
 /// Copies a stream's content to `output`, and returns its size. Fails before the chunk that would exceed `max_bytes`.
@@ -101,9 +147,14 @@ mod tests {
             ("PING", (Command::Ping, b'\n')),
             ("INSTREAM\n", (Command::Unknown("INSTREAM".to_owned()), b'\n')),
             ("zPING\n", (Command::Unknown("PING".to_owned()), 0)),
-            ("nSCAN /etc/passwd\n", (Command::Unknown("SCAN /etc/passwd".to_owned()), b'\n')),
+            ("FILDES\n\0", (Command::Descriptor, b'\n')),
+            ("nSCAN /a b \n", (Command::Scan { path: "/a b ".into(), matches: Matches::First }, b'\n')),
+            ("MULTISCAN /a\nb", (Command::Scan { path: "/a\nb".into(), matches: Matches::FirstPerFile }, b'\n')),
+            ("zSCAN /unfinished", (Command::Unknown("SCAN /unfinished".to_owned()), 0)),
+            ("zSCAN\0", (Command::Unknown("SCAN".to_owned()), 0)),
+            ("zEND\0", (Command::Unknown("END".to_owned()), 0)),
         ] {
-            assert_eq!(read_command(&mut text.as_bytes()).unwrap(), expected, "{text:?}");
+            assert_eq!(read_command(&mut text.as_bytes(), false).unwrap(), expected, "{text:?}");
         }
     }
 

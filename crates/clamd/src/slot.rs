@@ -1,29 +1,24 @@
-//! A slot: the thread that scans queued streams with one scanner process.
+//! A slot: the thread that scans queued files with one scanner process.
 //!
-//! A slot takes one stream at a time, so that a small one never waits behind a large one while another scanner is idle.
+//! A slot takes one file at a time, so that a small one never waits behind a large one while another scanner is idle.
 
 use std::{
     fmt::Display,
-    fs::File,
-    sync::{Arc, Mutex, mpsc::Receiver},
+    fs::Metadata,
+    os::unix::ffi::OsStrExt as _,
+    sync::{Arc, Mutex, atomic::Ordering, mpsc::Receiver},
 };
 
 use scanner::{
     driver::{Driver, Event, Exit, ExitCause, Limits, ScanInput},
     wire::{HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
-use types::{Cause, Lock as _};
+use tokio::time::Instant;
+use types::{ArchiveProblem, Cause, Lock as _, Unopened};
 
-use crate::{POLL_INTERVAL, Rules, Ruleset, Server, Verdict, connection::Reply};
+use crate::{POLL_INTERVAL, Refusal, Rules, Ruleset, Server, Verdict, queue::Job};
 
 const PROGRAM: ProgramId = ProgramId(1);
-
-/// A complete stream that waits for its scan.
-pub(crate) struct Job {
-    pub(crate) file: Arc<File>,
-    pub(crate) size: u64,
-    pub(crate) reply: Reply,
-}
 
 pub(crate) struct Slot<'s> {
     server: &'s Server,
@@ -42,32 +37,54 @@ impl<'s> Slot<'s> {
     pub(crate) fn run(mut self, jobs: &Mutex<Receiver<Job>>) {
         // This only saves the first job some time. That job tries again, and reports a failure.
         let _ = self.server.rules().map(|rules| self.load(&rules));
-        for job in std::iter::from_fn(|| jobs.locked().recv().ok()).filter(|job| !job.reply.is_abandoned()) {
-            let verdict = match self.server.rules() {
-                None => Verdict::incomplete(Cause::NoRules, "the rules are not available"),
-                // The scanner may have died for another reason than this stream, so try twice.
-                Some(rules) => match self.scan(&rules, &job).or_else(|_| self.scan(&rules, &job)) {
-                    Ok(outcome) => rules.verdict(outcome),
-                    Err(verdict) => verdict,
-                },
-            };
-            if verdict != Verdict::Clean {
-                (self.server.config.report)(&verdict);
+        for job in std::iter::from_fn(|| jobs.locked().recv().ok()) {
+            let verdict = (!job.client.is_gone()).then(|| self.verdict(&job));
+            self.server.unfinished_jobs.fetch_sub(1, Ordering::Relaxed);
+            if let Some(verdict) = verdict {
+                self.server.report(job.path.as_deref(), &verdict);
+                (job.done)(verdict);
             }
-            job.reply.send_verdict(&verdict);
         }
         self.driver.abort();
     }
 
-    fn scan(&mut self, rules: &Rules, job: &Job) -> Result<ScanOutcome, Verdict> {
+    fn verdict(&mut self, job: &Job) -> Verdict {
+        let policy = self.server.config.policy;
+        let before = match job.file.metadata() {
+            Ok(metadata) if metadata.is_file() && !corpus::is_pseudo_fs(&job.file) => metadata,
+            Ok(_) => return Verdict::Refused(Refusal::NotRegular),
+            Err(error) => return Verdict::incomplete(Cause::Unreadable, error),
+        };
+        let size = before.len();
+        if size > self.server.config.max_stream_bytes {
+            return policy.oversized(false);
+        }
+        let Some(rules) = self.server.rules() else {
+            return Verdict::incomplete(Cause::NoRules, "the rules are not available");
+        };
+        // The scanner may have died for another reason than this file, so try twice.
+        let verdict = match self.scan(&rules, job, size).or_else(|_| self.scan(&rules, job, size)) {
+            Ok(outcome) => rules.verdict(outcome, &job.file, policy),
+            Err(verdict) => verdict,
+        };
+        let is_unchanged = |after: Metadata| after.len() == size && after.modified().ok() == before.modified().ok();
+        if matches!(verdict, Verdict::Matched { .. }) || job.file.metadata().is_ok_and(is_unchanged) {
+            verdict
+        } else {
+            Verdict::incomplete(Cause::Changed, "the file changed during its scan")
+        }
+    }
+
+    fn scan(&mut self, rules: &Rules, job: &Job, size: u64) -> Result<ScanOutcome, Verdict> {
         self.load(rules)?;
+        let started = Instant::now();
         let input = ScanInput {
             context: (),
             file: Arc::clone(&job.file),
-            size: job.size,
-            path: Vec::new(),
+            size,
+            path: job.path.as_ref().map(|path| path.as_os_str().as_bytes().to_vec()).unwrap_or_default(),
             owner: None,
-            hash: HashPolicy::IfMatched,
+            hash: if self.server.config.policy.allows_gaps() { HashPolicy::Always } else { HashPolicy::IfMatched },
             all_hashes: HashPolicy::Never,
             enrichment: None,
             unpack: self.server.config.unpack.clone(),
@@ -83,7 +100,8 @@ impl<'s> Slot<'s> {
                     file.false_negatives
                         .iter()
                         .for_each(|missed| (self.server.config.report_false_negative)(&missed.rule));
-                    return Ok(file.outcome);
+                    let is_late = started.elapsed() >= self.server.config.launcher.file_timeout;
+                    return Ok(if is_late { add_time_limit(file.outcome) } else { file.outcome });
                 }
                 Event::Exited(Exit { cause: ExitCause::Hung, .. }) => return Ok(ScanOutcome::TimedOut),
                 Event::Exited(exit) => return Err(Verdict::incomplete(Cause::Crashed, exit.status)),
@@ -131,4 +149,15 @@ impl<'s> Slot<'s> {
             }
         }
     }
+}
+
+/// Adds the time limit to an archive's problems, if it has any. A decoder that runs out of time while it probes a
+/// format may report only damage, which the reply policy could allow.
+fn add_time_limit(mut outcome: ScanOutcome) -> ScanOutcome {
+    if let ScanOutcome::Scanned { unpacked: Some(unpacked), .. } = &mut outcome
+        && !unpacked.report.problems.is_empty()
+    {
+        unpacked.report.add(Unopened { problem: ArchiveProblem::TimeLimit, member: Vec::new(), detail: String::new() });
+    }
+    outcome
 }

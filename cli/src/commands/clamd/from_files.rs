@@ -60,6 +60,11 @@ impl<'a> FileRules<'a> {
         Ok(self.rules.clone())
     }
 
+    /// Makes [`Self::current`] load the files again, even if they look unchanged.
+    pub(super) fn invalidate(&mut self) {
+        self.attempted.clear();
+    }
+
     fn load(&mut self) -> Result<()> {
         self.includes = includes_of(self.seen.keys().cloned().collect());
         self.attempted = self.snapshot();

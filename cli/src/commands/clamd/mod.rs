@@ -2,17 +2,25 @@
 
 mod from_cluster;
 mod from_files;
+mod policy_args;
 
-use std::{net::SocketAddr, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    num::NonZeroUsize,
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
-use clamd::{Config, Listener, Rules, Server, Verdict};
+use clamd::{AllowedDir, Config, Listener, Rules, Server, Verdict};
 use clap::ArgGroup;
 use scanner::{Launcher, Sandbox, wire::Settings};
 use tokio::{task::spawn_blocking, time::sleep};
-use types::{Cause, Name};
+use types::Name;
 
-use self::{from_cluster::ClusterRules, from_files::FileRules};
+use self::{from_cluster::ClusterRules, from_files::FileRules, policy_args::PolicyArgs};
 use super::{Context, rules::Options, scan::ArchiveArgs};
 use crate::{report::notify, signals::Interrupt};
 
@@ -24,11 +32,13 @@ const SCANNER_MEMORY_BYTES: u64 = 2 << 30;
 #[derive(Debug, clap::Args)]
 #[command(group = ArgGroup::new("source").required(true), group = ArgGroup::new("address").required(true).multiple(true))]
 #[command(after_help = "\
-Supports PING, VERSION, INSTREAM, IDSESSION and END. Streams are scanned on this machine, and nothing is stored. A \
-stream that was not fully scanned gets an error, never OK. New versions of the rules are loaded within seconds.
+Clients may send streams, pass file descriptors, or name paths below --allow-dir. Files are scanned on this machine, \
+and nothing is stored. By default, a file that was not fully scanned gets an error. New versions of the rules are \
+loaded within seconds.
 
 Examples:
   dragnet clamd --rules my-rules/ --socket /run/dragnet/clamd.sock
+  dragnet clamd --rules my-rules/ --socket clamd.sock --allow-dir /srv/uploads --on-encrypted found
   dragnet clamd --ruleset uploads --ruleset webshells --listen 127.0.0.1:3310")]
 pub struct Args {
     /// YARA rule file, or a directory of them
@@ -44,21 +54,29 @@ pub struct Args {
     /// TCP address to listen on. The protocol has no authentication or encryption
     #[arg(long, value_name = "IP:PORT", group = "address")]
     listen: Option<SocketAddr>,
-    /// Maximum size of a stream
+    /// Let every client scan the files below this directory by their paths. May be repeated
+    #[arg(long = "allow-dir", value_name = "PATH")]
+    allowed_dirs: Vec<PathBuf>,
+    /// Maximum size of a stream or file
     #[arg(long, value_name = "SIZE", default_value = "100MiB", value_parser = types::parse::positive_size)]
     max_stream_size: u64,
     /// Maximum number of open connections. Further clients wait
     #[arg(long, value_name = "N", default_value = "128")]
     max_connections: NonZeroUsize,
-    /// Time that a client may be idle, or take to send one request
+    /// Time that a client may be idle, pause in a stream, or fall behind --min-rate
     #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = scanner::parse_file_timeout)]
     client_timeout: Duration,
-    /// Number of streams to scan in parallel [default: one per core]
+    /// Minimum rate of a stream, per second. With 0, only pauses time out
+    #[arg(long, value_name = "SIZE", default_value = "1KiB", value_parser = types::parse::size)]
+    min_rate: u64,
+    /// Number of files to scan in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: Option<u16>,
-    /// Timeout for scanning one stream
+    /// Timeout for scanning one file
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = scanner::parse_file_timeout)]
     timeout: Duration,
+    #[command(flatten)]
+    replies: PolicyArgs,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -119,13 +137,20 @@ fn config(args: &Args) -> Result<Config> {
         .context("failed to create a temporary file for streams; set TMPDIR to a writable directory")?;
     let launcher =
         local_scan::launcher(args.timeout, Settings { rules_are_checked: true, ..Settings::default() }, true);
+    let allowed_dirs = args
+        .allowed_dirs
+        .iter()
+        .map(|path| AllowedDir::new(path).with_context(|| format!("failed to open --allow-dir {}", path.display())));
     Ok(Config {
         launcher: Launcher { sandbox: Sandbox { memory_limit_bytes: SCANNER_MEMORY_BYTES }, ..launcher },
         scanners: args.threads.map_or_else(local_scan::cores, usize::from),
         unpack: args.archives.unpack()?,
+        policy: args.replies.policy(),
+        allowed_dirs: allowed_dirs.collect::<Result<_>>()?,
         max_stream_bytes: args.max_stream_size,
         max_connections: args.max_connections.get(),
         client_timeout: args.client_timeout,
+        min_rate: args.min_rate,
         report: log_verdict,
         report_false_negative: |rule| {
             notify(format!(
@@ -139,6 +164,13 @@ fn config(args: &Args) -> Result<Config> {
 async fn follow(source: &mut Source<'_>, server: &Server) {
     let mut logged = String::new();
     loop {
+        // A cluster's versions are immutable, so the regular check is all that a reload could do.
+        if let Source::Files(files) = source
+            && server.take_reload_request()
+        {
+            notify("reloading the rules at a client's request");
+            files.invalidate();
+        }
         let state = match source.current().await {
             Ok(rules) => {
                 let state = format!("scanning with {}", rules.version());
@@ -159,17 +191,19 @@ async fn follow(source: &mut Source<'_>, server: &Server) {
     }
 }
 
-fn log_verdict(verdict: &Verdict) {
-    match verdict {
-        Verdict::Clean => {}
-        Verdict::Matched { ruleset, rule, sha256 } => notify(format!("found: {ruleset}/{rule} in {sha256}")),
-        Verdict::TooLong => notify("not scanned: too_large: the stream exceeds --max-stream-size"),
-        Verdict::UnknownCommand(text) => {
-            notify(format!("not scanned: unsupported command {text:?}; configure the client to stream files"));
-        }
-        Verdict::Incomplete { causes, details } => {
-            let causes = Cause::codes(causes).join(", ");
-            notify(format!("not scanned: {causes}: {}", corpus::display_key(details.as_bytes())));
-        }
+fn log_verdict(path: Option<&Path>, verdict: &Verdict) {
+    let event = match verdict {
+        Verdict::Clean => return,
+        Verdict::Matched { rules, sha256 } => format!("found: {}/{} in {sha256}", rules[0].ruleset, rules[0].rule),
+        Verdict::Incomplete(gaps) => format!("not scanned: {gaps}"),
+        Verdict::Flagged { signature, gaps } => format!("flagged: {signature}: {gaps}"),
+        Verdict::Allowed { sha256, gaps } => format!("allowed: {sha256}: {gaps}"),
+        Verdict::TooLong => "not scanned: too_large: the stream exceeds --max-stream-size".to_owned(),
+        Verdict::Refused(refusal) => format!("not scanned: {refusal}"),
+        Verdict::UnknownCommand(text) => format!("not scanned: unsupported command {text:?}"),
+    };
+    match path {
+        Some(path) => notify(format!("{event} ({})", corpus::display_key(path.as_os_str().as_bytes()))),
+        None => notify(event),
     }
 }

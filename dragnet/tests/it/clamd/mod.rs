@@ -1,4 +1,7 @@
-//! `dragnet clamd` serves ClamAV's clients, follows its rules, and never answers OK without a full scan.
+//! `dragnet clamd` serves ClamAV's clients, follows its rules, and by default never answers OK without a full scan.
+
+mod files;
+mod policy;
 
 use std::{
     fs,
@@ -86,24 +89,50 @@ fn rest(mut socket: BufReader<UnixStream>) -> String {
 fn answers_single_requests() {
     let server = Server::with_rules(NEEDLE, &["--max-stream-size=1MiB"]);
     assert_eq!([server.send(b"zPING\0"), server.send(b"PING\n")], ["PONG\0", "PONG\n"]);
-    assert_eq!(server.send(b"nVERSION\n"), format!("Dragnet {}/rules@1\n", env!("CARGO_PKG_VERSION")));
     let largest = "-".repeat((1 << 20) - 6) + "needle";
     assert_eq!([server.scan(""), server.scan("hay"), server.scan(&largest)], [OK, OK, FOUND]);
     assert_eq!(server.scan(largest.repeat(3)), "INSTREAM size limit exceeded. ERROR\n");
 }
 
 #[test]
+fn describes_itself_and_reloads_on_request() {
+    let mut server = Server::with_rules(NEEDLE, &[]);
+    assert_eq!(server.scan("hay"), OK);
+    let version = format!("ClamAV 1.4.0-compatible Dragnet {}/1/rules@1", env!("CARGO_PKG_VERSION"));
+    let [plain, commands, stats] = ["VERSION", "VERSIONCOMMANDS", "STATS"].map(|command| {
+        let reply = server.send(format!("n{command}\n").as_bytes());
+        assert_eq!(server.send(format!("nIDSESSION\nn{command}\nnEND\n").as_bytes()), format!("1: {reply}"));
+        reply
+    });
+    assert_eq!(plain, format!("{version}\n"));
+    assert!(commands.starts_with(&format!("{version}| COMMANDS: ")) && commands.contains(" INSTREAM "), "{commands}");
+    assert!(stats.contains("live 2  idle 2 max 2") && stats.contains("\nQUEUE: 0 items\n"), "{stats}");
+    assert!(stats.ends_with("\nEND\n"), "{stats}");
+    assert_eq!([server.send(b"zRELOAD\0"), server.send(b"RELOAD")], ["RELOADING\0", "RELOADING\n"]);
+    server.process.wait_for_log("reloading the rules");
+    assert_eq!(server.scan("needle"), FOUND);
+}
+
+#[test]
 fn every_refusal_ends_in_error_and_is_logged() {
     let mut server = Server::with_rules(NEEDLE, &["--client-timeout=3s"]);
-    let refusal = "UNKNOWN COMMAND. Send files with INSTREAM ERROR";
-    let in_session = "1: UNKNOWN COMMAND: Send files with INSTREAM ERROR\0";
-    for command in ["FILDES", "SCAN /", "MULTISCAN /", "SHUTDOWN"] {
+    let silent = server.connect(b"");
+    let refusal = "UNKNOWN COMMAND ERROR";
+    let in_session = "1: Command invalid inside IDSESSION. ERROR\0";
+    for command in ["CONTSCAN a", "MULTISCAN a", "ALLMATCHSCAN a", "RELOAD", "IDSESSION"] {
+        assert_eq!(server.send(format!("zIDSESSION\0z{command}\0").as_bytes()), in_session);
+    }
+    let path = server.path("rules/a.yar").display().to_string();
+    let not_allowed = format!("{path}: Not an absolute path below --allow-dir. ERROR\n");
+    assert_eq!(server.send(format!("nSCAN {path}\n").as_bytes()), not_allowed);
+    for command in ["SCAN", "QUIT", "SHUTDOWN"] {
         assert_eq!(server.send(format!("n{command}\n").as_bytes()), format!("{refusal}\n"));
         assert_eq!(server.send(format!("{command}\n").as_bytes()), format!("{refusal}\n"));
         assert_eq!(server.send(format!("zIDSESSION\0z{command}\0").as_bytes()), in_session);
         server.process.wait_for_log(&format!("unsupported command {command:?}"));
     }
     assert_eq!(server.send(b"nINSTR"), format!("{refusal}\n"), "an unfinished command times out");
+    assert_eq!(rest(silent), "COMMAND READ TIMED OUT\n");
 }
 
 #[test]
@@ -121,6 +150,10 @@ fn incomplete_scan_is_never_ok() {
         server.scan(fs::read(server.path(&format!("{password}.zip"))).unwrap())
     };
     assert_eq!([zipped("infected"), zipped("other")], [FOUND, "stream: Not fully scanned (encrypted) ERROR\n"]);
+
+    let framed = stream(fs::read(server.path("other.zip")).unwrap());
+    let as_clamdscan = [&b"zINSTREAM\0"[..], framed.strip_prefix(b"nINSTREAM\n").unwrap()].concat();
+    assert_eq!(server.send(&as_clamdscan), "Not fully scanned (encrypted) ERROR\0", "a colon would give exit code 0");
 
     let truncated = server.connect(b"nINSTREAM\n\0\0\0\x03hay");
     truncated.get_ref().shutdown(Shutdown::Write).unwrap();
@@ -142,8 +175,25 @@ fn client_beyond_the_limit_waits_until_a_stalled_one_times_out() {
     let server = Server::with_rules(NEEDLE, &["--max-connections=1", "--client-timeout=2s"]);
     let stalled = server.connect(b"nINSTREAM\n\0\0");
     assert_eq!(server.scan("needle"), FOUND);
+    // After a failed write, Nextcloud would send the rest as a new stream.
+    stalled.get_ref().set_write_timeout(Some(TIMEOUT)).unwrap();
+    stalled.get_ref().write_all("hay".repeat(1 << 20).as_bytes()).unwrap();
     stalled.get_ref().set_nonblocking(true).unwrap();
     assert_eq!(rest(stalled), "stream: Not fully scanned (unreadable) ERROR\n");
+}
+
+#[test]
+fn steady_stream_outlasts_a_slow_one() {
+    let server = Server::with_rules(NEEDLE, &["--client-timeout=3s"]);
+    let [steady, slow] = [(); 2].map(|()| server.connect(b"nINSTREAM\n\0\0\0\x06needle"));
+    let chunk = [&4096_u32.to_be_bytes()[..], &[b'-'; 4096]].concat();
+    eventually("the slow stream times out", || {
+        steady.get_ref().write_all(&chunk).unwrap();
+        slow.get_ref().write_all(b"\0\0\0\x01-").unwrap();
+        server.process.log().contains("--min-rate")
+    });
+    steady.get_ref().write_all(&[0; 4]).unwrap();
+    assert_eq!([rest(steady), rest(slow)], [FOUND, "stream: Not fully scanned (unreadable) ERROR\n"]);
 }
 
 #[test]
@@ -248,7 +298,8 @@ fn follows_the_rulesets_and_policy_of_its_tenant() {
 #[ignore = "needs clamdscan and python3-pyclamd"]
 fn real_clients_understand_the_replies() {
     let port = free_port();
-    let server = Server::with_rules(NEEDLE, &["--max-stream-size=1MiB", &format!("--listen=127.0.0.1:{port}")]);
+    let server =
+        Server::with_rules(NEEDLE, &["--max-stream-size=1MiB", "--allow-dir=.", &format!("--listen=127.0.0.1:{port}")]);
     fs::write(server.path("clamd.conf"), format!("LocalSocket {}\n", server.path("socket").display())).unwrap();
     fs::write(server.path("large"), vec![0; 2 << 20]).unwrap();
     fs::create_dir(server.path("files")).unwrap();
@@ -265,11 +316,11 @@ fn real_clients_understand_the_replies() {
     for mode in [&["--multiscan", "--fdpass"][..], &["--fdpass"], &["--multiscan"], &["--allmatch"], &[]] {
         let mut client = Command::new("clamdscan");
         let output = client.args(["--config-file=clamd.conf", "files/77"]).args(mode).current_dir(&server.dir).output();
-        assert_eq!(output.unwrap().status.code(), Some(2), "{mode:?}");
+        assert_eq!(output.unwrap().status.code(), Some(1), "{mode:?}");
     }
     let (mut client, input) = (Command::new("clamdscan"), fs::File::open(server.path("files/77")).unwrap());
     let output = client.args(["--config-file=clamd.conf", "-"]).stdin(input).current_dir(&server.dir).output();
-    assert_eq!(output.unwrap().status.code(), Some(2), "standard input is passed as a descriptor");
+    assert_eq!(output.unwrap().status.code(), Some(1), "standard input is passed as a descriptor");
 
     let script = format!(
         "import pyclamd; c = pyclamd.ClamdNetworkSocket('127.0.0.1', {port}); \

@@ -1,0 +1,39 @@
+//! Flags choose the reply for files that cannot be fully scanned.
+
+use std::{fs, process::Command};
+
+use types::Digest;
+
+use super::{FOUND, NEEDLE, OK, SLOW, Server};
+
+/// Returns a ZIP file with an encrypted member, and a readable one that contains `text`.
+fn partly_encrypted(text: &str) -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, content, flags) in [("secret", "hay", &["-P", "unknown"][..]), ("plain", text, &[][..])] {
+        fs::write(dir.path().join(name), content.repeat(100)).unwrap();
+        let zip = Command::new("zip").args(flags).args(["a.zip", name]).current_dir(&dir).output();
+        assert!(zip.unwrap().status.success());
+    }
+    fs::read(dir.path().join("a.zip")).unwrap()
+}
+
+#[test]
+fn ok_needs_no_match_and_every_cause_allowed() {
+    let flags = ["--on-encrypted=ok", "--on-too-large=ok", "--max-stream-size=1KiB", "--timeout=3s"];
+    let mut server = Server::with_rules(&[NEEDLE, SLOW].concat(), &flags);
+    let harmless = partly_encrypted("hay");
+    assert_eq!([server.scan(&harmless), server.scan(partly_encrypted("needle"))], [OK, FOUND]);
+    server.process.wait_for_log(&format!("allowed: {}: encrypted", Digest::of(&harmless)));
+    let slow = server.scan(partly_encrypted("slow"));
+    assert!(slow.ends_with("timed_out) ERROR\n"), "{slow}");
+    assert_eq!(server.scan("-".repeat(1025)), "INSTREAM size limit exceeded. ERROR\n");
+}
+
+#[test]
+fn found_uses_the_names_of_clamav() {
+    let server =
+        Server::with_rules(NEEDLE, &["--on-encrypted=found", "--on-too-large=found", "--max-stream-size=1KiB"]);
+    assert_eq!(server.scan(partly_encrypted("hay")), "stream: Heuristics.Encrypted.Zip FOUND\n");
+    assert_eq!([server.scan("hay"), server.scan(partly_encrypted("needle"))], [OK, FOUND]);
+    assert_eq!(server.scan("-".repeat(1025)), "stream: Heuristics.Limits.Exceeded.MaxFileSize FOUND\n");
+}

@@ -23,7 +23,7 @@ use crate::{
     },
     config::Config,
     feeds::Feeds,
-    jobs::{Jobs, LoopHealth},
+    jobs::Jobs,
     leader::{self, Driver, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
     maintenance::{AddedHashes, BackupRunner, ConsistencyCheck, LedgerKeeper, Pins, Rescans, Retention},
     metrics::Metrics,
@@ -79,7 +79,7 @@ pub(crate) struct Node {
     pub(crate) retention: Retention,
 
     pub(crate) jobs: Jobs,
-    pub(crate) verdict_health: LoopHealth,
+    pub(crate) verdicts: crate::verdicts::Shared,
     pub(crate) metrics: Arc<Metrics>,
     /// Cancelled on shutdown to end every stream and task.
     pub(crate) stop: CancellationToken,
@@ -199,7 +199,7 @@ impl Node {
             pins,
             rescans,
             jobs: Jobs::default(),
-            verdict_health: LoopHealth::default(),
+            verdicts: crate::verdicts::Shared::default(),
             metrics,
             stop,
             tasks,

@@ -188,6 +188,7 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         outdated_index_segments: corpus.index.count_below(content_index::FORMAT),
         dropped_segments: u32::try_from(corpus.dropped().len()).unwrap_or(u32::MAX),
         merging_into_segments: state.merged_segment_count(id).unwrap_or(0),
+        gate_problems: node.verdicts.gates.problems(state, id),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::{
     maintenance::{hash_index, reports, retention, scrub, shared_segments, too_large},
     node::Node,
     storage,
+    verdicts::datasets,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -51,6 +52,7 @@ pub(super) fn spawn(tasks: &mut Tasks, node: &Arc<Node>, config: &Config) {
     list.add_access_jobs();
     list.add_storage_jobs(config);
     list.add_hunt_jobs(config);
+    list.add_gate_jobs();
     list.add_loops();
 }
 
@@ -158,16 +160,27 @@ impl List<'_> {
         });
     }
 
+    fn add_gate_jobs(&mut self) {
+        self.add_with_reset(
+            leader("gate_health", SECOND),
+            |node, (), _| Box::pin(node.verdicts.gates.step(&node.replica, &node.storage.store, &node.on_demand)),
+            |node| node.verdicts.gates.clear(),
+        );
+        self.add(leader("dataset_versions", SECOND / 4), |node, (), pass| {
+            pass.next_in(Duration::ZERO); // the step does its own waiting
+            Box::pin(datasets::step(&node.replica, &node.proposer, &node.dataset_warnings, &node.verdicts.new_gate))
+        });
+    }
+
     /// Adds the jobs that have their own loops, because they react to events or run many tasks at once. Their steps
     /// only report their health.
     fn add_loops(&mut self) {
         self.tasks.spawn_loop(self.node, |node| async move { Box::pin(node.alerts.run()).await });
         self.add(leader("alerts", SECOND), |node, (), _| Box::pin(async move { Ok(node.alerts.check()?) }));
         self.tasks.spawn_loop(self.node, |node| async move {
-            Box::pin(crate::verdicts::run(&node.replica, &node.proposer, &node.storage.store, &node.verdict_health))
-                .await
+            Box::pin(crate::verdicts::run(&node.replica, &node.proposer, &node.storage.store, &node.verdicts)).await
         });
-        self.add(leader("verdicts", SECOND), |node, (), _| Box::pin(node.verdict_health.check()));
+        self.add(leader("verdicts", SECOND), |node, (), _| Box::pin(node.verdicts.health.check()));
         self.tasks.spawn_loop(self.node, |node| async move { Box::pin(node.feeds.run()).await });
         self.add(leader("feeds", SECOND), |node, (), _| Box::pin(node.feeds.health.check()));
         self.tasks.spawn_loop(self.node, |node| async move { Box::pin(node.read_budgets.run()).await });

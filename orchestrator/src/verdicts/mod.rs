@@ -1,14 +1,21 @@
 //! Records the changes of verdicts in the Raft log, which queues them for destinations.
 
+pub(crate) mod datasets;
+mod health;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use ::verdicts::Tracker;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use scheduling::{Command, Gate, State};
+use scheduling::{Command, Corpus, Gate, State};
 use store::Store;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
 use types::CorpusId;
 
+use self::health::GateHealth;
 use crate::{
     cluster::Replica,
     jobs::{Failure, LoopHealth},
@@ -25,8 +32,17 @@ const STUCK_AFTER: Duration = Duration::from_secs(300);
 /// Maximum number of corpora that are evaluated at once. It bounds memory use.
 const MAX_CONCURRENT_STEPS: usize = 16;
 
+/// The state that [`run`] shares with background jobs and services.
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub(crate) health: LoopHealth,
+    pub(crate) gates: GateHealth,
+    /// Notified when the leader starts to track a corpus.
+    pub(crate) new_gate: Notify,
+}
+
 /// Keeps the verdicts of all gated corpora current while this node is the leader. Never returns.
-pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, health: &LoopHealth) {
+pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, shared: &Shared) {
     let (mut applied, mut steps) = (replica.view.watch_applied(), FuturesUnordered::<BoxFuture<'_, _>>::new());
     // A tracker is absent from its slot during a step.
     let (mut trackers, mut last) = (BTreeMap::<CorpusId, Option<Tracker>>::new(), CorpusId::default());
@@ -38,10 +54,13 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, h
         trackers.retain(|id, tracker| tracker.is_none() || gates.contains_key(id));
         failures.retain(|id, _| gates.contains_key(id));
         let stuck = started.values().any(|at| at.elapsed() >= STUCK_AFTER).then(|| Failure::stuck(STUCK_AFTER));
-        health.report(stuck.iter().chain(failures.values().flatten()).next());
+        shared.health.report(stuck.iter().chain(failures.values().flatten()).next());
         // Start after the last corpus that had a step, so that busy ones cannot starve the others.
         for (id, gate) in gates.split_off(&CorpusId(last.0.saturating_add(1))).into_iter().chain(gates) {
-            let slot = trackers.entry(id).or_insert_with(|| Some(Tracker::default()));
+            let slot = trackers.entry(id).or_insert_with(|| {
+                shared.new_gate.notify_one();
+                Some(Tracker::default())
+            });
             let now = replica.view.time();
             let Some(mut tracker) = slot.take_if(|it| steps.len() < MAX_CONCURRENT_STEPS && it.has_work(&gate, now))
             else {
@@ -70,6 +89,7 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, h
             biased;
             Some((id, tracker, failure)) = steps.next() => {
                 trackers.insert(id, Some(tracker));
+                shared.gates.observe_tracker(id, failure.is_some());
                 failures.insert(id, failure);
                 started.remove(&id);
             }
@@ -79,7 +99,26 @@ pub(crate) async fn run(replica: &Replica, proposer: &Proposer, store: &Store, h
 }
 
 /// Returns the gated corpora that this cell serves.
+pub(crate) fn gated_corpora(state: &State) -> impl Iterator<Item = (CorpusId, &Corpus)> {
+    state.corpora().filter(move |(id, corpus)| corpus.spec.is_gated() && state.is_corpus_writable(*id))
+}
+
 fn gates(state: &State) -> BTreeMap<CorpusId, Gate> {
-    let served = state.corpora().filter(|(id, corpus)| corpus.spec.is_gated() && state.is_corpus_writable(*id));
-    served.filter_map(|(id, _)| Some((id, state.gate(id)?))).collect()
+    gated_corpora(state).filter_map(|(id, _)| Some((id, state.gate(id)?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{CorpusSpec, Name};
+
+    use super::*;
+    use crate::testing::fixtures::commit;
+
+    /// Sets the gating rulesets of the first corpus, at the log index `index`.
+    pub(super) fn set_gate(state: &mut State, index: u64, names: &[&str]) {
+        let corpus = state.corpus(CorpusId(1)).unwrap().clone();
+        let gating_rulesets = names.iter().map(|name| Name::new(*name).unwrap()).collect();
+        let spec = CorpusSpec { gating_rulesets, ..corpus.spec };
+        commit(state, index, Command::PutCorpus { key: corpus.key, spec });
+    }
 }

@@ -1,4 +1,4 @@
-//! Tests the metrics of alert destinations and feeds.
+//! Tests the metrics of alert destinations, feeds and gates.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use client::{
     feeds::{FeedSettings, PutFeed},
 };
 use testkit::receiver::{Behaviour, Receiver};
-use types::{AlertFormat, FeedSource, Tenant};
+use types::{AlertFormat, CorpusPatch, FeedSource, Tenant};
 
 use crate::{
     cluster::{Cluster, eventually},
@@ -56,4 +56,22 @@ async fn leader_exports_receipts_and_feed_failures() {
     .await;
     assert!(text.contains(r#"feed_poll_failures{tenant="default",ruleset="community"}"#), "{text}");
     testkit::metrics::assert_documented("orchestrator", &text);
+}
+
+#[tokio::test]
+async fn leader_exports_whether_each_gate_is_holding() {
+    // With an autoscaler, it is no problem that there is no worker.
+    let cluster = Cluster::start_with(1, &["--external-autoscaler"]).await;
+    let client = client::Cluster::new(cluster.addresses(), Tenant::default());
+    cluster.put_corpus("files").await;
+    cluster.put_ruleset("one", "rule one {condition: true}").await;
+    for (rulesets, expected) in [(vec!["typo"], Some("1")), (vec!["one"], Some("0")), (vec![], None)] {
+        let gating_rulesets = Some(rulesets.into_iter().map(|name| name.parse().unwrap()).collect());
+        let patch = CorpusPatch { gating_rulesets, ..CorpusPatch::default() };
+        client.update_corpus(&"files".parse().unwrap(), &patch).await.unwrap();
+        let (_, text) = cluster.wait_for_page(0, "/metrics").await;
+        let series = r#"dragnet_orchestrator_gate_holding{tenant="default",corpus="files"} "#;
+        assert_eq!(text.lines().find_map(|line| line.strip_prefix(series)), expected);
+        testkit::metrics::assert_documented("orchestrator", &text);
+    }
 }

@@ -5,6 +5,7 @@
 mod alerts;
 mod discovery;
 mod feeds;
+mod gates;
 mod jobs;
 mod tenancies;
 
@@ -25,8 +26,8 @@ use crate::node::Node;
 const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
 const MAX_TENANTS: usize = 50;
-/// Maximum number of objects that get their own metric series. The limit applies separately to destinations, feeds, and
-/// corpora with an event source.
+/// Maximum number of objects that get their own metric series. The limit applies separately to destinations, feeds,
+/// gated corpora, and corpora with an event source.
 const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -127,6 +128,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     if node.replica.raft.is_leader() {
         alerts::encode(node, &state, out)?;
         feeds::encode(node, &state, out)?;
+        gates::encode(node, &state, out)?;
         discovery::encode_events(node, &state, out)?;
     }
     let pending = limit_tenants(node.pending_work(&state));

@@ -1,5 +1,5 @@
 //! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
-//! failing background jobs, failed listings and unscanned files.
+//! failing background jobs, gates that hold files, failed listings and unscanned files.
 
 use std::collections::BTreeMap;
 
@@ -33,10 +33,9 @@ pub struct Attention {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct AttentionItem {
     pub kind: AttentionKind,
-    /// The name of the job, destination or ruleset, or of the corpus whose listing failed. For unscanned files, the
-    /// ruleset that has the most.
+    /// The name of the job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most.
     pub name: String,
-    /// The corpus of a failed listing, of held rules or of unscanned files.
+    /// The corpus of a gate, of a failed listing, of held rules or of unscanned files.
     #[schema(required)]
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
@@ -51,6 +50,7 @@ pub struct AttentionItem {
 #[serde(rename_all = "snake_case")]
 pub enum AttentionKind {
     FailingJob,
+    GateHolding,
     FailingDestination,
     HeldFeed,
     HeldRules,
@@ -59,6 +59,7 @@ pub enum AttentionKind {
     DestinationApproval,
     FeedApproval,
     FailedListing,
+    DestinationWarning,
     UnscannedFiles,
 }
 
@@ -89,6 +90,7 @@ impl Cluster {
             let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
             items.extend(feeds.iter().flatten().flat_map(of_feed));
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
+            items.extend(corpora.iter().flatten().filter_map(of_gate));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
             items.extend(of_hunts(hunts.unwrap_or_default()));
             items.extend(status.iter().flat_map(BackgroundJob::list).filter_map(|job| job.problem()));
@@ -110,7 +112,10 @@ fn of_destination(destination: &Destination) -> Option<AttentionItem> {
         DeliveryState::AwaitingApproval => {
             (AttentionKind::DestinationApproval, with_cause("is waiting for approval", status.error.as_deref()))
         }
-        DeliveryState::Paused | DeliveryState::CaughtUp | DeliveryState::Delivering => return None,
+        DeliveryState::CaughtUp | DeliveryState::Delivering => {
+            (AttentionKind::DestinationWarning, format!("has a warning: {}", status.warning.as_ref()?))
+        }
+        DeliveryState::Paused => return None,
     };
     let item = AttentionItem::new(kind, name.as_str(), format!("destination {name} {problem}"));
     Some(AttentionItem { count: Some(receipt.pending), ..item })
@@ -145,6 +150,14 @@ fn of_corpus(corpus: &v1::Corpus) -> Option<AttentionItem> {
         let item =
             AttentionItem::new(AttentionKind::FailedListing, name, format!("listing corpus {name} failed: {error}"));
         AttentionItem { corpus: Some(name.to_owned()), ..item }
+    })
+}
+
+fn of_gate(corpus: &v1::Corpus) -> Option<AttentionItem> {
+    let (name, problems) = (key_name(corpus.key.as_ref()), &corpus.gate_problems);
+    (!problems.is_empty()).then(|| {
+        let message = format!("corpus {name} is holding files: {}", problems.join("; "));
+        AttentionItem { corpus: Some(name.to_owned()), ..AttentionItem::new(AttentionKind::GateHolding, name, message) }
     })
 }
 
@@ -219,6 +232,12 @@ mod tests {
             "DestinationApproval Some(3) destination siem is waiting for approval: HTTP 500",
         ];
         assert_eq!(summary(states.map(destination).iter().filter_map(of_destination)), expected);
+
+        let mut tagger = destination(v1::DeliveryState::Delivering);
+        assert_eq!(of_destination(&tagger), None);
+        tagger.status.warning = Some("too many tags".to_owned());
+        let expected = ["DestinationWarning Some(3) destination siem has a warning: too many tags"];
+        assert_eq!(summary(of_destination(&tagger)), expected);
 
         let mut gone = destination(v1::DeliveryState::Paused);
         gone.status.gone_at = Some(types::Timestamp(1));

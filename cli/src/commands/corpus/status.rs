@@ -47,6 +47,7 @@ pub(super) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     hash_index: Option<HashIndex>,
     merging_into_segments: u32,
+    gate_problems: Vec<String>,
 }
 
 /// See [`v1::HashIndexStatus`].
@@ -82,6 +83,7 @@ impl Status {
                 caught_up,
             }),
             merging_into_segments: corpus.merging_into_segments,
+            gate_problems: corpus.gate_problems.clone(),
         }
     }
 
@@ -123,6 +125,7 @@ impl Status {
         if !settings.gating_rulesets.is_empty() {
             lines.push(format!("gated by     {}", join_names(&settings.gating_rulesets)));
         }
+        lines.extend(self.gate_problems.iter().map(|problem| format!("holding      {}", one_line(problem))));
         if let Some(index) = self.hash_index {
             let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));
             lines.push(format!("hash index   {covered} of {} in {runs}", plural(segments.into(), "segment")));

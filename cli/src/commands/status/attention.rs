@@ -47,7 +47,9 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
     match kind {
         AttentionKind::FailingJob => "status --jobs".to_owned(),
-        AttentionKind::FailingDestination | AttentionKind::DestinationApproval => format!("alerts show {name}"),
+        AttentionKind::FailingDestination | AttentionKind::DestinationApproval | AttentionKind::DestinationWarning => {
+            format!("alerts show {name}")
+        }
         AttentionKind::HeldFeed
         | AttentionKind::FailingFeed
         | AttentionKind::BrokenRules
@@ -55,7 +57,7 @@ fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
             format!("feeds show {name}")
         }
         AttentionKind::HeldRules => format!("rules estimate {name}"),
-        AttentionKind::FailedListing => format!("corpus show {name}"),
+        AttentionKind::GateHolding | AttentionKind::FailedListing => format!("corpus show {name}"),
         AttentionKind::UnscannedFiles => {
             let corpus = corpus.as_ref().map_or(String::new(), |corpus| format!(" --corpus {corpus}"));
             format!("receipt {name}{corpus} --exceptions")

@@ -49,6 +49,41 @@ test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
   await expect(row).toBeHidden();
 });
 
+test("a curator sets gating rulesets, and sees why files are held", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", series(1, "notes-#.txt", CONTENT.clean), "--no-archives");
+  cluster.pushRules(tenant, "intrusions");
+  const settings = page.getByRole("button", { name: "Settings of files" });
+  const dialog = page.getByRole("dialog");
+  const field = dialog.getByLabel("Gating rulesets");
+  const corpora = page.getByRole("table", { name: "Corpora" });
+  const save = async () => {
+    const sent = page.waitForRequest((request) => request.method() === "PUT");
+    await dialog.getByRole("button", { name: "Save" }).click();
+    await expect(dialog).toBeHidden();
+    return (await sent).postDataJSON();
+  };
+
+  await signIn({ role: "curator", tenant });
+  await settings.click();
+  await field.fill("typo intrusions");
+  expect(await save()).toMatchObject({ archives: { enabled: true } });
+  await expect(corpora).toContainText("Holding files: gating ruleset typo does not exist");
+  await expect(page.getByRole("table", { name: "Needs attention" })).toContainText("Corpus files is holding files");
+
+  await settings.click();
+  await expect(field).toHaveValue("intrusions, typo");
+  expect(await save()).not.toHaveProperty("gating_rulesets");
+  await settings.click();
+  await field.clear();
+  expect(await save()).toMatchObject({ gating_rulesets: [] });
+  await expect(corpora).not.toContainText("Holding files");
+
+  await signIn({ role: "analyst", tenant, path: "/?add=corpus" });
+  await expect(dialog.getByLabel("Location")).toBeVisible();
+  await expect(field).toBeHidden();
+});
+
 test("shows each role its part of the overview", async ({ page, signIn, checkAccessibility }) => {
   const sections = page.getByRole("main").getByRole("heading", { level: 2 });
   const shared = ["Corpora", "Workers", "Members", "Datasets", "Background jobs"];

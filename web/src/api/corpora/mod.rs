@@ -208,6 +208,7 @@ impl From<v1::Corpus> for Corpus {
             outdated_index_segments: corpus.outdated_index_segments.into(),
             merging_into_segments: corpus.merging_into_segments.into(),
             discovery: corpus.discovery.unwrap_or_default().into(),
+            gate_problems: corpus.gate_problems,
             warnings: Vec::new(),
         }
     }

@@ -44,6 +44,8 @@ pub(crate) struct Corpus {
     /// The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
     pub(crate) merging_into_segments: u64,
     pub(crate) discovery: CorpusDiscovery,
+    /// The reasons why files stay pending, if the corpus has gating rulesets.
+    pub(crate) gate_problems: Vec<String>,
     /// Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
     /// exist. Present only in the response to a change, if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]

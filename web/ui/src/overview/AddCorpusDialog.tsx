@@ -5,16 +5,18 @@ import { useState } from "react";
 
 import { api, queryClient, unwrap } from "../api/client";
 import { HostPatternField } from "../hosts/HostPatternField";
-import { lines, optional } from "../lib/form";
+import { lines, optional, words } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
+import { GatingRulesetsField } from "./GatingRulesetsField";
 
 export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
   const [url, setUrl] = useState("");
   const [typedName, setTypedName] = useState<string>();
   const [hostPattern, setHostPattern] = useState("");
+  const [gating, setGating] = useState("");
   const [include, setInclude] = useState("");
   const [exclude, setExclude] = useState("");
   const [indexed, setIndexed] = useState(false);
@@ -27,6 +29,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         url: url.trim(),
         create_only: true,
         host_pattern: optional(hostPattern),
+        gating_rulesets: words(gating).length > 0 ? words(gating) : undefined,
         include: lines(include),
         exclude: lines(exclude),
         index_percent: indexed ? 4 : undefined,
@@ -66,6 +69,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
       <HostPatternField value={hostPattern} onChange={(event) => setHostPattern(event.target.value)} />
+      <GatingRulesetsField value={gating} onChange={(event) => setGating(event.target.value)} />
       <Checkbox
         label="Build a content index for faster hunts and searches (4% more storage)"
         checked={indexed}

@@ -15,6 +15,7 @@ const feedPage = ({ name }: Item) => `/feeds/${name}`;
 
 const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Item) => string }> = {
   failing_job: { label: "Failing job", tone: "danger" },
+  gate_holding: { label: "Held files", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
   held_feed: { label: "Held update", tone: "warning", page: feedPage },
   held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
@@ -23,6 +24,7 @@ const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Ite
   destination_approval: { label: "Needs approval", tone: "accent", page: destinationPage },
   feed_approval: { label: "Needs approval", tone: "accent", page: feedPage },
   failed_listing: { label: "Failed listing", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
+  destination_warning: { label: "Destination warning", tone: "warning", page: destinationPage },
   unscanned_files: {
     label: "Unscanned files",
     tone: "warning",

@@ -87,6 +87,11 @@ function CorpusRow({ corpus, hunts, actions }: CorpusRowProps) {
             <Text value={error} />
           </div>
         )}
+        {corpus.gate_problems.length > 0 && (
+          <div className="overview-error small">
+            <Text value={`Holding files: ${corpus.gate_problems.join("; ")}`} />
+          </div>
+        )}
         {corpus.discovery.events_error && (
           <div className="overview-error small">
             <Text value={`Events are not arriving: ${corpus.discovery.events_error}`} />

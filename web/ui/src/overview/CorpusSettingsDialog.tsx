@@ -1,13 +1,15 @@
-// Changes how a corpus is indexed, hashed, discovered and compacted, and shows the state of each.
+// Changes how a corpus is gated, indexed, hashed, discovered and compacted, and shows the state of each.
 
 import { useMutation } from "@tanstack/react-query";
+import { useState } from "react";
 
 import { api, API_ROOT, queryClient, type Schemas, unwrap } from "../api/client";
 import { HostPatternField } from "../hosts/HostPatternField";
-import { useForm } from "../lib/form";
+import { useForm, words } from "../lib/form";
 import { formatCount, formatDuration, plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, describe, Dialog, ErrorNotice, Facts, Field, Notice, Text, Time, toast } from "../ui";
+import { GatingRulesetsField } from "./GatingRulesetsField";
 
 type Corpus = Schemas["Corpus"];
 
@@ -16,6 +18,8 @@ const INDEX_PERCENTS = [2, 3, 4, 5, 6, 7, 8];
 export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onClose: () => void }) {
   const { tenant } = useTenant();
   const { name, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = corpus;
+  // `corpus` is refreshed while the dialog is open. An untouched field must not undo another user's change.
+  const [initialGating] = useState(corpus.gating_rulesets.join(", "));
   const { values, text, flag } = useForm(() => ({
     index: String(corpus.index_percent),
     source: corpus.events.source,
@@ -25,11 +29,13 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     allHashes: corpus.all_hashes,
     readBudget: corpus.read_budget ?? "",
     hostPattern: corpus.host_pattern ?? "",
+    gating: initialGating,
   }));
 
   const save = useMutation({
     mutationFn: () => {
       const hostPattern = values.hostPattern.trim();
+      const gating = values.gating === initialGating ? undefined : words(values.gating);
       const body = {
         // These settings would get their defaults if they were omitted.
         ...{ url, max_file_bytes, listing_interval_ms, datasets, include, exclude },
@@ -41,13 +47,16 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         all_hashes: values.allHashes === corpus.all_hashes ? undefined : values.allHashes,
         host_pattern: hostPattern === (corpus.host_pattern ?? "") ? undefined : hostPattern,
         read_budget: values.readBudget.trim() || "none",
+        gating_rulesets: gating,
+        archives: gating?.length && !corpus.archives.enabled ? { enabled: true } : undefined,
       };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
-    onSuccess: async () => {
+    onSuccess: async ({ warnings = [] }) => {
       await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
       void queryClient.invalidateQueries({ queryKey: [tenant, "findings"] });
-      toast(`Saved ${name}`);
+      void queryClient.invalidateQueries({ queryKey: [tenant, "attention"] });
+      toast([`Saved ${name}`, ...warnings].join("; "));
       onClose();
     },
   });
@@ -72,6 +81,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
       footer={footer}
     >
       <HostPatternField {...text("hostPattern")} />
+      <GatingRulesetsField {...text("gating")} />
       <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
         <select {...text("index")}>
           <option value="0">Off</option>

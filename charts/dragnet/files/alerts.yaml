@@ -156,6 +156,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} alerts for destination {{ $labels.tenant }}/{{ $labels.destination }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} failed and will not be retried"
+      - alert: DragnetGateHolding
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, corpus) (dragnet_orchestrator_gate_holding) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Corpus {{ $labels.tenant }}/{{ $labels.corpus }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has been holding files without a verdict for 5 minutes"
       - alert: DragnetEventsFailing
         expr: max by (namespace, app_kubernetes_io_instance, tenant, corpus) (dragnet_orchestrator_events_failing) > 0
         for: 15m

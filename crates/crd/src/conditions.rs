@@ -249,6 +249,8 @@ pub mod reason {
     pub const LISTING: &str = "Listing";
     /// The last listing failed.
     pub const LISTING_FAILED: &str = "ListingFailed";
+    /// A problem keeps the files of a corpus with gating rulesets pending.
+    pub const GATE_HOLDING: &str = "GateHolding";
     /// The corpus was listed, but has no files.
     pub const NO_FILES: &str = "NoFiles";
     /// A worker ran out of memory, or its memory limit is below what its scanners may use.

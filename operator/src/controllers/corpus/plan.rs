@@ -94,6 +94,12 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
             ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
         }
+        // Ready stays true, because the missing YaraRuleset may be applied only once the Corpus is ready.
+        State::Present(corpus) if !corpus.gate_problems.is_empty() => {
+            let problems = corpus.gate_problems.join("; ");
+            let message = format!("files get no verdict: {problems}{}", notes(inputs.spec, corpus));
+            ConditionUpdate::yes(Ready, reason::GATE_HOLDING, truncate(&message))
+        }
         State::Present(corpus) => {
             let message = format!("its files are scanned continuously{}", notes(inputs.spec, corpus));
             ConditionUpdate::yes(Ready, reason::AS_EXPECTED, truncate(&message))
@@ -123,6 +129,9 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         State::Rejected(cause) => ConditionUpdate::yes(Degraded, reason::INVALID_SPEC, cause),
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
             ConditionUpdate::yes(Degraded, reason::LISTING_FAILED, listed.message.clone())
+        }
+        State::Present(_) if ready.reason == reason::GATE_HOLDING => {
+            ConditionUpdate::yes(Degraded, reason::GATE_HOLDING, ready.message.clone())
         }
         _ if !inputs.missing_datasets.is_empty() => {
             let namespace = if inputs.spec.site_ref.is_some() { "the Site's namespace" } else { "this namespace" };
@@ -368,6 +377,17 @@ mod tests {
         assert!(unreadable.starts_with(none_found) && unreadable.contains("2 unreadable"), "{unreadable}");
         let unlisted = v1::Corpus { last_listed_at_ms: None, ..nothing };
         assert!(conditions(State::Present(&unlisted), &[]).contains("Degraded-AsExpected"));
+    }
+
+    #[test]
+    fn holding_gate_is_degraded_and_names_its_ruleset() {
+        let gate_problems = vec!["gating ruleset typo does not exist".to_owned()];
+        let corpus = v1::Corpus { gate_problems, files: 0, ..listed_corpus() };
+        let expected =
+            "Ready+GateHolding Progressing-AsExpected Degraded+GateHolding Paused-AsExpected Listed+AsExpected";
+        assert_eq!(conditions(State::Present(&corpus), &[]), expected);
+        assert_eq!(conditions(State::Present(&corpus), &["known".to_owned()]), expected);
+        assert_eq!(ready(&corpus), "files get no verdict: gating ruleset typo does not exist");
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! report ──► cluster, one rule with the same strings (the peer) ──────► report ──► table, target/bench/report.json
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
+//! verdicts ──► cluster, MinIO, counting proxy ──► receiver ───────────► report ──► table, target/bench/verdicts.json
 //! index ──► cluster, S3 server, with and without the content index ───► report ──► table, target/bench/index.json
 //! bucket ──► cluster, curl and yara (the peer) ──► delaying proxy ────► report ──► table, target/bench/bucket.json
 //! compaction ──► cluster, a bulk load (the peer) ──► measure ─────────► report ──► table, target/bench/compaction.json
@@ -51,6 +52,7 @@ mod statsd;
 mod sweep;
 mod synthetic;
 mod threat_report;
+mod verdicts;
 
 use std::process::ExitCode;
 
@@ -85,6 +87,8 @@ enum Bench {
     Compaction(compaction::Args),
     /// Measure the time from a new file to its finding using inotify events, and the idle cost of a large corpus
     Events(events::Args),
+    /// Measure verdicts: the leader's memory under concurrent calls, bursts of uploads, and reads after small changes
+    Verdicts(verdicts::Args),
     /// Measure the content index: size, build speed, and hunts of single rules on a bucket with and without it
     Index(index::Args),
     /// Compare hunts on a bucket with simulated cloud delays with those without, and with a download and yara
@@ -120,6 +124,7 @@ fn main() -> ExitCode {
         Bench::Alerts(args) => alerts::run(&args),
         Bench::Compaction(args) => compaction::run(&args),
         Bench::Events(args) => events::run(&args),
+        Bench::Verdicts(args) => verdicts::run(&args),
         Bench::Index(args) => index::run(&args),
         Bench::Bucket(args) => bucket::run(&args),
         Bench::Listing(args) => listing::run(&args),

@@ -81,6 +81,7 @@ else
 	@"$(BIN)/bench" alerts
 	@"$(BIN)/bench" listing
 	@"$(BIN)/bench" events
+	@"$(BIN)/bench" verdicts
 	@"$(BIN)/bench" compaction
 	@"$(BIN)/bench" index
 	@"$(BIN)/bench" bucket

@@ -56,6 +56,8 @@ pub enum Presence {
     Present(ListedFile),
     /// A listing would not find a file with this key.
     Absent,
+    /// Listings skip this key, for example because it names a symbolic link or is in an excluded directory.
+    Skipped,
     /// The key is below a directory that is unreadable or seems to be unmounted.
     Unknown,
 }

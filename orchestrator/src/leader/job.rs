@@ -96,6 +96,7 @@ pub(super) fn is_allowed_for(state: &State, lease: LeaseId, tenant: Option<&Tena
 fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]) -> Option<v1::ScanJob> {
     let corpus = state.corpus(id)?;
     let mut coverages = targets.iter().filter_map(|target| state.coverage(id, target.ruleset));
+    let is_full_rescan = coverages.any(|coverage| coverage.is_in_full_rescan(segment));
     Some(v1::ScanJob {
         corpus: Some(v1::CorpusRef { identity_level: identities::wanted(state, corpus).0, ..corpus_ref(state, id)? }),
         segment: Some(v1::Segment::new(segment, corpus.segment(segment)?)),
@@ -105,7 +106,8 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         identity_level: corpus.identities.level_of(segment).0,
         predecessors: predecessors(state, id, segment, targets),
         results_epoch: results_epoch(state, id, targets),
-        may_reuse_results: !coverages.any(|coverage| coverage.is_in_full_rescan(segment)),
+        may_reuse_results: !is_full_rescan,
+        is_full_rescan,
     })
 }
 

@@ -31,7 +31,7 @@ impl Lister {
         keys.sort_unstable();
         keys.dedup();
         if keys.is_empty() {
-            return Ok(Outcome::LookedUp);
+            return Ok(Outcome::LookedUp { skipped: Vec::new() });
         }
 
         let origin = self.open_origin(job).await?;
@@ -52,11 +52,12 @@ impl Lister {
             check_root(&job.corpus.mounts, &origin).await?;
             job.request_listing().await;
         }
-        let (mut settled, mut found) = (Vec::new(), Vec::new());
+        let (mut settled, mut found, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for (key, presence) in keys.into_iter().zip(presences) {
             match presence {
                 Presence::Present(file) => found.push(file),
                 Presence::Absent => {}
+                Presence::Skipped => skipped.push(key.clone()),
                 Presence::Unknown => continue,
             }
             settled.push(key);
@@ -68,6 +69,6 @@ impl Lister {
         let differences = corpus::reconcile(known, found, &ListingSummary::default(), &job.corpus.patterns);
         let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope).without_large_segments();
         Box::pin(self.commit(job, &origin, &stored, differences, packer)).await?;
-        Ok(Outcome::LookedUp)
+        Ok(Outcome::LookedUp { skipped })
     }
 }

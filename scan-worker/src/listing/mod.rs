@@ -125,7 +125,7 @@ enum Outcome {
     Listed { skipped: Skipped, mounts: Vec<Mount> },
     Split,
     Ranges { ranges: Vec<v1::KeyRange>, mounts: Vec<Mount> },
-    LookedUp,
+    LookedUp { skipped: Vec<Vec<u8>> },
 }
 
 impl Lister {
@@ -272,7 +272,9 @@ async fn settle(lease: LeaseId, corpus: &str, session: &leader::Handle, outcome:
         Ok(Outcome::Ranges { ranges, mounts }) => session.complete_ranges(lease, ranges, to_wire(mounts)).await,
         // The first range job chooses the boundaries, since it reads the stored keys anyway.
         Ok(Outcome::Split) => session.settle_listing(lease, settle_listing::Result::Split(v1::Split::default())).await,
-        Ok(Outcome::LookedUp) => session.settle_listing(lease, settle_listing::Result::LookedUp(v1::LookedUp {})).await,
+        Ok(Outcome::LookedUp { skipped }) => {
+            session.settle_listing(lease, settle_listing::Result::LookedUp(v1::LookedUp { skipped })).await
+        }
         Err(error @ (Error::Rejected(_) | Error::Dropped)) => {
             debug!(%lease, corpus = %corpus, %error, "listing dropped");
             return JobEnd::Dropped;

@@ -125,7 +125,7 @@ impl Bucket {
         // Never request a key that listings would skip. A key with `..` could address an object outside the corpus.
         let key = String::from_utf8(key).ok();
         let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, ..Entry::default() }).is_some());
-        let Some(key) = key else { return Ok(Presence::Absent) };
+        let Some(key) = key else { return Ok(Presence::Skipped) };
         let found = self.store.entry(&key).await?.and_then(file);
         let ctime = self.tracks_uploads_since.map(|started| upload_time(None, started));
         Ok(found.map_or(Presence::Absent, |entry| Presence::Present(ListedFile { entry, ctime })))
@@ -192,6 +192,7 @@ mod tests {
         let keys = [&b"a/1"[..], b"a", b"", b"a/../a/1", b"own/state", b"\xff"].map(<[u8]>::to_vec);
         let found = bucket.look_up(keys.into()).await.unwrap();
         assert_eq!(found[0], Presence::Present(listing.files.remove(0)));
-        assert_eq!(found[1..], vec![Presence::Absent; 5]);
+        assert_eq!(found[1], Presence::Absent);
+        assert_eq!(found[2..], vec![Presence::Skipped; 4]);
     }
 }

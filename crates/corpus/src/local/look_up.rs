@@ -35,7 +35,7 @@ impl LocalDir {
             let dir = ancestors(key).last().unwrap_or_default();
             let parent = last.take().filter(|last| last.key == dir).unwrap_or_else(|| Parent::open(&tree, key, mounts));
             found.push(match parent.stat(key) {
-                Presence::Absent if parent.is_unmounted(&tree) => Presence::Unknown,
+                Presence::Absent | Presence::Skipped if parent.is_unmounted(&tree) => Presence::Unknown,
                 presence => presence,
             });
             last = Some(parent);
@@ -62,14 +62,16 @@ impl<'k> Parent<'k> {
         let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or(key);
         let stat = match &self.dir {
             Ok(dir) => statat(dir, name, AtFlags::SYMLINK_NOFOLLOW),
-            Err(NotEntered::Vanished | NotEntered::Excluded) => return Presence::Absent,
+            Err(NotEntered::Vanished) => return Presence::Absent,
+            Err(NotEntered::Excluded) => return Presence::Skipped,
             Err(NotEntered::Unreadable) => return Presence::Unknown,
         };
         match stat {
             Ok(stat) if file_type(&stat) == FileType::RegularFile => {
                 Presence::Present(listed_file(key.to_vec(), &stat))
             }
-            Ok(_) | Err(Errno::NOENT | Errno::NAMETOOLONG) => Presence::Absent,
+            Ok(_) => Presence::Skipped,
+            Err(Errno::NOENT | Errno::NAMETOOLONG) => Presence::Absent,
             Err(_) => Presence::Unknown,
         }
     }

@@ -23,6 +23,7 @@ export const CALLS = new Map([
   ["Search/Find", "Search files"],
   ["Search/LookUp", "Look up hashes or paths"],
   ["Search/ListHosts", "List hosts"],
+  ["Search/ReleaseFile", "Release file or withdraw release"],
   ["Reports/PutReport", "Add report"],
   ["Reports/ChangeReport", "Change or delete report"],
   ["Files/Inspect", "Inspect file"],

@@ -52,7 +52,7 @@ impl Contents {
     ) -> Vec<Message> {
         let is_wanted = |key: &[u8]| job.keys.iter().any(|wanted| wanted == key);
         let report = self.compare(self.known(corpus, &job.ranges), &is_wanted, false, context);
-        finish(report.append, Outcome::LookedUp(v1::LookedUp {}), context)
+        finish(report.append, Outcome::LookedUp(v1::LookedUp::default()), context)
     }
 
     /// Simulates a job that lists key ranges. The job lists only the first `RANGE_FILES` files, which form one range.

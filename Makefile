@@ -50,7 +50,7 @@ e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier r
 faults: setup ## test crashes, partitions and restarts, simulated and on Kubernetes; needs root
 	@$(CARGO) --locked xtask verify --suite faults
 
-servers: ## test with real storage servers (Azurite, Ceph, Garage, MinIO, SeaweedFS, versitygw) and Keycloak
+servers: ## test with real storage servers (Azurite, Ceph, Garage, MinIO, SeaweedFS, versitygw), Keycloak and ClamAV's clients
 	@tools/setup.sh servers
 	@$(CARGO) --locked xtask test dragnet real_servers:: --ignored
 

@@ -5,7 +5,7 @@
 #   tools/setup.sh package  that, and what packages are made with
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
 #   tools/setup.sh check    build dependencies, and the linters of `make check`
-#   tools/setup.sh servers  build dependencies, and the storage servers and Keycloak of `make servers`
+#   tools/setup.sh servers  build dependencies, and the storage servers, Keycloak and ClamAV's clients of `make servers`
 #   tools/setup.sh          what `test` and `check` install, and what system tests and benches need: peers, foreign
 #                           clients, two S3 servers, Prometheus' own check of alerts, Spark, a Kubernetes cluster
 #
@@ -53,10 +53,11 @@ find_missing() {
     [ "$for" != package ] || return 0
     if [ "$for" = servers ]; then
         have curl || missing+=(curl)
-        have python3 || missing+=(python3)
+        have zip || missing+=(zip)
+        have python3 && have_venv || missing+=(python3-venv)
         have node || missing+=(nodejs)
         have npm || missing+=(npm)
-        have java || missing+=(default-jdk-headless)
+        have java && have javac || missing+=(default-jdk-headless)
         have mvn || missing+=(maven)
         return 0
     fi
@@ -234,7 +235,7 @@ install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
     cp "$requirements" "$venv/requirements.txt"
 }
 
-# Installs a server in its own directory. The marker holds the version, and is written last.
+# Installs a server or client in its own directory. The marker holds the version, and is written last.
 install_server() { # NAME VERSION
     local prefix=$tools/$1
     [ "$(cat "$prefix/installed" 2>/dev/null)" != "$2" ] || return 0
@@ -259,14 +260,45 @@ unpack_keycloak() {
     rm "keycloak-quarkus-dist-$1.tar.gz"
 }
 
-# Unpacks Ceph and the libraries that this machine lacks. Installing the packages would add services, a user and LVM.
-unpack_ceph() {
-    local packages=(radosgw ceph-mon ceph-osd ceph-base ceph-common) libraries package
-    mapfile -t libraries < <(apt-get --simulate --no-install-recommends install "${packages[@]}" | awk '/^Inst lib/ { print $2 }')
-    apt-get -qq -o APT::Sandbox::User="$(id -un)" download "${packages[@]}" "${libraries[@]}" ||
-        fail "apt-get could not download Ceph; run: sudo apt-get update"
+# Unpacks Debian packages and the libraries that this machine lacks. Installing them would add services and users.
+unpack_packages() { # PACKAGE...
+    local libraries package
+    mapfile -t libraries < <(apt-get --simulate --no-install-recommends install "$@" | awk '/^Inst lib/ { print $2 }')
+    apt-get -qq -o APT::Sandbox::User="$(id -un)" download "$@" "${libraries[@]}" ||
+        fail "apt-get could not download $*; run: sudo apt-get update"
     for package in ./*.deb; do dpkg --extract "$package" .; done
     rm ./*.deb
+}
+
+package_versions() { LC_ALL=C apt-cache policy "$@" | awk '/Candidate:/ { print $2 }' | paste -s -d ' '; }
+
+unpack_ceph() { unpack_packages radosgw ceph-mon ceph-osd ceph-base ceph-common; }
+
+clamav_packages=(clamav-daemon clamdscan clamav-milter miltertest exim4-daemon-heavy libnss-wrapper c-icap libc-icap-mod-virus-scan)
+unpack_clamav() {
+    unpack_packages "${clamav_packages[@]}"
+    chmod u-s usr/sbin/exim4 # the tests need no privileges, and a setuid program ignores LD_LIBRARY_PATH
+}
+
+unpack_clamav_node() {
+    npm install --prefix . --ignore-scripts --no-audit --no-fund --silent "clamscan@$1" || fail "npm could not install clamscan"
+}
+
+unpack_clamav_python() {
+    python3 -m venv . && bin/pip install --quiet --disable-pip-version-check --no-deps "clamav-client==$1" ||
+        fail "pip could not install clamav-client"
+}
+
+unpack_clamav_java() {
+    cat >pom.xml <<END
+<project>
+  <modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>clamd</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>xyz.capybara</groupId><artifactId>clamav-client</artifactId><version>$1</version></dependency>
+  </dependencies>
+</project>
+END
+    mvn --quiet --batch-mode dependency:copy-dependencies "-DoutputDirectory=$PWD" || fail "Maven could not download clamav-client"
 }
 
 # Spark uses the Java in JAVA_HOME if that is set. Debian 12's default is Java 17.
@@ -352,15 +384,20 @@ install_with_pip() {
 install_servers() {
     install_conda "${nextest[@]}"
     install_conda "${minio[@]}"
+    install_conda mc minio-client=2025.08.13.08.35.41
     install_conda seaweedfs seaweedfs=4.18
     install_conda garage garage=2.2.0
     install_server azurite 3.37.0
-    install_server ceph "$(LC_ALL=C apt-cache policy radosgw | awk '/Candidate:/ { print $2 }')"
+    install_server ceph "$(package_versions radosgw)"
     install_server keycloak 26.7.3
+    install_server clamav "$(package_versions "${clamav_packages[@]}")"
+    install_server clamav_node 2.4.0
+    install_server clamav_python 0.7.2
+    install_server clamav_java 2.1.2
 }
 installers=()
 if [ "$for" = servers ]; then
-    have apt-get || fail "Ceph comes from Debian's packages, so this needs Debian or a derivative"
+    have apt-get || fail "Ceph and ClamAV come from Debian's packages, so this needs Debian or a derivative"
     check_java
     check_go
     mkdir -p "$tools"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a third-party server on 127.0.0.1 until this script is interrupted.
 #
-#   start.sh azurite|ceph|garage|keycloak|minio|seaweedfs|versitygw DIR PORT
+#   start.sh azurite|ceph|clamd|garage|keycloak|minio|seaweedfs|versitygw DIR PORT
 #
 # The server keeps its data in the empty directory DIR, and uses up to 8 ports from PORT. The script then writes the
 # variables that clients need to DIR/env, and prints "server is ready". A storage server has one empty bucket, whose URL
@@ -217,6 +217,30 @@ grants:
 END
     publish "DRAGNET_WEB_OIDC_CONFIG=$dir/oidc.yaml"
     retry curl --silent --fail --noproxy '*' --max-time 5 "$issuer/.well-known/openid-configuration"
+}
+
+# ClamAV's daemon, with one YARA rule and no signatures.
+start_clamd() {
+    local part root=$tools/clamav triplet
+    for part in clamav clamav_{node,python,java}; do require "$part/installed" servers; done
+    triplet=$(uname -m)-linux-gnu
+    local clamav=(env "LD_LIBRARY_PATH=$root/usr/lib/$triplet:$root/lib/$triplet")
+    install -D -m 644 "$here/clamav/needle.yar" rules/needle.yar
+    chmod a+x . # Exim may connect as another user
+    cat >clamd.conf <<END
+LocalSocket $dir/socket
+TCPAddr $host
+TCPSocket $port
+Foreground yes
+DatabaseDirectory $dir/rules
+TemporaryDirectory $dir
+StreamMaxLength 1M
+AlertEncrypted yes
+END
+    echo "LocalSocket $dir/socket" >client.conf
+    spawn "${clamav[@]}" "$root/usr/sbin/clamd" --config-file clamd.conf
+    publish "CLAMD_SOCKET=$dir/socket" "CLAMD_PORT=$port"
+    retry "${clamav[@]}" "$root/usr/bin/clamdscan" --config-file client.conf client.conf
 }
 
 cd "$dir"

@@ -1,0 +1,1 @@
+rule needle { strings: $a = "needle" condition: $a }

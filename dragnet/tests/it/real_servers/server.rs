@@ -66,6 +66,6 @@ impl Server {
     }
 }
 
-fn script_path(name: &str) -> PathBuf {
+pub(super) fn script_path(name: &str) -> PathBuf {
     package_path("../e2e/servers").join(name)
 }

@@ -1,5 +1,8 @@
 //! Tests that only `make servers` runs. `.config/nextest.toml` excludes this module from `make e2e`.
 
+mod clamav;
+mod tags_guide;
+
 use serde_json::{Value, json};
 
 use super::{

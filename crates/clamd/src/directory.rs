@@ -13,7 +13,7 @@ use rustix::fs::Dir;
 use types::Cause;
 
 use crate::{
-    Answer, Verdict,
+    Answer, Refusal, Verdict,
     paths::Walk,
     queue::Queue,
     reply::{Reply, Subject},
@@ -29,6 +29,8 @@ pub(crate) fn scan(queue: &Queue<'_>, root: PathBuf, dir: Dir, reply: Reply) {
         let verdict = receiver.recv().unwrap_or_else(|_| Verdict::incomplete(Cause::Failed, "the scan was cancelled"));
         match (verdict.answer(), reply.matches) {
             (Answer::Ok, _) => {}
+            // These have no content of their own, and ClamAV skips them too. They have been logged.
+            _ if matches!(verdict, Verdict::Refused(Refusal::Link | Refusal::NotRegular)) => {}
             (Answer::Found, Matches::First) => {
                 summary = Some((path, verdict));
                 break;

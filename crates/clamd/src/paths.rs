@@ -88,9 +88,7 @@ fn open_in(parent: BorrowedFd<'_>, name: &OsStr) -> Result<Opened, Refusal> {
     }
 }
 
-/// An iterator over the regular files below a directory, and the entries that failed to open.
-///
-/// Skips links and special files, as ClamAV does.
+/// An iterator over the regular files below a directory, and the entries that were refused or failed to open.
 pub(crate) struct Walk {
     /// The directories that are being read, outermost first.
     levels: Vec<(PathBuf, Dir)>,
@@ -122,7 +120,6 @@ impl Iterator for Walk {
                 Ok(Opened::File(file)) => return Some((path, Ok(file))),
                 Ok(Opened::Directory(dir)) if self.levels.len() < MAX_DEPTH => self.levels.push((path, dir)),
                 Ok(Opened::Directory(_)) => return Some((path, Err(Refusal::TooDeep))),
-                Err(Refusal::Link | Refusal::NotRegular) => {}
                 Err(refusal) => return Some((path, Err(refusal))),
             }
         }
@@ -170,8 +167,15 @@ mod tests {
 
         let Ok(Opened::Directory(dir)) = open(&allowed, &at("in")) else { panic!("not a directory") };
         let mut walked: Vec<_> = Walk::new(at("in"), dir).map(|(path, file)| (path, file.err())).collect();
-        walked.sort_by_key(|(_, refusal)| refusal.is_some());
-        assert_eq!(walked, [(at("in/d/file"), None), (at(&deep), Some(Refusal::TooDeep))]);
+        walked.sort_by(|a, b| a.0.cmp(&b.0));
+        let expected = [
+            (at(&deep), Some(Refusal::TooDeep)),
+            (at("in/d/file"), None),
+            (at("in/fifo"), Some(Refusal::NotRegular)),
+            (at("in/link"), Some(Refusal::Link)),
+            (at("in/out"), Some(Refusal::Link)),
+        ];
+        assert_eq!(walked, expected);
 
         fs::rename(at("in"), at("old")).unwrap();
         symlink(at("inn"), at("in")).unwrap();

@@ -7,6 +7,7 @@ use std::{
     fs::Metadata,
     os::unix::ffi::OsStrExt as _,
     sync::{Arc, Mutex, atomic::Ordering, mpsc::Receiver},
+    time::Duration,
 };
 
 use scanner::{
@@ -14,7 +15,7 @@ use scanner::{
     wire::{HashPolicy, LoadPart, ProgramId, ScanOutcome},
 };
 use tokio::time::Instant;
-use types::{ArchiveProblem, Cause, Lock as _, Unopened};
+use types::{ArchiveProblem, ArchiveReport, Cause, Lock as _, Unopened};
 
 use crate::{POLL_INTERVAL, Refusal, Rules, Ruleset, Server, Verdict, queue::Job};
 
@@ -100,8 +101,11 @@ impl<'s> Slot<'s> {
                     file.false_negatives
                         .iter()
                         .for_each(|missed| (self.server.config.report_false_negative)(&missed.rule));
-                    let is_late = started.elapsed() >= self.server.config.launcher.file_timeout;
-                    return Ok(if is_late { add_time_limit(file.outcome) } else { file.outcome });
+                    let (mut outcome, timeout) = (file.outcome, self.server.config.launcher.file_timeout);
+                    if let ScanOutcome::Scanned { unpacked: Some(unpacked), .. } = &mut outcome {
+                        add_time_limit(&mut unpacked.report, started.elapsed(), timeout);
+                    }
+                    return Ok(outcome);
                 }
                 Event::Exited(Exit { cause: ExitCause::Hung, .. }) => return Ok(ScanOutcome::TimedOut),
                 Event::Exited(exit) => return Err(Verdict::incomplete(Cause::Crashed, exit.status)),
@@ -151,13 +155,27 @@ impl<'s> Slot<'s> {
     }
 }
 
-/// Adds the time limit to an archive's problems, if it has any. A decoder that runs out of time while it probes a
+/// Adds the time limit to a late scan's problems, if it has any. A decoder that runs out of time while it probes a
 /// format may report only damage, which the reply policy could allow.
-fn add_time_limit(mut outcome: ScanOutcome) -> ScanOutcome {
-    if let ScanOutcome::Scanned { unpacked: Some(unpacked), .. } = &mut outcome
-        && !unpacked.report.problems.is_empty()
-    {
-        unpacked.report.add(Unopened { problem: ArchiveProblem::TimeLimit, member: Vec::new(), detail: String::new() });
+fn add_time_limit(report: &mut ArchiveReport, elapsed: Duration, timeout: Duration) {
+    if elapsed >= timeout && !report.problems.is_empty() {
+        report.add(Unopened { problem: ArchiveProblem::TimeLimit, member: Vec::new(), detail: String::new() });
     }
-    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damage_counts_as_a_timeout_once_the_time_has_run_out() {
+        let times_out = |problems: Vec<Unopened>, seconds: u64| {
+            let mut report = ArchiveReport { problems, ..ArchiveReport::default() };
+            add_time_limit(&mut report, Duration::from_secs(seconds), Duration::from_secs(60));
+            report.causes().any(|cause| cause == Cause::TimedOut)
+        };
+        let damage = Unopened { problem: ArchiveProblem::Damaged, member: Vec::new(), detail: String::new() };
+        assert_eq!([59, 60].map(|seconds| times_out(vec![damage.clone()], seconds)), [false, true]);
+        assert!(!times_out(Vec::new(), 60), "a complete scan stays complete");
+    }
 }

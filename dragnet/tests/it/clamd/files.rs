@@ -14,9 +14,9 @@ use rustix::{
     fs::{Mode, OFlags},
     net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
 };
-use testkit::TIMEOUT;
+use testkit::{TIMEOUT, eventually};
 
-use super::{NEEDLE, Server, THREAD, line, rest};
+use super::{NEEDLE, SLOW, Server, THREAD, line, rest};
 
 const FOUND: &str = "YARA.needle.UNOFFICIAL FOUND";
 const TOO_LARGE: &str = "Not fully scanned (too_large) ERROR";
@@ -133,4 +133,20 @@ fn paths_are_scanned_only_below_allowed_directories() {
     assert_eq!(ask("nALLMATCHSCAN ~/both\n"), both);
     assert_eq!(ask("nCONTSCAN ~/both\n").len(), 1);
     server.process.wait_for_log("below --allow-dir. (rules/a.yar)");
+    server.process.wait_for_log(&format!("are not followed. ({root}/clean/link)"));
+}
+
+#[test]
+fn file_that_changes_during_its_scan_gets_an_error() {
+    let server = Server::with_rules(SLOW, &["--timeout=2s"]);
+    fs::write(server.path("growing"), "slow").unwrap();
+    let mut file = File::options().read(true).append(true).open(server.path("growing")).unwrap();
+    let client = server.connect(b"");
+    send_descriptors(client.get_ref(), &[file.as_fd()]);
+    eventually("the scan ends", || {
+        file.write_all(b"-").unwrap();
+        server.process.log().contains("not scanned")
+    });
+    let reply = rest(client);
+    assert!(reply.ends_with("]: Not fully scanned (changed) ERROR\n"), "{reply}");
 }

@@ -24,6 +24,7 @@ use crate::{
     BUFFER_BYTES, POLL_INTERVAL, Refusal, Server, Verdict, directory,
     input::{Input, TimeBudget},
     paths::{self, Opened},
+    peer,
     queue::Queue,
     reply::{Client, Reply, Subject},
     request::{Command, Matches, StreamError, read_command, read_stream},
@@ -102,6 +103,10 @@ impl Requests<'_, '_> {
                         number: is_session.then_some(requests),
                         terminator,
                         matches: Matches::First,
+                        may_be_stdin: matches!(command, Command::Stream | Command::Descriptor)
+                            && !is_session
+                            && terminator == 0
+                            && !peer::is_clamdscan_with_files(&self.client.0),
                     };
                     let next = self.answer(command, reply);
                     if next != Next::Request || !is_session || !self.server.takes_requests() {

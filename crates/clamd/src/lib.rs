@@ -15,6 +15,7 @@ mod drain;
 mod input;
 mod listener;
 mod paths;
+mod peer;
 mod policy;
 mod queue;
 mod reload;

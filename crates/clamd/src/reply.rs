@@ -80,6 +80,8 @@ pub(crate) struct Reply {
     pub(crate) number: Option<u64>,
     pub(crate) terminator: u8,
     pub(crate) matches: Matches,
+    /// Whether the request may come from `clamdscan -`, whose errors need a second line; see [`crate::peer`].
+    pub(crate) may_be_stdin: bool,
 }
 
 impl Reply {
@@ -101,9 +103,8 @@ impl Reply {
 
     fn format(&self, subject: &Subject, verdict: &Verdict) -> String {
         let (label, is_session, is_unnamed) = (subject.label(), self.number.is_some(), subject.path().is_none());
-        // For its standard input, clamdscan exits with 0 after any error that has a colon.
-        let may_be_stdin = is_unnamed && !is_session && self.terminator == 0;
-        let error_label = if may_be_stdin { "" } else { label.as_str() };
+        // clamdscan cannot parse a line without a colon.
+        let trailer = if self.may_be_stdin && !label.is_empty() { "\0Scan incomplete. ERROR" } else { "" };
         match verdict {
             Verdict::Clean | Verdict::Allowed { .. } => format!("{label}OK"),
             Verdict::Matched { rules, .. } => {
@@ -116,9 +117,9 @@ impl Reply {
             }
             Verdict::Flagged { signature, .. } => format!("{label}{signature} FOUND"),
             Verdict::Incomplete(gaps) => {
-                format!("{error_label}Not fully scanned ({}) ERROR", Cause::codes(&gaps.causes).join(", "))
+                format!("{label}Not fully scanned ({}) ERROR{trailer}", Cause::codes(&gaps.causes).join(", "))
             }
-            Verdict::Refused(refusal) => format!("{error_label}{refusal} ERROR"),
+            Verdict::Refused(refusal) => format!("{label}{refusal} ERROR{trailer}"),
             Verdict::TooLong => "INSTREAM size limit exceeded. ERROR".to_owned(),
             Verdict::UnknownCommand(_) if is_session => "Command invalid inside IDSESSION. ERROR".to_owned(),
             Verdict::UnknownCommand(_) => "UNKNOWN COMMAND ERROR".to_owned(),

@@ -153,7 +153,8 @@ fn incomplete_scan_is_never_ok() {
 
     let framed = stream(fs::read(server.path("other.zip")).unwrap());
     let as_clamdscan = [&b"zINSTREAM\0"[..], framed.strip_prefix(b"nINSTREAM\n").unwrap()].concat();
-    assert_eq!(server.send(&as_clamdscan), "Not fully scanned (encrypted) ERROR\0", "a colon would give exit code 0");
+    let expected = "stream: Not fully scanned (encrypted) ERROR\0Scan incomplete. ERROR\0";
+    assert_eq!(server.send(&as_clamdscan), expected, "`clamdscan -` fails only after a line without a colon");
 
     let truncated = server.connect(b"nINSTREAM\n\0\0\0\x03hay");
     truncated.get_ref().shutdown(Shutdown::Write).unwrap();
@@ -321,6 +322,13 @@ fn real_clients_understand_the_replies() {
     let (mut client, input) = (Command::new("clamdscan"), fs::File::open(server.path("files/77")).unwrap());
     let output = client.args(["--config-file=clamd.conf", "-"]).stdin(input).current_dir(&server.dir).output();
     assert_eq!(output.unwrap().status.code(), Some(1), "standard input is passed as a descriptor");
+
+    fs::create_dir(server.path("locked")).unwrap();
+    for name in ["locked/a", "locked/b"] {
+        fs::write(server.path(name), policy::partly_encrypted("hay")).unwrap();
+    }
+    let errors = stdout(&clamdscan(&["locked"]));
+    assert_eq!(errors.matches("(encrypted) ERROR").count(), 2, "an error must not end the directory: {errors}");
 
     let script = format!(
         "import pyclamd; c = pyclamd.ClamdNetworkSocket('127.0.0.1', {port}); \

@@ -7,7 +7,7 @@ use types::Digest;
 use super::{FOUND, NEEDLE, OK, SLOW, Server};
 
 /// Returns a ZIP file with an encrypted member, and a readable one that contains `text`.
-fn partly_encrypted(text: &str) -> Vec<u8> {
+pub(super) fn partly_encrypted(text: &str) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
     for (name, content, flags) in [("secret", "hay", &["-P", "unknown"][..]), ("plain", text, &[][..])] {
         fs::write(dir.path().join(name), content.repeat(100)).unwrap();

@@ -81,6 +81,7 @@ impl Facts<'_> {
         if answer.verdict == FileVerdict::Clean {
             let at = jiff::Timestamp::from_millisecond(release.at.0.cast_signed()).unwrap_or(jiff::Timestamp::MAX);
             let causes = Cause::codes(&problems).join(", ");
+            let causes = if causes.is_empty() { "a rescan has discarded the causes" } else { causes.as_str() };
             answer.reasons.push(format!("the file was released at {at:.0} despite an incomplete scan: {causes}"));
             answer.released = true;
             return;

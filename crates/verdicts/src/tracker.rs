@@ -163,7 +163,7 @@ impl Tracker {
         self.summaries.set(segment, summary);
         self.without_rules.extend(evidence.without_rules.first().map(|_| segment.0));
         let verdicts = gate.verdicts(segment, evidence);
-        if !verdicts.changes_from(&gate.corpus.verdicts_of(segment)).is_empty() {
+        if verdicts.differs_from(&gate.corpus.verdicts_of(segment)) {
             self.proposed.push((segment, verdicts));
         }
     }
@@ -174,5 +174,5 @@ impl Tracker {
 fn is_expected(gate: &Gate, seen: &Gate, proposed: &[(SegmentOrdinal, SegmentVerdicts)]) -> bool {
     let mut live = proposed.iter().filter(|(segment, _)| gate.corpus.segment(*segment).is_some());
     gate.corpus.verdicts.sequence().cmp(&seen.corpus.verdicts.sequence()) == proposed.len().cmp(&0)
-        && live.all(|(segment, verdicts)| verdicts.changes_from(&gate.corpus.verdicts_of(*segment)).is_empty())
+        && live.all(|(segment, verdicts)| !verdicts.differs_from(&gate.corpus.verdicts_of(*segment)))
 }

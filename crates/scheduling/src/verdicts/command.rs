@@ -44,6 +44,7 @@ impl VerdictCommand {
     /// Returns the log format that introduced the command.
     pub(crate) fn format(&self) -> u32 {
         match self {
+            Self::Decide { segments, .. } if segments.iter().any(|(_, it)| !it.released.is_empty()) => GATES_FORMAT,
             Self::Decide { .. } | Self::Delivered { .. } => VERDICTS_FORMAT,
             Self::Release { .. } | Self::Withdraw { .. } | Self::Dataset { .. } => GATES_FORMAT,
         }
@@ -53,9 +54,10 @@ impl VerdictCommand {
     pub(crate) fn estimated_size(&self) -> usize {
         let size = |sets: [&RoaringBitmap; 3]| 128 + sets.iter().map(|it| it.serialized_size()).sum::<usize>();
         match self {
-            Self::Decide { segments, .. } => {
-                segments.iter().map(|(_, it)| size([&it.pending, &it.matched, &it.incomplete])).sum()
-            }
+            Self::Decide { segments, .. } => segments
+                .iter()
+                .map(|(_, it)| size([&it.pending, &it.matched, &it.incomplete]) + it.released.serialized_size())
+                .sum(),
             Self::Delivered { handled, .. } => {
                 handled.iter().map(|it| size([&it.delivered, &it.held_back, &it.failed])).sum()
             }

@@ -101,24 +101,37 @@ impl Gate {
         for files in [&mut pending, &mut matched, &mut incomplete] {
             files.optimize();
         }
-        SegmentVerdicts { pending, matched, incomplete }
+        let mut released = &evidence.released - (&pending | &matched | &incomplete);
+        if !released.is_empty() {
+            let unscanned = self.hunts.iter().flat_map(|hunt| hunt.unscanned(segment));
+            let mut needed: RoaringBitmap = unscanned.map(|(file, _)| file.0).collect();
+            if self.lacks_result(segment, evidence) {
+                needed |= self.corpus.verdicts_of(segment).released;
+            }
+            released &= needed;
+        }
+        SegmentVerdicts { pending, matched, incomplete, released }
+    }
+
+    /// Returns whether some ruleset has no result for the segment that could make a file clean.
+    fn lacks_result(&self, segment: SegmentOrdinal, evidence: &Evidence) -> bool {
+        // A paused hunt keeps the results from before the corpus opened archives.
+        let mut coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
+        let lacks_members = self.corpus.spec.archives.is_some() && !coverages.all(|it| it.opens_archives());
+        lacks_members || !evidence.without_rules.is_empty() || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment))
     }
 
     /// Decides on each file of a live segment, except those that were clean and still have no finding or problem.
     ///
     /// While a ruleset lacks a result or has no rule to run, files keep their recorded verdicts unless another result
-    /// is worse. Files that are gone, or that a scan did not find, always keep theirs.
+    /// is worse or their release ends. Files that are gone, or that a scan did not find, always keep theirs.
     pub fn decisions(
         &self,
         segment: SegmentOrdinal,
         evidence: &Evidence,
     ) -> impl Iterator<Item = (FileOrdinal, Decision)> {
         let before = self.corpus.verdicts_of(segment);
-        // A paused hunt keeps the results from before the corpus opened archives.
-        let mut coverages = self.hunts.iter().flat_map(|hunt| &hunt.coverage);
-        let lacks_members = self.corpus.spec.archives.is_some() && !coverages.all(|it| it.opens_archives());
-        let has_rules = evidence.without_rules.is_empty();
-        let lacks_result = lacks_members || !has_rules || !self.hunts.iter().all(|hunt| hunt.has_scanned(segment));
+        let (has_rules, lacks_result) = (evidence.without_rules.is_empty(), self.lacks_result(segment, evidence));
         let is_hindered = self.hunts.iter().any(|hunt| hunt.obstacle.is_some());
         let mut problems = BTreeMap::<u32, BTreeSet<Cause>>::new();
         for (file, cause) in self.hunts.iter().flat_map(|hunt| hunt.unscanned(segment)) {
@@ -129,7 +142,8 @@ impl Gate {
             let released = self.releasable(segment) & &evidence.released;
             problems.retain(|file, _| !released.contains(*file));
         }
-        for file in evidence.doubtful.iter().chain(before.incomplete.iter().filter(|_| lacks_result)) {
+        let incomplete = (&before.released - &evidence.released) | &before.incomplete;
+        for file in evidence.doubtful.iter().chain(incomplete.iter().filter(|_| lacks_result)) {
             problems.entry(file).or_insert_with(|| [Cause::Failed].into());
         }
         let files = before.not_clean() | &evidence.blocking | RoaringBitmap::from_iter(problems.keys());
@@ -148,10 +162,11 @@ impl Gate {
     }
 
     /// Returns the files that have causes, all of which are [lasting](Cause::is_lasting), in all hunts together.
+    /// A file that is recorded as released counts as having a lasting cause.
     ///
     /// Omits archives with too many findings, because a finding that was not stored may block them.
     pub fn releasable(&self, segment: SegmentOrdinal) -> RoaringBitmap {
-        let [mut lasting, mut others] = <[RoaringBitmap; 2]>::default();
+        let (mut lasting, mut others) = (self.corpus.verdicts_of(segment).released, RoaringBitmap::new());
         for coverage in self.hunts.iter().flat_map(|hunt| &hunt.coverage) {
             for (file, cause) in coverage.causes_of(segment) {
                 let files = if cause.is_lasting() { &mut lasting } else { &mut others };

@@ -42,7 +42,7 @@ pub struct Verdicts {
     sequence: u64,
     /// The segments that have verdicts. All files of the others are pending.
     decided: Arc<RoaringBitmap>,
-    /// The decided segments in which some file is not clean.
+    /// The decided segments in which some file is not clean, or is released.
     blocked: PagedMap<SegmentOrdinal, SegmentVerdicts>,
     /// The version that each ruleset had when it began to gate the corpus, or 0 if it did not exist.
     #[serde(default)]
@@ -69,7 +69,10 @@ impl Verdicts {
 
     /// Returns whether storing the verdicts requires [`GATES_FORMAT`].
     pub(crate) fn needs_gates_format(&self) -> bool {
-        !self.releases.is_empty() || !self.datasets.is_empty() || self.queues.values().any(VerdictQueue::is_replayed)
+        !self.releases.is_empty()
+            || self.blocked.iter().any(|(_, it)| !it.released.is_empty())
+            || !self.datasets.is_empty()
+            || self.queues.values().any(VerdictQueue::is_replayed)
     }
 
     /// Returns every stored time.
@@ -81,7 +84,7 @@ impl Verdicts {
 
     fn set(&mut self, segment: SegmentOrdinal, verdicts: SegmentVerdicts) {
         Arc::make_mut(&mut self.decided).insert(segment.0);
-        match verdicts.not_clean().is_empty() {
+        match verdicts.listed().is_empty() {
             true => self.blocked.remove(segment),
             false => self.blocked.insert(segment, verdicts),
         };
@@ -124,8 +127,9 @@ impl Corpus {
     ) {
         self.verdicts.sequence = sequence;
         for (segment, verdicts) in segments {
-            let files = verdicts.changes_from(&self.verdicts_of(segment));
-            if files.is_empty() || !files.is_subset(&self.files_of(segment)) {
+            let recorded = self.verdicts_of(segment);
+            let files = verdicts.changes_from(&recorded);
+            if !verdicts.differs_from(&recorded) || !(&files | &verdicts.released).is_subset(&self.files_of(segment)) {
                 continue;
             }
             let is_first = !self.verdicts.decided.contains(segment.0);
@@ -177,10 +181,11 @@ impl Corpus {
         }
         let mut all = SegmentVerdicts::default();
         for part in layout.parts() {
-            let SegmentVerdicts { pending, matched, incomplete } = self.verdicts_of(part.ordinal());
+            let SegmentVerdicts { pending, matched, incomplete, released } = self.verdicts_of(part.ordinal());
             all.pending |= renumber(part, &pending);
             all.matched |= renumber(part, &matched);
             all.incomplete |= renumber(part, &incomplete);
+            all.released |= renumber(part, &released);
         }
         self.verdicts.set(merged, all);
         self.verdicts.queues.values_mut().for_each(|queue| queue.copy(layout, merged));
@@ -197,7 +202,7 @@ impl Corpus {
             && releases.len() <= MAX_RELEASES
             && releases.values().all(|it| FileRelease::check(&it.by, &it.reason).is_ok())
             && datasets.iter().all(|(name, it)| self.spec.datasets.contains(name) && it.earlier.is_subset(&live))
-            && blocked.iter().all(|(segment, verdicts)| exist(segment, &verdicts.not_clean()))
+            && blocked.iter().all(|(segment, verdicts)| exist(segment, &verdicts.listed()))
             && queues.values().flat_map(VerdictQueue::iter).all(|(segment, queued)| exist(segment, &queued.files))
     }
 }

@@ -64,6 +64,20 @@ async fn suppression_that_ends_during_a_failed_commit_clears_nothing() {
 }
 
 #[tokio::test]
+async fn new_leader_applies_a_withdrawal_during_a_rescan() {
+    let mut world = World::new(1).await;
+    world.release(0, true);
+    world.settle().await;
+    world.discard_results();
+    world.tracker = Tracker::default();
+    for (is_released, expected) in [(true, "mmcc"), (false, "mmic")] {
+        world.release(0, is_released);
+        world.settle().await;
+        assert_eq!(world.verdicts(0).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn finding_of_other_content_stops_blocking_once_a_scan_has_hashed_the_file() {
     let mut world = World::new(1).await;
     world.put_identities(0, None).await;

@@ -8,7 +8,7 @@ use types::{
 use super::verdicts::CORPUS;
 use crate::{
     AlertCommand, AttemptResult, Command, Evidence, GATES_FORMAT, MAX_RELEASES, Rejection, RescanScope, ScanDone,
-    State, VERDICTS_FORMAT, VerdictCommand,
+    SegmentVerdicts, State, VERDICTS_FORMAT, VerdictCommand,
     model::Model,
     tests::harness::{Scenario, clean, destination_key, destination_spec, found, listed_archive, put_destination},
 };
@@ -82,6 +82,7 @@ impl Scenario {
         let (mut scenario, text) = (Self::gated(number), number.to_string());
         scenario.finish_all();
         scenario.wait_ms(number as u64);
+        scenario.record(0, SegmentVerdicts { released: (0..2).take(number).collect(), ..SegmentVerdicts::default() });
         use_datasets(&mut scenario, &["known"]);
         for command in [release(number, &text, &text), serve(&text), put_tagger(Some(ROLE), true), replay("tags")] {
             scenario.accept(command);
@@ -140,6 +141,18 @@ fn released_file_stays_clean_through_a_merge_and_a_rescan() {
     assert_eq!(judge_released(&mut scenario, 2, &[], &[]), "c".repeat(20));
     scenario.accept(rescan(Timestamp(u64::MAX)));
     assert_eq!(judge_released(&mut scenario, 2, &[], &[]), "c".repeat(20));
+}
+
+#[test]
+fn withdrawal_during_a_rescan_blocks_the_file_at_once() {
+    let mut scenario = Scenario::gated(2);
+    (0..2).for_each(|_| scenario.scan_next(&found(0, 0, &[(1, Exception::TooLarge)])));
+    (0..2).for_each(|segment| assert_eq!(judge_released(&mut scenario, segment, &[], &[]), "cccccccccc"));
+    assert_eq!(scenario.state.export(&Tenant::default()).0.format, GATES_FORMAT);
+    scenario.merge(CORPUS, &[0, 1]);
+    scenario.accept(rescan(Timestamp(u64::MAX)));
+    assert_eq!(judge_released(&mut scenario, 2, &[], &[]), "c".repeat(20));
+    assert_eq!(scenario.judge(2, &[]), "cicccccccc".repeat(2));
 }
 
 #[test]
@@ -247,5 +260,5 @@ fn rewind_covers_releases_and_dataset_changes() {
     let (mut scenario, to) = (Scenario::with_gate_records(1), Timestamp(5));
     scenario.accept(Command::Rewind { from: scenario.now(), to });
     let mut verdicts = scenario.state.corpus(CORPUS).unwrap().verdicts.clone();
-    assert_eq!(Vec::from_iter(verdicts.times().map(|at| *at)), [to; 2]);
+    assert_eq!(Vec::from_iter(verdicts.times().map(|at| *at)), [to; 4], "a release, a dataset and two queued verdicts");
 }

@@ -31,7 +31,8 @@ impl Scenario {
         let files = |first: u32| (first..first + number).collect();
         scenario.wait_ms(number.into());
         scenario.gate_by(&["rules", "later"][..number as usize]);
-        scenario.record(0, SegmentVerdicts { pending: files(0), matched: files(2), incomplete: files(4) });
+        let (pending, matched, incomplete) = (files(0), files(2), files(4));
+        scenario.record(0, SegmentVerdicts { pending, matched, incomplete, ..SegmentVerdicts::default() });
         let (segment, sequence) = (SegmentOrdinal(0), scenario.sequence());
         scenario.handle(HandledVerdicts {
             segment,

@@ -143,8 +143,7 @@ impl GatedCorpus {
             evidence.released.extend(is_released(&gate.corpus, version).then_some(file));
         }
         let verdicts = gate.verdicts(segment, &evidence);
-        let is_recorded = verdicts.changes_from(&gate.corpus.verdicts_of(segment)).is_empty();
-        (!is_recorded).then_some(verdicts)
+        verdicts.differs_from(&gate.corpus.verdicts_of(segment)).then_some(verdicts)
     }
 
     fn files_of(&self, corpus: &Corpus, segment: SegmentOrdinal) -> Vec<(FileOrdinal, u64)> {

@@ -180,12 +180,16 @@ impl Gate {
     }
 
     /// Returns the live segments in which a file that is not gone is recorded as pending. Omits those of the corpus's
-    /// first listing.
+    /// first listing, and those that a sweep has yet to reach.
     pub fn waiting_segments(&self) -> RoaringBitmap {
         let (corpus, verdicts) = (&self.corpus, &self.corpus.verdicts);
         let mut segments = corpus.live() - &*verdicts.decided;
         segments.extend(verdicts.blocked.iter().filter(|(_, it)| !it.pending.is_empty()).map(|(segment, _)| segment.0));
         segments -= &*corpus.discovery.first_listed;
+        for coverage in self.hunts.iter().flat_map(|hunt| &hunt.coverage) {
+            let fresh = coverage.fresh(&segments);
+            segments = coverage.done_by_version().fold(fresh, |kept, (_, done)| kept | (done & &segments));
+        }
         let is_waiting = |segment: SegmentOrdinal| {
             corpus.gone_bitmap(segment).is_none_or(|gone| !corpus.verdicts_of(segment).pending.is_subset(gone))
         };

@@ -214,6 +214,17 @@ fn segments_wait_while_a_present_upload_is_pending() {
 }
 
 #[test]
+fn files_from_before_the_ruleset_do_not_count_as_waiting() {
+    let mut scenario = Scenario::new();
+    scenario.put_corpus("files");
+    scenario.list(CORPUS, &[2]);
+    scenario.gate_by(&["rules"]);
+    scenario.push("rules", &["a"]);
+    scenario.list(CORPUS, &[3]);
+    assert_eq!(Vec::from_iter(scenario.state.gate(CORPUS).unwrap().waiting_segments()), [1]);
+}
+
+#[test]
 fn late_commands_undo_no_change() {
     let mut scenario = Scenario::gated(1);
     scenario.scan_next(&found(1, 1, &[]));

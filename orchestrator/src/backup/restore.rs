@@ -148,8 +148,8 @@ fn warn_of_unarchived_revocations(known_until: Timestamp) {
     );
 }
 
-/// Merges the stored access ledgers, and revokes the API tokens and approved locations that were revoked after the
-/// backup. Returns their number.
+/// Merges the stored access ledgers, and revokes the API tokens, approved locations and releases that were revoked
+/// after the backup. Returns their number.
 fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revocations: &Revocations) -> usize {
     let stamp = Stamp { index, at: state.now(), first_slot: 0 };
     let origin = Some((header.cluster_id.as_str(), header.index));
@@ -163,7 +163,8 @@ fn repeat_revocations(state: &mut State, index: u64, header: &file::Header, revo
     if let Some(command) = authors::plan(state) {
         with_authors.apply(stamp, command);
     }
-    let commands = revocations.missing_from(&with_authors, origin, &with_authors, clock::wall());
+    let mut commands = revocations.missing_from(&with_authors, origin, &with_authors, clock::wall());
+    commands.extend(revocations.withdrawals(state, origin));
     if commands.iter().any(|command| matches!(command, Command::Approvals(_))) {
         *state = with_authors;
     }

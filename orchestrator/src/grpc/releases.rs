@@ -9,7 +9,7 @@ use types::{Cause, CorpusId, CorpusKey, Digest, FileVerdict};
 use verdicts::Queries;
 
 use super::{gate, outbound::writable_state, verdicts::not_gated};
-use crate::{auth::Caller, node::Node, proposer::actions::long_changes};
+use crate::{auth::Caller, node::Node, proposer::actions::long_changes, storage::revocations::Access};
 
 const PAGE_SIZE: usize = 1_000;
 
@@ -29,8 +29,12 @@ pub(super) async fn change(
     let sha256 = parse_sha256(&sha256)?;
     let existing = releases.get(&sha256).cloned();
     drop(releases); // the state must copy a map that is shared
+    let action = caller.audit_action("Search/ReleaseFile").about(&corpus_key.tenant, &corpus_key.name);
+    let access = Access::release(&corpus_key.name, sha256);
     let (command, change) = match (withdraw, existing) {
-        (true, None) | (false, Some(_)) => return Ok(false),
+        // An earlier call may have failed to record the withdrawal.
+        (true, None) => return Box::pin(node.storage.finish_revocation(&action, access)).await.map(|_| false),
+        (false, Some(_)) => return Ok(false),
         (true, Some(FileRelease { by, reason, .. })) => (
             VerdictCommand::Withdraw { sha256 },
             format!("withdrawn; sha256 {sha256}; released by {by}; reason {reason:?}"),
@@ -46,9 +50,11 @@ pub(super) async fn change(
             (VerdictCommand::Release { sha256, by, reason }, change)
         }
     };
-    let action = caller.audit_action("Search/ReleaseFile").about(&corpus_key.tenant, &corpus_key.name);
     let action = Box::pin(long_changes::attach(&node.storage.store, action, &change)).await;
-    Box::pin(node.proposer.propose(Command::Verdicts { corpus: id, command }, Some(action))).await?;
+    Box::pin(node.proposer.propose(Command::Verdicts { corpus: id, command }, Some(action.clone()))).await?;
+    if withdraw {
+        Box::pin(node.storage.record_revocation(&action, access)).await?;
+    }
     Ok(true)
 }
 

@@ -1,4 +1,4 @@
-//! Records revoked API tokens and approved locations in object storage, so that a restore does not revive them.
+//! Records revoked API tokens, approved locations and releases in object storage, so that a restore revives none.
 //!
 //! A revocation is committed first, so that it takes effect even if the storage is down. It is acknowledged only once
 //! its record is written. Records are never changed or deleted. A restore also reads the stored access ledgers and the
@@ -9,13 +9,14 @@ use std::{collections::BTreeSet, time::Duration};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::client;
 use scheduling::{
-    ApprovalCommand, AuditAction, AuditRecord, Command, Fact, FactKind, State, Token, TokenCommand, location,
+    ApprovalCommand, AuditAction, AuditRecord, Command, Fact, FactKind, State, Token, TokenCommand, VerdictCommand,
+    location,
 };
 use serde::{Deserialize, Serialize};
 use store::{Store, keys};
 use tokio::time::timeout;
 use tonic::Status;
-use types::{Digest, Tenant, Timestamp};
+use types::{CorpusKey, Digest, Name, Tenant, Timestamp};
 
 use super::{Storage, audited_revocations::Audited, ledger};
 
@@ -56,13 +57,25 @@ impl Error {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Access {
-    /// The ID of an API token.
+    /// The ID of an API token, or of a [release](Self::release).
     Token(String),
     /// The normalized URL of an approved location.
     Location(String),
 }
 
 impl Access {
+    /// Identifies the release of a file. Dragnet 0.5 cannot restore if a record has an unknown variant, so this is a
+    /// token ID that no token has.
+    pub(crate) fn release(corpus: &Name, sha256: Digest) -> Self {
+        Self::Token(format!("release/{corpus}/{sha256}"))
+    }
+
+    fn as_release(&self) -> Option<(Name, Digest)> {
+        let Self::Token(id) = self else { return None };
+        let (corpus, sha256) = id.strip_prefix("release/")?.split_once('/')?;
+        Some((corpus.parse().ok()?, sha256.parse().ok()?))
+    }
+
     /// Returns the access ledger's fact that this access was revoked at the time `at`.
     pub(crate) fn to_fact(&self, tenant: Tenant, at: Timestamp) -> Fact {
         let (kind, subject, expires_at) = match self {
@@ -212,7 +225,8 @@ impl Revocations {
     pub(crate) fn facts(&self, origin: Option<(&str, u64)>) -> Vec<Fact> {
         let is_new =
             |it: &&Record| origin.is_none_or(|(cluster_id, index)| cluster_id != it.cluster_id || it.index > index);
-        let recorded = self.records.iter().filter(is_new).map(|it| it.access.to_fact(it.tenant.clone(), it.at));
+        let records = self.records.iter().filter(is_new).filter(|it| it.access.as_release().is_none());
+        let recorded = records.map(|it| it.access.to_fact(it.tenant.clone(), it.at));
         recorded.chain(self.facts.iter().cloned()).filter(|fact| fact.check().is_ok()).collect()
     }
 
@@ -235,6 +249,11 @@ impl Revocations {
         }
         commands
     }
+
+    /// Returns the commands that repeat the withdrawals which `state` lacks. They have the corpus IDs of `state`.
+    pub(crate) fn withdrawals(&self, state: &State, origin: Option<(&str, u64)>) -> Vec<Command> {
+        self.records.iter().filter_map(|record| record.withdrawal(state, origin)).collect()
+    }
 }
 
 async fn read_record(store: &Store, key: String) -> Result<Record, Error> {
@@ -243,6 +262,23 @@ async fn read_record(store: &Store, key: String) -> Result<Record, Error> {
 }
 
 impl Record {
+    /// Returns whether the revocation came after a grant in a state that was copied at `origin`.
+    fn is_after(&self, granted_at: Timestamp, origin: Option<(&str, u64)>) -> bool {
+        // Access can be granted again. Log indexes give the exact order, but only within one cluster.
+        match origin {
+            Some((cluster_id, index)) if cluster_id == self.cluster_id => self.index > index,
+            Some(_) | None => self.at >= granted_at,
+        }
+    }
+
+    fn withdrawal(&self, state: &State, origin: Option<(&str, u64)>) -> Option<Command> {
+        let (name, sha256) = self.access.as_release()?;
+        let corpus = state.corpus_id(&CorpusKey { tenant: self.tenant.clone(), name })?;
+        let release = state.corpus(corpus)?.verdicts.releases().get(&sha256)?;
+        let command = VerdictCommand::Withdraw { sha256 };
+        self.is_after(release.at, origin).then_some(Command::Verdicts { corpus, command })
+    }
+
     fn command(&self, state: &State, origin: Option<(&str, u64)>) -> Option<Command> {
         let tenant = self.tenant.clone();
         match &self.access {
@@ -253,12 +289,8 @@ impl Record {
             Access::Location(url) => {
                 let approvals = state.approvals().filter(|(key, _)| key.tenant == tenant && key.url == *url);
                 let approved_at = approvals.map(|(_, approval)| approval.at).min()?;
-                // A location can be approved again. Log indexes give the exact order, but only within one cluster.
-                let is_later = match origin {
-                    Some((cluster_id, index)) if cluster_id == self.cluster_id => self.index > index,
-                    Some(_) | None => self.at >= approved_at,
-                };
-                is_later.then(|| Command::Approvals(ApprovalCommand::Revoke { tenant, url: url.clone() }))
+                self.is_after(approved_at, origin)
+                    .then(|| Command::Approvals(ApprovalCommand::Revoke { tenant, url: url.clone() }))
             }
         }
     }
@@ -283,6 +315,28 @@ mod tests {
         };
         assert_eq!([is_revoked("blue", 9, 101), is_revoked("blue", 11, 99)], [false, true], "by log index");
         assert_eq!([is_revoked("green", 11, 99), is_revoked("green", 9, 101)], [false, true], "by time");
+    }
+
+    #[test]
+    fn only_a_later_withdrawal_in_the_same_corpus_is_repeated() {
+        use crate::testing::fixtures::{commit, state_with};
+
+        let mut state = state_with(&[("red", 1), ("blue", 1)]);
+        let (corpus, sha256) = (types::CorpusId(1), Digest::of(b"file"));
+        let mut stored = state.corpus(corpus).unwrap().clone();
+        let access = Access::release(&stored.key.name, sha256);
+        stored.spec.gating_rulesets.extend([stored.key.name.clone()]);
+        commit(&mut state, 100, Command::PutCorpus { key: stored.key, spec: stored.spec });
+        let command = VerdictCommand::Release { sha256, by: "ada".to_owned(), reason: "known".to_owned() };
+        commit(&mut state, 101, Command::Verdicts { corpus, command });
+        let records = [("red", 99), ("blue", 102), ("red", 103)].map(|(tenant, index)| {
+            let (tenant, access) = (tenant.parse().unwrap(), access.clone());
+            Record { tenant, access, cluster_id: "lost".to_owned(), index, at: Timestamp(0) }
+        });
+        let revocations = Revocations { records: records.into(), facts: Vec::new() };
+        let expected = Command::Verdicts { corpus, command: VerdictCommand::Withdraw { sha256 } };
+        assert_eq!(revocations.withdrawals(&state, Some(("lost", 101))), [expected]);
+        assert!(revocations.facts(None).is_empty());
     }
 
     #[test]

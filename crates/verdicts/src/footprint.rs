@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    hash::{DefaultHasher, Hash, Hasher as _},
     ops::Range,
 };
 
@@ -10,13 +11,19 @@ use roaring::RoaringBitmap;
 use scheduling::Triage;
 use types::{Digest, SuppressionTarget};
 
+/// Approximate memory of an entry in [`Footprint::rules`], besides its text and positions.
+const RULE_BYTES: usize = 320;
+
 /// The values by which triage and the policy can select an object's findings.
 #[derive(Default)]
 pub(crate) struct Footprint {
-    ids: Vec<u128>,
+    /// The [fingerprints](fingerprint) of the findings' IDs.
+    ids: Vec<u64>,
+    /// The fingerprints of the rules' names.
+    names: Vec<u64>,
     /// The [prefixes](hash_prefix) of the hashes of files and members.
     hashes: Vec<u64>,
-    /// The positions in `paths` that each rule matched, by ruleset, namespace and name.
+    /// The positions in `paths` that each rule matched, by ruleset, namespace and name. Empty once trimmed.
     rules: BTreeMap<[String; 3], RoaringBitmap>,
     paths: Paths,
 }
@@ -38,8 +45,8 @@ struct Path {
 
 /// The difference between two states of a tenant's triage and policy.
 pub(crate) struct Difference<'a> {
-    /// The findings whose triage has changed, sorted, or `None` if that is no longer known.
-    ids: Option<Vec<u128>>,
+    /// The fingerprints of the findings whose triage has changed, sorted, or `None` if that is no longer known.
+    ids: Option<Vec<u64>>,
     policy: Option<PolicyDifference<'a>>,
 }
 
@@ -49,11 +56,13 @@ struct PolicyDifference<'a> {
     hashes: Vec<u64>,
     /// The suppressions of paths that only one matcher has.
     paths: Matcher,
+    /// The fingerprints of the rules whose overrides or paths differ, sorted. `None` if a name has wildcards.
+    names: Option<Vec<u64>>,
 }
 
 impl Footprint {
     pub(crate) fn add(&mut self, id: u128, row: &Finding) {
-        self.ids.push(id);
+        self.ids.push(fingerprint(id));
         self.hashes.push(hash_prefix(&row.sha256));
         self.hashes.extend(row.member.as_ref().map(|member| hash_prefix(&member.sha256)));
         let position = self.paths.add(Path { full: row.full_path().into_owned(), key: row.key_range() });
@@ -62,10 +71,25 @@ impl Footprint {
 
     /// Prepares the footprint for searches, after the last [`Self::add`].
     pub(crate) fn finish(&mut self) {
+        self.names = self.rules.keys().map(|[_, _, rule]| fingerprint(rule)).collect();
+        compact(&mut self.names);
         compact(&mut self.ids);
         compact(&mut self.hashes);
         self.paths.suffixes.shrink_to_fit();
         self.paths.entries.shrink_to_fit();
+    }
+
+    /// Estimates the memory that [`Self::trim`] frees.
+    pub(crate) fn trimmable_bytes(&self) -> usize {
+        let rules = self.rules.iter().map(|(names, positions)| {
+            RULE_BYTES + names.iter().map(String::len).sum::<usize>() + positions.serialized_size()
+        });
+        rules.sum::<usize>() + self.paths.suffixes.len() + size_of_val(self.paths.entries.as_slice())
+    }
+
+    /// Drops the paths and rules. Any change for a rule of the same name then affects the object.
+    pub(crate) fn trim(&mut self) {
+        (self.rules, self.paths) = (BTreeMap::new(), Paths::default());
     }
 
     /// Returns whether a matcher without hashes suppresses any finding.
@@ -130,15 +154,21 @@ impl<'a> Difference<'a> {
 impl<'a> PolicyDifference<'a> {
     fn new(matchers: [&'a Matcher; 2]) -> Self {
         let [before, now] = matchers.map(|matcher| matcher.targets().collect::<HashSet<_>>());
-        let (mut hashes, mut paths) = (Vec::new(), Vec::new());
+        let (mut hashes, mut paths, mut rules) = (Vec::new(), Vec::new(), overridden_rules(matchers));
         for &target in before.symmetric_difference(&now) {
             match target {
                 SuppressionTarget::Hash(sha256) => hashes.push(hash_prefix(sha256)),
-                SuppressionTarget::Rule { .. } => paths.push(target.clone()),
+                SuppressionTarget::Rule { rule, .. } => {
+                    rules.push(rule.as_str());
+                    paths.push(target.clone());
+                }
             }
         }
         compact(&mut hashes);
-        Self { matchers, hashes, paths: Matcher::of_targets(paths) }
+        let mut names: Vec<_> = rules.iter().map(fingerprint).collect();
+        compact(&mut names);
+        let names = rules.iter().all(|rule| !rule.contains(['*', '?'])).then_some(names);
+        Self { matchers, hashes, paths: Matcher::of_targets(paths), names }
     }
 
     fn affects(&self, footprint: &Footprint) -> bool {
@@ -146,10 +176,37 @@ impl<'a> PolicyDifference<'a> {
             let [before, now] = self.matchers.map(|matcher| matcher.is_disabled(ruleset, namespace, rule));
             before != now
         };
-        intersect(&self.hashes, &footprint.hashes)
-            || footprint.rules.keys().any(is_toggled)
-            || (!self.paths.is_empty() && footprint.has_path_in(&self.paths))
+        if intersect(&self.hashes, &footprint.hashes) {
+            return true;
+        }
+        self.names.as_ref().is_none_or(|names| intersect(names, &footprint.names))
+            && (footprint.rules.is_empty()
+                || footprint.rules.keys().any(is_toggled)
+                || (!self.paths.is_empty() && footprint.has_path_in(&self.paths)))
     }
+}
+
+/// Returns the names of the rules whose overrides differ between the matchers.
+fn overridden_rules([before, now]: [&Matcher; 2]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for (one, other) in [(before, now), (now, before)] {
+        for (ruleset, overrides) in &one.policy().overrides {
+            for (rule, own) in overrides {
+                let same = other.policy().overrides.get(ruleset).and_then(|all| all.get(rule));
+                if same.is_none_or(|it| it.spec.disabled != own.spec.disabled) {
+                    names.push(rule.rule.as_str());
+                }
+            }
+        }
+    }
+    names
+}
+
+/// Hashes a value to 8 bytes. A collision only causes a needless read.
+fn fingerprint(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// Returns the first 8 bytes of a hash.
@@ -157,11 +214,12 @@ pub(crate) fn hash_prefix(sha256: &Digest) -> u64 {
     u64::from_be_bytes(*sha256.as_bytes().first_chunk().expect("a digest has 32 bytes"))
 }
 
-fn triaged([before, now]: [Option<&Triage>; 2]) -> Option<Vec<u128>> {
+fn triaged([before, now]: [Option<&Triage>; 2]) -> Option<Vec<u64>> {
     let Some(now) = now else { return before.is_none().then(Vec::new) };
     let known = now.oldest_revision()..=now.revision();
     let revision = Some(before.map_or(0, Triage::revision)).filter(|it| known.contains(it))?;
-    let mut ids: Vec<_> = now.changes_after(revision).into_iter().flat_map(|(_, findings)| findings).collect();
+    let mut ids: Vec<_> =
+        now.changes_after(revision).into_iter().flat_map(|(_, findings)| findings).map(fingerprint).collect();
     compact(&mut ids);
     Some(ids)
 }

@@ -19,10 +19,15 @@ use crate::{
 
 /// Minimum [cost](Summaries::cost) of an object, which limits the concurrent reads.
 const MIN_COST: u32 = 1_000;
+/// Maximum memory for the paths and rules in one corpus's summaries.
+const MAX_TRIMMABLE_BYTES: usize = 32 << 20;
 
 /// The summaries of the segments that have findings or releasable files.
-#[derive(Default)]
-pub(crate) struct Summaries(BTreeMap<u32, Summary>);
+pub(crate) struct Summaries {
+    by_segment: BTreeMap<u32, Summary>,
+    /// The memory that is left for paths and rules.
+    pub(crate) free_bytes: usize,
+}
 
 /// An evaluation with the conditions for its reuse.
 #[derive(Clone)]
@@ -32,6 +37,8 @@ pub(crate) struct Summary {
     inputs: Option<Inputs>,
     /// Whether the identities are missing or corrupt, although the state has no repair pending.
     pub(crate) has_lost_identities: bool,
+    /// The share of [`MAX_TRIMMABLE_BYTES`] that it took when it was stored.
+    bytes: usize,
 }
 
 /// The parts of the state that change with a segment's objects.
@@ -62,6 +69,12 @@ impl Inputs {
     }
 }
 
+impl Default for Summaries {
+    fn default() -> Self {
+        Self { by_segment: BTreeMap::new(), free_bytes: MAX_TRIMMABLE_BYTES }
+    }
+}
+
 impl Summaries {
     /// Estimates the number of findings that [`Self::read`] decodes.
     pub(crate) fn cost(&self, gate: &Gate, segment: SegmentOrdinal) -> u32 {
@@ -87,20 +100,29 @@ impl Summaries {
         let evaluation = Evaluation::new(gate, segment, assessments, identities.as_ref());
         let has_lost_identities = identities.is_none() && !inputs.identity_level.is_none();
         let has_losses = has_lost_identities || evaluation.has_lost_findings || evaluation.has_lost_failures();
-        Ok(Some(Summary { evaluation, inputs: (!has_losses).then_some(inputs), has_lost_identities }))
+        Ok(Some(Summary { evaluation, inputs: (!has_losses).then_some(inputs), has_lost_identities, bytes: 0 }))
     }
 
+    /// Replaces a segment's summary, and trims the footprints that do not fit.
     pub(crate) fn set(&mut self, segment: SegmentOrdinal, summary: Option<Summary>) {
-        match summary {
-            Some(summary) => self.0.insert(segment.0, summary),
-            None => self.0.remove(&segment.0),
-        };
+        self.free_bytes += self.by_segment.remove(&segment.0).map_or(0, |it| it.bytes);
+        let Some(mut summary) = summary else { return };
+        let before = self.free_bytes;
+        // Only the removed summary shared the assessments.
+        for assessment in summary.evaluation.assessments.iter_mut().filter_map(Arc::get_mut) {
+            match self.free_bytes.checked_sub(assessment.footprint.trimmable_bytes()) {
+                Some(left) => self.free_bytes = left,
+                None => assessment.footprint.trim(),
+            }
+        }
+        summary.bytes = before - self.free_bytes;
+        self.by_segment.insert(segment.0, summary);
     }
 
     /// Discards the assessments that a change of triage or of the policy affects, and returns their segments.
     pub(crate) fn discard(&mut self, difference: &Difference<'_>) -> RoaringBitmap {
         let mut affected = RoaringBitmap::new();
-        for (segment, Summary { evaluation, inputs, .. }) in &mut self.0 {
+        for (segment, Summary { evaluation, inputs, .. }) in &mut self.by_segment {
             if evaluation.assessments.extract_if(.., |it| difference.affects(&it.footprint)).count() > 0 {
                 *inputs = None;
                 affected.insert(*segment);
@@ -112,22 +134,24 @@ impl Summaries {
     /// Forgets dropped segments, and returns those whose releases or identities have changed.
     pub(crate) fn follow(&mut self, before: &Corpus, now: &Corpus) -> RoaringBitmap {
         for dropped in now.dropped() - before.dropped() {
-            self.0.remove(&dropped);
+            self.set(SegmentOrdinal(dropped), None);
         }
         let identified = before.unidentified() ^ now.unidentified();
-        let mut changed: RoaringBitmap = identified.iter().filter(|segment| self.0.contains_key(segment)).collect();
+        let mut changed: RoaringBitmap =
+            identified.iter().filter(|segment| self.by_segment.contains_key(segment)).collect();
         let releases = [before.verdicts.releases(), now.verdicts.releases()];
         if !Arc::ptr_eq(releases[0], releases[1]) {
             let [before, now] = releases.map(|all| all.keys().copied().collect::<BTreeSet<Digest>>());
             let hashes = &before ^ &now;
             let has_hash = |it: &Summary| it.evaluation.releasable.iter().any(|(_, hash)| hashes.contains(hash));
-            changed.extend(self.0.iter().filter(|(_, summary)| has_hash(summary)).map(|(segment, _)| *segment));
+            changed
+                .extend(self.by_segment.iter().filter(|(_, summary)| has_hash(summary)).map(|(segment, _)| *segment));
         }
         changed
     }
 
     fn get(&self, segment: SegmentOrdinal, inputs: &Inputs) -> Option<&Summary> {
-        self.0.get(&segment.0).filter(|summary| summary.inputs.as_ref() == Some(inputs))
+        self.by_segment.get(&segment.0).filter(|summary| summary.inputs.as_ref() == Some(inputs))
     }
 
     async fn assess(
@@ -138,7 +162,7 @@ impl Summaries {
         segment: SegmentOrdinal,
         source: &Source,
     ) -> Result<Option<Arc<Assessment>>, ReadError> {
-        let kept = self.0.get(&segment.0).map(|it| it.evaluation.assessments.as_slice()).unwrap_or_default();
+        let kept = self.by_segment.get(&segment.0).map(|it| it.evaluation.assessments.as_slice()).unwrap_or_default();
         if let Some(assessment) = kept.iter().find(|it| it.source == *source && !it.has_lost_failures) {
             return Ok(Some(Arc::clone(assessment)));
         }

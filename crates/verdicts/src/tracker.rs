@@ -47,7 +47,7 @@ pub struct Tracker {
     with_releases: RoaringBitmap,
     retry_at: Option<Instant>,
     error: Option<String>,
-    summaries: Summaries,
+    pub(crate) summaries: Summaries,
 }
 
 impl Tracker {

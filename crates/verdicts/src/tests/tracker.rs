@@ -54,6 +54,25 @@ async fn change_of_one_file_takes_few_reads() {
 }
 
 #[tokio::test]
+async fn summaries_beyond_the_budget_select_by_rule_name_and_hash() {
+    let mut world = World::new(3).await;
+    world.tracker = Tracker::default();
+    world.tracker.summaries.free_bytes = 0;
+    world.settle().await;
+    // A segment takes 2 reads.
+    for (target, reads, segment, expected) in [
+        (path("rare0", "dir0/file1"), 2, 0, "mcic"),
+        (path("common", "*!/member1"), 6, 1, "cmic"),
+        (path("rare*", "dir2/file1"), 6, 2, "mcic"),
+        (SuppressionTarget::Hash(member_hash(2)), 2, 2, "ccic"),
+    ] {
+        world.toggle_suppression(target);
+        assert_eq!(world.settle().await, reads, "{expected}");
+        assert_eq!(world.verdicts(segment).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn suppression_that_ends_during_a_failed_commit_clears_nothing() {
     let (mut world, target) = (World::new(1).await, SuppressionTarget::Hash(hash_of(0, 1)));
     world.toggle_suppression(target.clone());

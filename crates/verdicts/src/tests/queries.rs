@@ -41,7 +41,7 @@ async fn release_yields_to_a_match_and_to_a_rule_that_may_have_failed_on_the_fil
     ];
     for (unused, (matched, failed, verdicts, reason)) in (2..).zip(scans) {
         world.scans[0].rows = Vec::from_iter(matched.map(|file| finding(0, file)));
-        world.scans[0].failed = failed;
+        world.scans[0].failed = Vec::from_iter(failed);
         world.push(unused).await;
         world.scan().await;
         world.settle().await;

@@ -2,7 +2,7 @@
 
 use scheduling::TriageState;
 use testkit::Rng;
-use types::{Digest, Exception, FileOrdinal, SuppressionTarget};
+use types::{Digest, Exception, FileOrdinal, RulesetId, SuppressionTarget};
 
 use super::world::{World, finding, hash_of, identities_key, member_hash};
 use crate::Tracker;
@@ -134,13 +134,18 @@ async fn lost_objects_release_nothing_and_are_read_again() {
 #[tokio::test]
 async fn tracker_agrees_with_a_new_one_after_any_changes() {
     let seed = std::env::var("DRAGNET_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let (mut rng, mut world) = (Rng::new(seed), World::new(3).await);
+    let (mut rng, mut world) = (Rng::new(seed), World::new(4).await);
+    world.add_ruleset().await;
+    world.tracker.summaries.free_bytes = 1_500; // only some of the new summaries fit
     for round in 0..50 {
         for _ in 0..=rng.below(4) {
             change(&mut world, &mut rng).await;
             if rng.one_in(3) {
                 world.step().await; // its commit fails
             }
+        }
+        if round % 15 == 14 {
+            world.merge().await;
         }
         world.settle().await;
         let missed = Box::pin(Tracker::default().step(&world.store, world.gate(), world.now)).await;
@@ -149,8 +154,10 @@ async fn tracker_agrees_with_a_new_one_after_any_changes() {
 }
 
 async fn change(world: &mut World, rng: &mut Rng) {
-    let (segment, file, is_on) = (rng.below_u32(3), rng.below_u32(2), rng.one_in(2));
-    let row = finding(segment, file);
+    let (segment, file, is_on) = (rng.below_u32(4), rng.below_u32(2), rng.one_in(2));
+    let (mut row, hunt) = (finding(segment, file), rng.below_u32(2));
+    row.ruleset = world.gate().hunts[hunt as usize].ruleset.name.to_string();
+    world.ruleset = RulesetId(hunt + 1);
     match rng.below(10) {
         0 => world.toggle_suppression(SuppressionTarget::Hash(rng.pick(&[row.sha256, member_hash(segment)]))),
         1 => world.toggle_suppression(path(&row.rule, rng.pick(&["dir1/", "*/file1", "*!/member2"]))),
@@ -166,7 +173,7 @@ async fn change(world: &mut World, rng: &mut Rng) {
         _ => {
             let scan = &mut world.scans[segment as usize];
             scan.rows = (0..3).filter(|_| rng.percent(60)).map(|file| finding(segment, file)).collect();
-            scan.failed = is_on.then_some(file + 1);
+            scan.failed = Vec::from_iter(is_on.then_some(file + 1));
             world.push(rng.below_u32(4)).await;
             world.scan().await;
         }

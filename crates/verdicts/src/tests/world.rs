@@ -9,30 +9,30 @@ use bytes::Bytes;
 use corpus::{Contents, FileEntry, Identities, Identity, Manifest};
 use findings::{Finding, RuleFailureRecord};
 use scheduling::{
-    AttemptResult, Command, Event, Gate, Grant, ListingResult, PolicyChange, PolicyCommand, Priority, RescanScope,
-    RulesetState, ScanDone, SegmentGrant, SetTriage, Stamp, State, TriageState, VerdictCommand, Work,
+    AttemptResult, Command, CompactionCommand, CompactionResult, Event, Gate, Grant, ListingResult, MergedResult,
+    PolicyChange, PolicyCommand, Priority, RescanScope, RulesetState, ScanDone, SegmentGrant, SetTriage, Stamp, State,
+    TriageState, VerdictCommand, Work,
 };
 use store::{Store, keys};
 use testbucket::Bucket;
 use types::{
     ContentHashes, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, Exception, FileOrdinal,
     IdentityLevel, LeaseId, Member, OverrideSpec, RuleFailures, RuleRef, RulesetId, RulesetKey, RulesetSource,
-    SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, SuppressionTarget, Tenant, Timestamp,
+    RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, SuppressionTarget, Tenant, Timestamp,
 };
 
 use crate::{Answer, Queries, Tracker, Wanted, download::Source};
 
 const CORPUS: CorpusId = CorpusId(1);
-const RULESET: RulesetId = RulesetId(1);
 const FILES: u32 = 4;
 
 /// The result that the next scan of a segment reports.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Scan {
     pub(super) rows: Vec<Finding>,
     pub(super) excepted: Vec<(FileOrdinal, Exception)>,
-    /// The file on which a rule fails.
-    pub(super) failed: Option<u32>,
+    /// The files on which a rule fails.
+    pub(super) failed: Vec<u32>,
 }
 
 pub(super) struct World {
@@ -41,7 +41,11 @@ pub(super) struct World {
     pub(super) tracker: Tracker,
     pub(super) now: Timestamp,
     pub(super) scans: Vec<Scan>,
-    scanned: BTreeMap<u32, Scan>,
+    /// The ruleset that pushes, scans, pauses, rescans and overrides apply to.
+    pub(super) ruleset: RulesetId,
+    /// For each segment, the listed segments whose files it has.
+    parts: Vec<Vec<u32>>,
+    scanned: BTreeMap<(RulesetId, u32), Scan>,
     state: State,
 }
 
@@ -51,7 +55,7 @@ impl World {
         let scan = |segment| Scan {
             rows: vec![finding(segment, 0), finding(segment, 1)],
             excepted: vec![(FileOrdinal(2), Exception::TooLarge)],
-            failed: None,
+            failed: Vec::new(),
         };
         let bucket = Bucket::in_memory();
         let mut world = Self {
@@ -60,6 +64,8 @@ impl World {
             tracker: Tracker::default(),
             now: Timestamp(1_000_000),
             scans: (0..segments).map(scan).collect(),
+            ruleset: RulesetId(1),
+            parts: (0..segments).map(|segment| vec![segment]).collect(),
             scanned: BTreeMap::new(),
             state: State::default(),
         };
@@ -67,7 +73,7 @@ impl World {
             url: "file:///files".to_owned(),
             max_file_bytes: 1 << 30,
             listing_interval_ms: 3_600_000,
-            gating_rulesets: [ruleset_key().name].into(),
+            gating_rulesets: [ruleset_key(world.ruleset).name].into(),
             ..CorpusSpec::default()
         };
         world.apply(Command::EnableFormat14);
@@ -93,7 +99,7 @@ impl World {
         units.sort_unstable();
         self.put(&keys::ruleset(&digest), serde_json::to_vec(&artifact).unwrap()).await;
         self.apply(Command::PutRuleset {
-            key: ruleset_key(),
+            key: ruleset_key(self.ruleset),
             digest,
             units,
             corpora: CorpusSelection::All,
@@ -106,25 +112,18 @@ impl World {
 
     /// Commits [`Self::scans`] for the pending segments, unless the ruleset is paused.
     pub(super) async fn scan(&mut self) {
-        if self.gate().hunts[0].obstacle.is_some() {
+        if self.gate().hunts[self.ruleset.0 as usize - 1].obstacle.is_some() {
             return;
         }
-        let (session, version) = (self.session(), self.state.ruleset(RULESET).unwrap().current().number);
-        let pending = self.state.coverage(CORPUS, RULESET).unwrap().pending(version, &self.gate().corpus);
+        let (session, version) = (self.session(), self.state.ruleset(self.ruleset).unwrap().current().number);
+        let pending = self.state.coverage(CORPUS, self.ruleset).unwrap().pending(version, &self.gate().corpus);
         for segment in pending.into_iter().map(SegmentOrdinal) {
-            let grants = vec![SegmentGrant { session, corpus: CORPUS, segment, rulesets: vec![RULESET] }];
-            let (lease, scan) = (self.grant(Command::GrantSegments { grants }), self.scans[segment.0 as usize].clone());
-            let done = scan.report(self.scanned.insert(segment.0, scan.clone()));
-            if !done.unchanged && !scan.rows.is_empty() {
-                let key = keys::findings(&ruleset_key(), version, &corpus_key(), segment, lease);
-                self.put(&key, findings::encode(&scan.rows).unwrap()).await;
-            }
-            if let Some(file) = scan.failed {
-                let (path, rule, reason) = (key_of(segment.0, file), "common".to_owned(), "slow".to_owned());
-                let failure = RuleFailureRecord { file, path, rule, unit: Digest::of(b"unit"), reason };
-                let key = keys::rule_failures(&ruleset_key(), version, &corpus_key(), segment, lease);
-                self.put(&key, RuleFailureRecord::encode(&[failure])).await;
-            }
+            let grants = vec![SegmentGrant { session, corpus: CORPUS, segment, rulesets: vec![self.ruleset] }];
+            let lease = self.grant(Command::GrantSegments { grants });
+            let parts = self.parts[segment.0 as usize].iter().map(|part| (&self.scans[*part as usize], 1));
+            let scan = Scan::join(self.ruleset, segment, parts);
+            let done = scan.report(self.scanned.insert((self.ruleset, segment.0), scan.clone()));
+            self.put_results((self.ruleset, version), segment, lease).await;
             let events =
                 self.apply(Command::SettleCompact { lease, outcome: AttemptResult::Done(done), others: Vec::new() });
             assert!(events.iter().any(|it| matches!(it, Event::SegmentDone { .. })), "{events:?}");
@@ -132,9 +131,48 @@ impl World {
         self.apply(Command::EndSessions { sessions: vec![session] });
     }
 
+    /// Adds a second gating ruleset, and selects it.
+    pub(super) async fn add_ruleset(&mut self) {
+        self.ruleset = RulesetId(2);
+        self.push(1).await;
+        let mut spec = self.gate().corpus.spec.clone();
+        spec.gating_rulesets.extend([ruleset_key(self.ruleset).name]);
+        self.apply(Command::PutCorpus { key: corpus_key(), spec });
+    }
+
+    /// Completes both rulesets' scans, and merges the two oldest segments.
+    pub(super) async fn merge(&mut self) {
+        let rulesets = [RulesetId(1), RulesetId(2)];
+        for ruleset in rulesets {
+            self.ruleset = ruleset;
+            self.pause(false);
+            self.scan().await;
+        }
+        let (corpus, mut results) = (self.gate().corpus, Vec::new());
+        let sources: Vec<_> = corpus.live().iter().take(2).map(SegmentOrdinal).collect();
+        let work = Work::Compact { corpus: CORPUS, sources: sources.clone() };
+        let grants = vec![Grant { session: self.session(), work }];
+        let (lease, merged) = (self.grant(Command::GrantLeases { grants }), corpus.next_ordinal());
+        let parts = sources.iter().flat_map(|source| &self.parts[source.0 as usize]).copied().collect();
+        self.parts.push(parts);
+        for ruleset in rulesets {
+            let parts = sources.iter().map(|it| (&self.scanned[&(ruleset, it.0)], self.parts[it.0 as usize].len()));
+            let scan = Scan::join(ruleset, merged, parts);
+            let ScanDone { matched, findings, .. } = scan.report(None);
+            results.push(MergedResult { ruleset, matched, findings, rule_failures: scan.failed.len() as u64 });
+            self.scanned.insert((ruleset, merged.0), scan);
+            let version = self.state.ruleset(ruleset).unwrap().current().number;
+            self.put_results((ruleset, version), merged, lease).await;
+        }
+        let (segment, identity_level) = (self.put_segment(merged.0).await, Some(IdentityLevel::WRITTEN));
+        let result = CompactionResult::Done { segment, results, index_format: 0, identity_level };
+        let events = self.apply(Command::Compaction(CompactionCommand::Settle { lease, result }));
+        assert!(events.iter().any(|it| matches!(it, Event::SegmentsMerged { .. })), "{events:?}");
+    }
+
     pub(super) fn discard_results(&mut self) {
         let scope = RescanScope::Everything { before: Timestamp(u64::MAX) };
-        self.apply(Command::Rescan { hunts: vec![(CORPUS, RULESET)], scope });
+        self.apply(Command::Rescan { hunts: vec![(CORPUS, self.ruleset)], scope });
     }
 
     /// Scans all segments again, and records their verdicts.
@@ -146,7 +184,7 @@ impl World {
 
     pub(super) fn pause(&mut self, is_paused: bool) {
         let state = if is_paused { RulesetState::Paused } else { RulesetState::Active };
-        self.apply(Command::SetRulesetState { key: ruleset_key(), state });
+        self.apply(Command::SetRulesetState { key: ruleset_key(self.ruleset), state });
     }
 
     /// Adds a suppression for 10 s, or removes the one that exists.
@@ -163,7 +201,7 @@ impl World {
         let spec = OverrideSpec { disabled: true, severity: None, reason: "noisy".to_owned() };
         let set = Vec::from_iter(rule.map(|rule| (RuleRef { rule, namespace: None }, spec)));
         self.change_policy(PolicyChange::SetOverrides {
-            ruleset: ruleset_key().name,
+            ruleset: ruleset_key(self.ruleset).name,
             set,
             clear: Vec::new(),
             managed: true,
@@ -186,12 +224,14 @@ impl World {
     }
 
     pub(super) async fn put_identities(&self, segment: u32, first_seen: Option<Timestamp>) {
-        let identity = |file| {
-            let hashes = ContentHashes::new(hash_of(segment, file));
+        let parts = &self.parts[segment as usize];
+        let identity = |key: String| {
+            let hashes = ContentHashes::new(Digest::of(key.as_bytes()));
             Some(Identity { hashes, first_seen, modified_at: None, contents: Contents::Unknown })
         };
-        let identities = Identities::new((0..FILES).map(identity).collect());
-        self.put(&identities_key(segment), identities.encode(&manifest(segment).0)).await;
+        let identities = Identities::new(keys_of(parts).map(identity).collect());
+        let (digest, _) = manifest(parts);
+        self.put(&keys::identities(&Tenant::default(), &digest), identities.encode(&digest)).await;
     }
 
     pub(super) fn findings_key(&self, segment: u32) -> String {
@@ -236,13 +276,37 @@ impl World {
         letters
     }
 
+    /// Stores the objects of a ruleset's last scan of a segment.
+    async fn put_results(&self, (id, version): (RulesetId, RulesetVersion), segment: SegmentOrdinal, lease: LeaseId) {
+        let (ruleset, scan) = (ruleset_key(id), &self.scanned[&(id, segment.0)]);
+        if !scan.rows.is_empty() {
+            let key = keys::findings(&ruleset, version, &corpus_key(), segment, lease);
+            self.put(&key, findings::encode(&scan.rows).unwrap()).await;
+        }
+        let failures: Vec<_> = scan
+            .failed
+            .iter()
+            .map(|&file| {
+                let (path, rule, reason) = (key_of(segment.0, file), "common".to_owned(), "slow".to_owned());
+                RuleFailureRecord { file, path, rule, unit: Digest::of(b"unit"), reason }
+            })
+            .collect();
+        let key = keys::rule_failures(&ruleset, version, &corpus_key(), segment, lease);
+        self.put(&key, RuleFailureRecord::encode(&failures)).await;
+    }
+
+    async fn put_segment(&self, segment: u32) -> SegmentDescriptor {
+        let parts = &self.parts[segment as usize];
+        let ((manifest, bytes), files) = (manifest(parts), FILES * u32::try_from(parts.len()).unwrap());
+        self.put(&keys::manifest(&manifest), bytes).await;
+        self.put_identities(segment, Some(self.now)).await;
+        SegmentDescriptor { manifest, files, bytes: 100 * u64::from(files) }
+    }
+
     async fn list(&mut self, count: u32) {
         let mut segments = Vec::new();
         for segment in 0..count {
-            let (manifest, bytes) = manifest(segment);
-            self.put(&keys::manifest(&manifest), bytes).await;
-            self.put_identities(segment, Some(self.now)).await;
-            segments.push(SegmentDescriptor { manifest, files: FILES, bytes: 400 });
+            segments.push(self.put_segment(segment).await);
         }
         let grants = vec![Grant { session: self.session(), work: Work::List { corpus: CORPUS } }];
         let lease = self.grant(Command::GrantLeases { grants });
@@ -275,6 +339,21 @@ impl World {
 }
 
 impl Scan {
+    /// Concatenates scans, each with the number of listed segments that it covers.
+    fn join<'a>(ruleset: RulesetId, segment: SegmentOrdinal, parts: impl Iterator<Item = (&'a Self, usize)>) -> Self {
+        let (mut all, mut offset) = (Self::default(), 0_u32);
+        for (part, count) in parts {
+            for row in &part.rows {
+                let ruleset = ruleset_key(ruleset).name.to_string();
+                all.rows.push(Finding { ruleset, segment: segment.0, file: row.file + offset, ..row.clone() });
+            }
+            all.excepted.extend(part.excepted.iter().map(|(file, why)| (FileOrdinal(file.0 + offset), *why)));
+            all.failed.extend(part.failed.iter().map(|file| file + offset));
+            offset += FILES * u32::try_from(count).unwrap();
+        }
+        all
+    }
+
     fn report(&self, earlier: Option<Self>) -> ScanDone {
         let matched = self.rows.iter().filter(|row| self.excepted.iter().all(|(file, _)| file.0 != row.file));
         ScanDone {
@@ -283,7 +362,7 @@ impl Scan {
             unchanged: !self.rows.is_empty()
                 && earlier.is_some_and(|it| it.rows == self.rows && it.failed == self.failed),
             excepted: self.excepted.clone(),
-            rule_failures: RuleFailures { files: self.failed.is_some().into(), ..RuleFailures::default() },
+            rule_failures: RuleFailures { files: self.failed.len().try_into().unwrap(), ..RuleFailures::default() },
             identity_level: Some(IdentityLevel::WRITTEN),
             ..ScanDone::default()
         }
@@ -332,22 +411,26 @@ pub(super) fn member_hash(segment: u32) -> Digest {
 }
 
 pub(super) fn identities_key(segment: u32) -> String {
-    keys::identities(&Tenant::default(), &manifest(segment).0)
+    keys::identities(&Tenant::default(), &manifest(&[segment]).0)
 }
 
 fn key_of(segment: u32, file: u32) -> String {
     format!("dir{segment}/file{file}")
 }
 
-fn manifest(segment: u32) -> (Digest, Bytes) {
-    let entry = |file| FileEntry { key: key_of(segment, file).into_bytes(), size: 100, etag: "etag".to_owned() };
-    Manifest { files: (0..FILES).map(entry).collect(), discriminator: 0 }.encode()
+fn keys_of(parts: &[u32]) -> impl Iterator<Item = String> {
+    parts.iter().flat_map(|&part| (0..FILES).map(move |file| key_of(part, file)))
+}
+
+fn manifest(parts: &[u32]) -> (Digest, Bytes) {
+    let entry = |key: String| FileEntry { key: key.into_bytes(), size: 100, etag: "etag".to_owned() };
+    Manifest { files: keys_of(parts).map(entry).collect(), discriminator: 0 }.encode()
 }
 
 fn corpus_key() -> CorpusKey {
     CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() }
 }
 
-fn ruleset_key() -> RulesetKey {
-    RulesetKey { tenant: Tenant::default(), name: "gate".parse().unwrap() }
+fn ruleset_key(id: RulesetId) -> RulesetKey {
+    RulesetKey { tenant: Tenant::default(), name: ["gate", "other"][id.0 as usize - 1].parse().unwrap() }
 }

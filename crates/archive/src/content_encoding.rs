@@ -6,8 +6,19 @@ use crate::{
     MAX_NAME_BYTES,
     compression::Codec,
     error::{Fault, Result},
+    format::{BROTLI, COMPRESSED, Format},
     walker::Walker,
 };
+
+/// Returns whether unpacking `bytes` as `format` already gives the decoded content.
+pub(crate) fn is_decoded_by(format: &Format, encoding: ContentEncoding, bytes: &[u8]) -> bool {
+    let mut codings = encoding.codings();
+    match (codings.next(), codings.next()) {
+        (Some(Coding::Brotli), None) => format.is(&BROTLI),
+        (Some(Coding::Deflate), None) => format.is(&COMPRESSED) && Codec::detect(bytes) == Some(Codec::Zlib),
+        _ => false,
+    }
+}
 
 /// Passes the decoded content to the walker. It keeps the object's name, which rules may test.
 pub(crate) fn unpack(encoding: ContentEncoding, bytes: &[u8], walker: &mut Walker<'_>) -> Result {

@@ -9,10 +9,11 @@ use memchr::memchr;
 use types::ContentEncoding;
 
 use crate::{
+    compression::Codec,
     content_encoding, disk,
     embedded::{self, Program, Scope},
     error::{Error, Result},
-    format::{AppendedZip, DISK, Format, NSIS, ZIP, ZLIB_START},
+    format::{AppendedZip, COMPRESSED, DISK, Format, NSIS, TAR, ZIP, ZLIB_START},
     walker::Walker,
     zip,
 };
@@ -45,6 +46,13 @@ impl<'a> Layout<'a> {
             Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct, encoding };
         if let Some(format) = Format::detect(bytes, name) {
             layout.add(format, 0);
+            if content_encoding::is_decoded_by(format, encoding, bytes) {
+                layout.encoding = ContentEncoding::default();
+            }
+            // A gzip header or a skippable zstd frame can hold a tar header, and HTTP clients still decode the stream.
+            if format.is(&TAR) && matches!(Codec::detect(bytes), Some(Codec::Gzip | Codec::Zstd)) {
+                layout.direct.push((&COMPRESSED, bytes));
+            }
             if !format.is(&DISK) && disk::is_polyglot(bytes) {
                 layout.direct.push((&DISK, bytes));
                 layout.unclaimed.start = bytes.len();

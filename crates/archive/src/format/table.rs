@@ -12,7 +12,17 @@ use crate::{
     pyinstaller, rar, rpm, rtf, sevenz, squashfs, tar, text, tnef, zip,
 };
 
+pub(crate) const TAR: Format =
+    Format::opened("tar", Content(tar::detect), |bytes, walker| tar::unpack(bytes, walker)).with_known_end();
 pub(crate) const ZIP: Format = Format::opened("ZIP", Content(zip::detect), zip::unpack).with_known_end();
+pub(crate) const COMPRESSED: Format =
+    Format::opened("gzip, bzip2, xz, zstd, LZMA, zlib, LZ4", Content(signatures::is_compressed), compression::unpack)
+        .with_known_end();
+pub(crate) const BROTLI: Format = Format::opened(
+    "Brotli",
+    Named(compression::is_brotli_name, |bytes, _| compression::detect_brotli(bytes)),
+    compression::unpack_brotli,
+);
 pub(crate) const NSIS: Format = Format::opened("NSIS", Content(nsis::detect), nsis::unpack).searched_from(ends::nsis);
 /// Files in a disk image may be fragmented, so a search would find archives that seem damaged.
 pub(crate) const DISK: Format =
@@ -21,10 +31,9 @@ pub(crate) const DISK: Format =
 /// The formats in the order in which they are tested: signatures at fixed positions, then searches and names.
 pub(super) static FORMATS: &[Format] = &[
     // A tar file starts with a name, which can look like any signature.
-    Format::opened("tar", Content(tar::detect), |bytes, walker| tar::unpack(bytes, walker)).with_known_end(),
+    TAR,
     ZIP,
-    Format::opened("gzip, bzip2, xz, zstd, LZMA, zlib, LZ4", Content(signatures::is_compressed), compression::unpack)
-        .with_known_end(),
+    COMPRESSED,
     Format::opened("7z", Content(sevenz::detect), sevenz::unpack).with_known_end(),
     Format::opened("RAR", Content(rar::detect), rar::unpack).with_trailing_zip().searched_from(ends::rar),
     Format::opened("CAB", Content(cab::detect), cab::unpack).with_known_end(),
@@ -167,11 +176,7 @@ pub(super) static FORMATS: &[Format] = &[
     Format::opened("PyInstaller", Content(pyinstaller::detect), pyinstaller::unpack),
     Format::opened("e-mail, mbox, MHT, PKCS #7", Content(mail::detect), mail::unpack).with_trailing_zip(),
     Format::opened("PDF", Content(pdf::detect), pdf::unpack),
-    Format::opened(
-        "Brotli",
-        Named(compression::is_brotli_name, |bytes, _| compression::detect_brotli(bytes)),
-        compression::unpack_brotli,
-    ),
+    BROTLI,
     Format::reported("split archive", Named(signatures::is_volume_name, signatures::is_later_volume)),
     Format::opened("Base64 in text, uuencode", Content(text::detect), text::unpack),
     Format::reported("bare Base64", Named(|name| has_extension(name, "b64"), |bytes, _| !bytes.is_empty())),

@@ -42,7 +42,6 @@ fn codings_are_removed_in_reverse_order() {
         ("gzip, br", brotli(&build("printf text | gzip"))),
         ("zstd,br,br", brotli(&brotli(&build("printf text | zstd")))),
         ("deflate", zlib[2..zlib.len() - 4].to_vec()),
-        ("deflate", zlib),
     ] {
         let unpacked = decode(&stored, header);
         assert_eq!(unpacked.problems(), [], "{header}");
@@ -84,4 +83,26 @@ fn long_name_keeps_its_prefix_and_extension() {
     let unpacked = try_decode(&brotli(b"text"), &("ü".repeat(510) + ".php"), "br").unwrap();
     let name = unpacked.names()[0];
     assert!(name.starts_with(ContentEncoding::MEMBER_PREFIX) && name.ends_with("ü.php"), "{name}");
+}
+
+#[test]
+fn stream_that_is_recognized_without_the_header_has_one_member() {
+    let zlib = python("out.write(zlib.compress(b'text'))");
+    for (name, header, stored) in [("a.js.br", "br", brotli(b"text")), ("a.js", "deflate", zlib)] {
+        try_decode(&stored, name, header).unwrap().assert_complete(&members(&[("a.js", "text")]));
+    }
+    let twice = try_decode(&brotli(&brotli(b"text")), "a.br", "br, br").unwrap();
+    assert_eq!(twice.content("content-encoding/a.br"), b"text");
+}
+
+#[test]
+fn gzip_stream_that_is_also_a_tar_file_is_decoded() {
+    let stored = python(
+        r"
+head = bytearray(tarfile.TarInfo('a').tobuf())
+head[:12], head[148:156] = b'\x1f\x8b\x08\x04' + bytes(6) + struct.pack('<H', 1524), b' ' * 8
+head[148:155] = b'%06o\0' % sum(head)
+out.write(head + bytes(1024) + gzip.compress(b'text')[10:])",
+    );
+    assert_eq!(decode(&stored, "gzip").content("a.html"), b"text");
 }

@@ -1,6 +1,7 @@
 //! Tests that neither the result cache, the content index nor stored facts hide the decoded content of an object.
 
 use ::content_index::FORMAT;
+use corpus::Contents;
 use protocol::v1;
 use testbucket::s3::S3;
 use types::{Digest, FileOrdinal};
@@ -17,7 +18,7 @@ const ABSENT_RULE: &str = r#"rule absent { strings: $a = "in none of the files" 
 /// The stored bytes are too short for this rule.
 const SIZE_RULE: &str = r#"rule large { condition: filesize > 1000 and filename == "page.html" }"#;
 
-/// A bucket with 3 copies of a raw Deflate stream, which has no signature.
+/// A bucket with 3 copies of one content. The default is a raw Deflate stream, which has no signature.
 struct Twins {
     fixture: Fixture,
     s3: S3,
@@ -27,9 +28,13 @@ struct Twins {
 
 impl Twins {
     async fn new(index_percent: u32) -> Self {
+        Self::with_content(index_percent, |fixture| deflate(fixture, "cat text")).await
+    }
+
+    async fn with_content(index_percent: u32, content: fn(&Fixture) -> Vec<u8>) -> Self {
         let s3 = S3::start();
         let fixture = Fixture::with_bucket(s3.environment(), "s3://files").await;
-        let stored = deflate(&fixture, "cat text");
+        let stored = content(&fixture);
         for key in ["a/page.html", ENCODED, "c/page.html"] {
             s3.put(key, &stored);
         }
@@ -120,4 +125,21 @@ async fn copy_of_a_replaced_object_is_decoded() {
     twins.s3.put(ENCODED, deflate(&twins.fixture, "cat text text"));
     twins.add_header();
     twins.scan(MARKER_RULE, &[ENCODED]).await;
+}
+
+#[tokio::test]
+async fn undecodable_header_invalidates_a_complete_member_list() {
+    let mut twins = Twins::with_content(0, |fixture| pack(fixture.dir.path(), "gzip < text")).await;
+    twins.scan(ABSENT_RULE, &[]).await;
+    twins.add_header();
+
+    let targets = vec![target(1, &twins.fixture.rules(1, ABSENT_RULE).await)];
+    let rescan = v1::ScanJob { targets, is_full_rescan: true, may_reuse_results: false, ..twins.job.clone() };
+    run(&twins.fixture, rescan).await;
+    let stored = identities::stored(&twins.fixture, &twins.segment).await;
+    for (key, expected) in [("a/page.html", true), (ENCODED, false)] {
+        let contents = &stored.get(FileOrdinal(twins.segment.ordinal_of(key))).unwrap().contents;
+        assert_eq!(matches!(contents, Contents::Archive { is_complete: true, .. }), expected, "{key}");
+        assert_eq!(contents.members().len(), 1, "{key}");
+    }
 }

@@ -108,7 +108,10 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
             (Some(_), None) => Contents::NOT_ARCHIVE,
             (Some(settings), Some(archive)) => {
                 let members = mem::take(&mut archive.members);
-                Contents::archive(settings, &archive.report, members)
+                // A complete list from before the object's `Content-Encoding` was known would let other rulesets skip
+                // the object. An incomplete list replaces it only if their settings differ.
+                let is_undecoded = !archive.report.problems.is_empty() && files.is_encoded(*file);
+                Contents::archive(if is_undecoded { !settings } else { settings }, &archive.report, members)
             }
         };
         let identity = Some(Identity { hashes: computed, first_seen: None, modified_at: None, contents });

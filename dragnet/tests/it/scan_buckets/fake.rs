@@ -6,7 +6,7 @@ use testkit::server::{self, Reply};
 use super::Fixture;
 
 /// The ETag of every object in a listing.
-const LISTED_ETAG: &str = "\"0x1\"";
+pub(super) const LISTED_ETAG: &str = "\"0x1\"";
 
 /// Returns the content of an object that is unchanged since it was listed.
 pub(super) fn unchanged(body: &str) -> Reply {

@@ -8,11 +8,12 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use testbucket::s3::object;
 use testkit::server::Reply;
 
 use super::{
     MARKER, counts,
-    fake::{listing, replaced, serve, unchanged},
+    fake::{LISTED_ETAG, listing, replaced, serve, unchanged},
     parse,
 };
 use crate::cluster::{PROGRAM, interruptible, stderr, stdout};
@@ -26,6 +27,20 @@ fn scans_google() {
     });
     let output = fixture.scan(&["--json", "gs://samples/in/"]);
     assert_eq!(parse(&output).0, ["gs://samples/in/a b"], "{output:?}");
+}
+
+#[test]
+fn content_encoding_is_followed() {
+    /// The marker as a raw Deflate stream, which has no signature.
+    const STORED: &[u8] = b"\x4b\x54\x28\xc9\x4c\x4f\x2d\xd2\x4d\x4a\x4d\x2d\xc9\x49\x05\x00";
+    let fixture = serve(|target| match target {
+        "/samples/in/encoded" => object(STORED, LISTED_ETAG).with("content-encoding", "deflate"),
+        "/samples/in/plain" => object(STORED, LISTED_ETAG),
+        "/samples/in/replaced" => object(STORED, "\"0x2\"").with("content-encoding", "deflate"),
+        _ => listing(&["in/encoded", "in/plain", "in/replaced"].map(|key| (key, STORED.len())), false),
+    });
+    let output = fixture.scan(&["--json", "s3://samples/in/"]);
+    assert_eq!(parse(&output).0, ["s3://samples/in/encoded", "s3://samples/in/replaced"], "{output:?}");
 }
 
 #[test]

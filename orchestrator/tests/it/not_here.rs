@@ -190,7 +190,9 @@ async fn writes(cell: &Cluster) -> Replies {
         "Alerts/PutDestination" => alerts.put_destination(v1::PutDestinationRequest { key: key(), ..Default::default() }),
         "Alerts/DeleteDestination" => alerts.delete_destination(v1::DeleteDestinationRequest { key: key() }),
         "Alerts/ApproveDestination" =>
-            alerts.approve_destination(v1::ApproveDestinationRequest { key: key(), origin: url() }),
+            alerts.approve_destination(v1::ApproveDestinationRequest {
+                key: key(), origin: url(), ..Default::default()
+            }),
         "Alerts/TestDestination" => alerts.test_destination(v1::TestDestinationRequest { key: key() }),
         "Alerts/ReplayDestination" => alerts.replay_destination(v1::ReplayDestinationRequest { key: key() }),
         "Feeds/PutFeed" => feeds.put_feed(v1::PutFeedRequest { key: key(), ..Default::default() }),

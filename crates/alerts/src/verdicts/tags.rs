@@ -56,7 +56,7 @@ fn keeps_tags(object: &Object<'_>, item: &Item, batch: &Batch) -> bool {
     let is_existing = is_older && item.cause == VerdictCause::First && is_clean;
     // The same version may have been stored again, and have a newer verdict.
     let is_outdated = (is_clean || is_unread) && object.is_gone;
-    is_existing || is_outdated || (is_unread && object.is_null())
+    is_existing || is_outdated
 }
 
 /// Returns the outcome of an object that could not be tagged, unless the error is an outage.
@@ -66,6 +66,8 @@ fn outcome_of(error: Error, object: &Object<'_>) -> Result<(Outcome, Access), At
         _ if object.is_gone => (Outcome::HeldBack, Access::Unknown),
         // The next listing reports the deletion.
         Error::NotFound if object.is_repair => (Outcome::HeldBack, Access::Unknown),
+        // An unread object gets no tag in any case.
+        Error::NotFound if object.is_null() && object.change.sha256.is_none() => (Outcome::HeldBack, Access::Unknown),
         Error::NotFound if object.is_null() => (Outcome::Failed(UNKNOWN_VERSION), Access::Unknown),
         Error::NotFound | Error::Denied(_) => (Outcome::Rejected(error.to_string()), Access::Denied),
         Error::Refused(reason) => (Outcome::Rejected(reason), Access::Unknown),

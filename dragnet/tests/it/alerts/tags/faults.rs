@@ -24,7 +24,7 @@ fn start(mock: &Mock, verify_tags_per_s: &'static str, add: &str) -> Fixture {
     });
     let (fixture, objects) = (Fixture { cluster }, mock.state().objects.len() as u64);
     fixture.write("key", "tagger:dummy");
-    fixture.ok("corpus add files s3://files --gating-ruleset gate --list-every 24h");
+    fixture.ok("corpus add files s3://files --gating-ruleset gate --list-every 24h --max-file-size 1KiB");
     fixture.ok(&format!("{add} --request-approval"));
     fixture.push("gate", &[NEEDLE]);
     fixture.wait_receipt("tags", [0, objects, 0, 0]);
@@ -62,6 +62,23 @@ fn null_version_is_tagged_as_clean_only_while_it_cannot_have_been_replaced() {
     mock.state().is_suspended = true;
     fixture.push("gate", &[NEEDLE, THREAD]);
     wait_for_tags(mock, ["old"], ["matched"]);
+}
+
+#[test]
+fn unread_null_version_loses_a_forged_tag() {
+    let (mock, content) = (&Mock::start(), &*"x".repeat(2000).leak());
+    let tags = [element("dragnet-verdict", "clean"), element("owner", "ada")].concat();
+    mock.put("large", Object { tags, ..object(content, "null") });
+    mock.put("deleted", object(content, "null"));
+    let fixture = start(mock, "100", &add_command(&mock.address()));
+    mock.state().objects.remove("deleted");
+    fixture.ok(&format!("alerts approve tags http://{}", mock.address()));
+    fixture.wait_receipt("tags", [0, 0, 2, 0]);
+    assert_eq!(mock.state().objects["large"].tags, element("owner", "ada"));
+
+    mock.set_tag("large", "dragnet-verdict", "clean");
+    fixture.ok("alerts test tags");
+    wait_for_tags(mock, ["large"], [""]);
 }
 
 #[test]

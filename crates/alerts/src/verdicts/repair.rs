@@ -136,7 +136,7 @@ impl Repair {
             let Some(count) = corpus.segment(ordinal).map(|segment| segment.files) else { continue };
             let verdicts = corpus.verdicts_of(ordinal);
             let remaining = RoaringBitmap::from_iter(0..count) - &verdicts.pending;
-            if remaining.is_empty() {
+            if remaining.is_empty() || corpus.is_all_gone(ordinal) {
                 break;
             }
             let files = SegmentFiles::read(store, corpus, ordinal).await?;

@@ -54,8 +54,10 @@ impl Endpoint {
             let collector = (spec.format == AlertFormat::SplunkHec).then(|| Collector::new(url.path()));
             let client = Client::new(url, spec.ca_pem.as_deref(), Reach::Internal, REQUEST_TIMEOUT, &proxy);
             let client = client.map_err(|error| error.to_string())?;
-            // The external ID keeps a tenant from using a role that was set up for another.
-            let role = spec.role_arn.as_deref().map(|arn| store::role_credentials(arn, key.tenant.0.as_str()));
+            // The external ID keeps a tenant from using a role that was set up for another. AWS requires at least
+            // 2 characters, which a tenant's name may lack.
+            let external_id = format!("dragnet-{}", key.tenant.0.as_str());
+            let role = spec.role_arn.as_deref().map(|arn| store::role_credentials(arn, &external_id));
             let role = role.transpose().map_err(|error| error.to_string())?;
             Ok(Arc::new(Self { key, spec, web_url, secrets, secret_headers, client, collector, role }))
         })

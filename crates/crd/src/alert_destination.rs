@@ -56,8 +56,8 @@ pub struct AlertDestinationSpec {
     /// Key of a Secret that holds a webhook's signing secret (`whsec_` followed by base64) or the Splunk HEC token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_from: Option<SecretKey>,
-    /// IAM role that the orchestrator assumes to write tags, instead of `secretFrom`. The external ID is the tenant's
-    /// name. An administrator must approve the role with `dragnet alerts approve`.
+    /// IAM role that the orchestrator assumes to write tags, instead of `secretFrom`. The external ID is
+    /// `dragnet-TENANT`. An administrator must approve the role with `dragnet alerts approve`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub role_arn: Option<String>,

@@ -35,7 +35,8 @@ pub(super) struct SettingArgs {
     /// URL of the web UI, to which alerts link [default: the orchestrator's --web-url]
     #[arg(long, value_name = "URL")]
     web_url: Option<String>,
-    /// For s3-tags, the IAM role that the orchestrator assumes instead of using a secret. The external ID is the tenant
+    /// For s3-tags, the IAM role that the orchestrator assumes instead of using a secret. The external ID is
+    /// dragnet-TENANT
     #[arg(long, value_name = "ARN", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     role_arn: Option<String>,
 

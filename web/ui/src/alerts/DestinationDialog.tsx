@@ -120,7 +120,7 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
         )}
       </div>
       {secret === "access-key" && (
-        <Field label="IAM role" hint="The cluster assumes it instead of using a key. The external ID is the tenant.">
+        <Field label="IAM role" hint="The cluster assumes it instead of using a key. External ID: dragnet-TENANT.">
           <input spellCheck={false} placeholder="arn:aws:iam::123456789012:role/tagger" {...form.text("roleArn")} />
         </Field>
       )}

@@ -150,7 +150,7 @@ fn approve_role(fixture: &Fixture, mock: &Mock) {
 
     fixture.ok(&format!("{approve} --role-arn arn:tagger"));
     let form = mock.state().assumed[0].clone();
-    assert!(form.contains("RoleArn=arn%3Atagger&") && form.ends_with("ExternalId=default"), "{form}");
+    assert!(form.contains("RoleArn=arn%3Atagger&") && form.ends_with("ExternalId=dragnet-default"), "{form}");
     fixture.fails("alerts set tags --role-arn arn:untrusted", "STS returned AccessDenied");
 }
 

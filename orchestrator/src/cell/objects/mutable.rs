@@ -4,7 +4,10 @@
 use bytes::Bytes;
 use corpus::Hashes;
 use store::{CasResult, Error, Store};
+use tonic::Status;
 use types::Digest;
+
+use crate::{cell::storage_failure, low_priority::decoding};
 
 /// The result of storing an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,20 +40,20 @@ pub(super) async fn swap(store: &Store, key: &str, expected: Option<Digest>, con
 
 /// Merges an incoming tenant's file hashes into an object that is shared with another tenant. Adds missing hashes and
 /// never changes existing ones.
-pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Result<Outcome, Error> {
-    if store.put_new(key, arriving.clone()).await? {
+pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Result<Outcome, Status> {
+    if store.put_new(key, arriving.clone()).await.map_err(storage_failure)? {
         return Ok(Outcome::Written);
     }
-    let Some((stored, version)) = store.get_versioned(key).await? else { return Ok(Outcome::Conflict) };
-    let (Ok(stored), Ok(arriving)) = (Hashes::decode(&stored), Hashes::decode(&arriving)) else {
-        return Ok(Outcome::Kept);
-    };
-    let mut completed = stored.clone();
-    completed.0.iter_mut().zip(&arriving.0).for_each(|(hash, new)| *hash = hash.or(*new));
-    if arriving.0.len() != stored.0.len() || completed == stored {
-        return Ok(Outcome::Kept);
-    }
-    Ok(match store.compare_and_swap(key, Some(&version), completed.encode()).await? {
+    let stored = store.get_versioned(key).await.map_err(storage_failure)?;
+    let Some((stored, version)) = stored else { return Ok(Outcome::Conflict) };
+    let completed = decoding(stored.len() + arriving.len(), move || {
+        let (stored, arriving) = (Hashes::decode(&stored).ok()?, Hashes::decode(&arriving).ok()?);
+        let mut completed = stored.clone();
+        completed.0.iter_mut().zip(&arriving.0).for_each(|(hash, new)| *hash = hash.or(*new));
+        (arriving.0.len() == stored.0.len() && completed != stored).then(|| completed.encode())
+    });
+    let Some(completed) = completed.await? else { return Ok(Outcome::Kept) };
+    Ok(match store.compare_and_swap(key, Some(&version), completed).await.map_err(storage_failure)? {
         CasResult::Done => Outcome::Kept,
         CasResult::Conflict => Outcome::Conflict,
     })

@@ -157,7 +157,9 @@ impl Cell {
         let is_shared = is_mutable && self.replica.view.read(|state| kind.is_shared(state, &id.tenant));
         let store = &self.store;
         let outcome = match expected {
-            _ if is_shared && matches!(kind, ObjectKey::Hashes(_)) => mutable::add_hashes(store, &key, content).await,
+            _ if is_shared && matches!(kind, ObjectKey::Hashes(_)) => {
+                return mutable::add_hashes(store, &key, content).await;
+            }
             Some(expected) if is_mutable && !is_shared => {
                 mutable::swap(store, &key, expected.filter(|_| replaces), content).await
             }

@@ -35,6 +35,8 @@ pub(crate) struct GateHealth(Mutex<BTreeMap<CorpusId, Observed>>);
 /// The facts about a gate that need a clock, object storage or a pass over its segments.
 #[derive(Default)]
 struct Observed {
+    /// The gate whose segments and rules were last observed. They are observed again only after a change.
+    gate: Option<Gate>,
     without_rules: BTreeSet<Name>,
     with_held_rules: BTreeSet<Name>,
     is_tracker_failing: bool,
@@ -88,8 +90,10 @@ impl GateHealth {
         let mut checks = Vec::new();
         for (id, gate) in gates {
             self.observe_workers(id, workers.pool(&gate.corpus.key.tenant), Instant::now());
-            self.observe_segments(id, gate.clone()).await;
-            checks.push(self.observe_rules(store, id, gate));
+            if self.has_changed(id, &gate) {
+                self.observe_segments(id, gate.clone()).await;
+                checks.push(self.observe_rules(store, id, gate));
+            }
         }
         let results: Vec<_> = stream::iter(checks).buffer_unordered(MAX_CONCURRENT_STEPS).collect().await;
         results.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(error.to_string().into()))
@@ -102,6 +106,10 @@ impl GateHealth {
 
     pub(super) fn observe_tracker(&self, id: CorpusId, is_failing: bool) {
         self.update(id, |observed| observed.is_tracker_failing = is_failing);
+    }
+
+    fn has_changed(&self, id: CorpusId, gate: &Gate) -> bool {
+        self.0.locked().get(&id).and_then(|observed| observed.gate.as_ref()).is_none_or(|last| !gate.is_same_as(last))
     }
 
     fn observe_workers(&self, id: CorpusId, pool: Pool, now: Instant) {
@@ -135,7 +143,7 @@ impl GateHealth {
                 without_rules.insert(hunt.ruleset.name.clone());
             }
         }
-        self.update(id, |observed| observed.without_rules = without_rules);
+        self.update(id, |observed| (observed.without_rules, observed.gate) = (without_rules, Some(gate)));
         Ok(())
     }
 
@@ -177,8 +185,13 @@ impl Waits {
 
 #[cfg(test)]
 mod tests {
+    use scheduling::{CellCommand, Command};
+
     use super::*;
-    use crate::{testing::fixtures::state_with, verdicts::tests::set_gate};
+    use crate::{
+        testing::fixtures::{commit, state_with},
+        verdicts::tests::set_gate,
+    };
 
     const ID: CorpusId = CorpusId(1);
     const MINUTE: Duration = Duration::from_secs(60);
@@ -199,6 +212,27 @@ mod tests {
         assert!(health.problems(&state, CorpusId(2)).is_empty());
         health.observe_tracker(ID, false);
         assert_eq!(health.problems(&state, ID), [missing]);
+    }
+
+    #[test]
+    fn suspension_is_a_problem_until_it_ends() {
+        let (mut state, health) = gated_by(&["things"]);
+        for (index, prefix, is_suspended) in [(101, "file:///other", true), (102, "file:///red", false)] {
+            let (tenant, allowed_prefixes) = ("red".parse().unwrap(), Some(vec![prefix.to_owned()]));
+            commit(&mut state, index, Command::Cell(CellCommand::SetAllowedPrefixes { tenant, allowed_prefixes }));
+            assert_eq!(health.problems(&state, ID).iter().any(|it| it == "the corpus is suspended"), is_suspended);
+        }
+    }
+
+    #[tokio::test]
+    async fn gate_is_observed_again_only_after_a_change() {
+        let ((mut state, health), bucket) = (gated_by(&["typo"]), testbucket::Bucket::in_memory());
+        for (index, ruleset) in [(101, "other"), (102, "typo")] {
+            set_gate(&mut state, index, &[ruleset]);
+            assert!(health.has_changed(ID, &state.gate(ID).unwrap()));
+            Box::pin(health.observe_rules(&bucket.store(), ID, state.gate(ID).unwrap())).await.unwrap();
+            assert!(!health.has_changed(ID, &state.gate(ID).unwrap()));
+        }
     }
 
     #[test]

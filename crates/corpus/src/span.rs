@@ -58,7 +58,7 @@ pub enum Presence {
     Absent,
     /// Listings skip this key, for example because it names a symbolic link or is in an excluded directory.
     Skipped,
-    /// The key is below a directory that is unreadable or seems to be unmounted.
+    /// The key is below a directory that is unreadable or seems to be unmounted, or the server gives no clear answer.
     Unknown,
 }
 

@@ -84,6 +84,11 @@ impl Error {
         }
     }
 
+    /// Returns whether the server responded with HTTP 400, as it does for a key that it does not allow.
+    pub fn is_bad_request(&self) -> bool {
+        self.summary().strip_prefix(self.to_string().as_str()).is_some_and(|rest| rest.starts_with(": 400 "))
+    }
+
     /// Returns whether the storage is out of space: a full disk, an exceeded quota or HTTP 507.
     pub fn is_full(&self) -> bool {
         self.has_io_error(|kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))

@@ -12,10 +12,7 @@ use types::{Cause, CorpusId, CorpusKey, FileVerdict};
 use verdicts::{Answer, Place, Queries, ReadError, Wanted};
 
 use super::{candidates, gate};
-use crate::{
-    leader::{hints::Changes, job},
-    node::Node,
-};
+use crate::{leader::job, node::Node};
 
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Minimum interval between a waiting call's checks of the state.
@@ -115,10 +112,8 @@ impl Snapshot {
         if let Some(reason) = exclusion::reason(spec, name, is_stored) {
             return Some(reason);
         }
-        let changes = v1::Changes { keys: vec![exclusion::key_of(spec, name).to_vec()], ..Default::default() };
-        let key = Changes::parse(changes, &spec.url).ok()?.0.keys.pop()?;
-        let is_skipped = node.driver.want_key(self.id, key).await;
-        is_skipped.then_some("the key does not name a regular file, or is in the cluster's own storage")
+        let is_skipped = node.driver.want_key(self.id, exclusion::key_of(spec, name).to_vec()).await;
+        is_skipped.then_some("the key names no regular file, is below a link, or is in the cluster's own storage")
     }
 }
 

@@ -12,15 +12,17 @@ const REUSE_MS: u64 = 2_000;
 /// The rate limit: 50 keys per second, in bursts of 500.
 const MS_PER_KEY: u64 = 20;
 const BURST_MS: u64 = 500 * MS_PER_KEY;
-/// Maximum number of keys of one corpus, which then take about 1 MiB.
+/// Maximum number of keys of one corpus.
 pub(super) const MAX_KEYS: usize = 1_000;
-/// Maximum length of a key, as in S3.
-const MAX_KEY_BYTES: usize = 1_024;
+/// Maximum total length of one corpus's keys, which must fit in a job together with events.
+const MAX_BYTES: usize = 1 << 20;
 
 /// The queued and recently checked keys of one corpus.
 #[derive(Default)]
 pub(super) struct WantedKeys {
     keys: BTreeMap<Vec<u8>, Stage>,
+    /// The total length of `keys`.
+    bytes: usize,
     /// The look-up job that has the running keys.
     lease: Option<LeaseId>,
     /// The time at which a full burst is allowed again.
@@ -38,11 +40,12 @@ impl WantedKeys {
     /// Queues a key, unless it is queued, was just looked up or exceeds a limit. Returns whether it did.
     pub(super) fn push(&mut self, key: &[u8], now: Timestamp) -> bool {
         let refilled_at_ms = self.refilled_at_ms.max(now.0).saturating_add(MS_PER_KEY);
-        let fits = refilled_at_ms - now.0 <= BURST_MS && self.keys.len() < MAX_KEYS && key.len() <= MAX_KEY_BYTES;
+        let bytes = self.bytes + key.len();
+        let fits = refilled_at_ms - now.0 <= BURST_MS && self.keys.len() < MAX_KEYS && bytes <= MAX_BYTES;
         if !fits || self.keys.contains_key(key) {
             return false;
         }
-        self.refilled_at_ms = refilled_at_ms;
+        (self.refilled_at_ms, self.bytes) = (refilled_at_ms, bytes);
         self.keys.insert(key.to_vec(), Stage::Waiting);
         true
     }
@@ -96,6 +99,7 @@ impl WantedKeys {
     /// Removes the results that are too old to reuse. Returns whether any state remains.
     pub(super) fn expire(&mut self, now: Timestamp) -> bool {
         self.keys.retain(|_, stage| !matches!(*stage, Stage::Done { until, .. } if until <= now));
+        self.bytes = self.keys.keys().map(Vec::len).sum();
         !self.keys.is_empty() || self.refilled_at_ms > now.0
     }
 }
@@ -120,9 +124,19 @@ mod tests {
     }
 
     #[test]
-    fn rate_number_and_length_of_keys_are_limited() {
+    fn long_keys_share_a_size_limit() {
         let mut wanted = WantedKeys::default();
-        assert!(!wanted.push(&[b'a'; 1_025], Timestamp(0)));
+        for now in [Timestamp(0), Timestamp(60_000)] {
+            wanted.expire(now);
+            assert_eq!((0..300_u32).filter(|key| wanted.push(&key.to_be_bytes().repeat(1_000), now)).count(), 262);
+            wanted.start(LeaseId { index: 1, slot: 0 }, &|_| true);
+            wanted.finish(now);
+        }
+    }
+
+    #[test]
+    fn rate_and_number_of_keys_are_limited() {
+        let mut wanted = WantedKeys::default();
         let accepted = [0, 1_000, 60_000, 120_000]
             .map(|now| (0..2_000_u32).filter(|key| wanted.push(&key.to_be_bytes(), Timestamp(now))).count());
         assert_eq!(accepted, [500, 50, 450, 0]);

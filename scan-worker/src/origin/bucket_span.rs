@@ -126,7 +126,19 @@ impl Bucket {
         let key = String::from_utf8(key).ok();
         let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, ..Entry::default() }).is_some());
         let Some(key) = key else { return Ok(Presence::Skipped) };
-        let found = self.store.entry(&key).await?.and_then(file);
+        let found = match self.store.entry(&key).await {
+            Ok(found) => found.and_then(file),
+            Err(error) if !error.is_bad_request() => return Err(error),
+            // The server may reject only this key, which must not fail the others.
+            Err(_) => return Box::pin(self.store.first_entry_from(b"")).await.map(|_| Presence::Unknown),
+        };
+        // Some servers answer a request for `a//b` with the object `a/b`.
+        if found.is_some() && key.split('/').any(str::is_empty) {
+            let listed = Box::pin(self.store.first_entry_from(key.as_bytes())).await;
+            if listed.ok().flatten().is_none_or(|first| first.key != key) {
+                return Ok(Presence::Unknown);
+            }
+        }
         let ctime = self.tracks_uploads_since.map(|started| upload_time(None, started));
         Ok(found.map_or(Presence::Absent, |entry| Presence::Present(ListedFile { entry, ctime })))
     }
@@ -147,8 +159,10 @@ fn skip(key: &str, level: usize, step: u32) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use object_store::memory::InMemory;
+    use object_store::{aws::AmazonS3Builder, memory::InMemory};
     use store::Store;
+    use testbucket::s3;
+    use testkit::server::{Reply, Server};
 
     use super::*;
 
@@ -182,6 +196,21 @@ mod tests {
         let sorted = bucket.list_sorted(&span, 2).await.unwrap().unwrap();
         assert_eq!(sorted.1, [b"b0"]);
         assert_eq!(bucket.list_unsorted(&span, 2).await.unwrap(), sorted);
+    }
+
+    #[tokio::test]
+    async fn rejected_key_and_alias_are_unknown_and_fail_no_other_key() {
+        let server = Server::start(|request| match request.method.as_str() {
+            _ if request.target.contains("invalid") => Reply::error(400, "InvalidArgument"),
+            "HEAD" => s3::object("x", "\"1\""),
+            _ => s3::listing([("a/b", 1, "\"1\"".to_owned())], None),
+        });
+        let client = AmazonS3Builder::new().with_endpoint(format!("http://{}", server.address)).with_allow_http(true);
+        let client = client.with_bucket_name("files").with_access_key_id("key").with_secret_access_key("secret");
+        let store = Store::with_backend("s3://files", Box::new(client.build().unwrap()));
+        let keys = ["a//b", "a/b", "invalid-key"].map(|key| key.as_bytes().to_vec());
+        let found = Bucket::new(download::Downloader::new(store)).look_up(keys.into()).await.unwrap();
+        assert!(matches!(found[..], [Presence::Unknown, Presence::Present(_), Presence::Unknown]), "{found:?}");
     }
 
     #[tokio::test]

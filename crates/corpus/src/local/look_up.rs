@@ -49,9 +49,14 @@ impl<'k> Parent<'k> {
     /// Opens the directory that contains `file`. Enters each ancestor in turn, as a listing would.
     fn open(tree: &Tree, file: &'k [u8], recorded: &[Mount]) -> Self {
         let mut mounts = MountTracker::new(recorded.to_vec());
-        let mut dir = Err(NotEntered::Vanished);
+        let mut dir = Err::<OwnedFd, _>(NotEntered::Vanished);
         for key in ancestors(file) {
-            dir = tree.enter(key);
+            dir = match tree.enter(key) {
+                Err(NotEntered::Vanished) if dir.as_ref().is_ok_and(|parent| is_link(parent, key)) => {
+                    Err(NotEntered::Excluded)
+                }
+                entered => entered,
+            };
             let Ok(dir) = &dir else { break };
             mounts.enter(key, dir);
         }
@@ -59,9 +64,8 @@ impl<'k> Parent<'k> {
     }
 
     fn stat(&self, key: &[u8]) -> Presence {
-        let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or(key);
         let stat = match &self.dir {
-            Ok(dir) => statat(dir, name, AtFlags::SYMLINK_NOFOLLOW),
+            Ok(dir) => statat(dir, name_of(key), AtFlags::SYMLINK_NOFOLLOW),
             Err(NotEntered::Vanished) => return Presence::Absent,
             Err(NotEntered::Excluded) => return Presence::Skipped,
             Err(NotEntered::Unreadable) => return Presence::Unknown,
@@ -79,4 +83,13 @@ impl<'k> Parent<'k> {
     fn is_unmounted(&self, tree: &Tree) -> bool {
         *self.is_unmounted.get_or_init(|| !self.mounts.finish(&tree.root, |key| tree.has_files(key)).1.is_empty())
     }
+}
+
+/// Returns whether `key`, which is in the directory `parent`, names a symbolic link.
+fn is_link(parent: &OwnedFd, key: &[u8]) -> bool {
+    statat(parent, name_of(key), AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| file_type(&stat) == FileType::Symlink)
+}
+
+fn name_of(key: &[u8]) -> &[u8] {
+    key.rsplit(|byte| *byte == b'/').next().unwrap_or(key)
 }

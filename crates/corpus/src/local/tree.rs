@@ -31,7 +31,7 @@ pub(super) enum NotEntered {
     /// The directory was removed or replaced by a non-directory, so its files are gone.
     Vanished,
     Unreadable,
-    /// The directory holds Dragnet's own state or is on a pseudo file system.
+    /// The directory holds Dragnet's own state or is on a pseudo file system. Look-ups also use this for a link.
     Excluded,
 }
 

@@ -77,13 +77,14 @@ fn look_up_finds_only_what_a_listing_finds() {
     dir.fifo("root/fifo");
     let source = Source::open(&format!("{}/root", dir.url())).unwrap().exclude_dirs(vec![dir.path("root/own")]);
     let long = "x".repeat(300);
-    let absent = ["", "dir/", "dir//file", "dir/none", "dir/file/x", "../secret", "/secret", "out/secret"];
+    let absent = ["", "dir/", "dir//file", "dir/none", "dir/file/x", "../secret", "/secret"];
     let absent = absent.into_iter().chain(["dir/./file", "a\0b", &long]);
-    let keys: Vec<Vec<u8>> = absent.chain(["dir", "link", "fifo", "own/state", "dir/file"]).map(Into::into).collect();
+    let keys: Vec<Vec<u8>> =
+        absent.chain(["dir", "link", "fifo", "own/state", "out/secret", "dir/file"]).map(Into::into).collect();
     let mut found = source.look_up(&keys, &[]).unwrap();
     let Some(Presence::Present(file)) = found.pop() else { panic!("the file was not found") };
     assert_eq!(file.entry, source.list().next().unwrap());
-    assert_eq!(found, [vec![Presence::Absent; 11], vec![Presence::Skipped; 4]].concat());
+    assert_eq!(found, [vec![Presence::Absent; 10], vec![Presence::Skipped; 5]].concat());
 }
 
 #[test]

@@ -103,10 +103,10 @@ impl Requests<'_, '_> {
                         number: is_session.then_some(requests),
                         terminator,
                         matches: Matches::First,
-                        may_be_stdin: matches!(command, Command::Stream | Command::Descriptor)
+                        is_stdin: matches!(command, Command::Stream | Command::Descriptor)
                             && !is_session
                             && terminator == 0
-                            && !peer::is_clamdscan_with_files(&self.client.0),
+                            && peer::is_clamdscan_with_stdin(&self.client.0),
                     };
                     let next = self.answer(command, reply);
                     if next != Next::Request || !is_session || !self.server.takes_requests() {

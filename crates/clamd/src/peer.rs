@@ -1,4 +1,4 @@
-//! Recognizes a local clamdscan that scans named files.
+//! Recognizes a local clamdscan that scans its standard input.
 //!
 //! For its standard input, clamdscan exits with 0 unless an error includes a line that it cannot parse. In a directory,
 //! such a line makes it skip the remaining files. Its requests are the same, so only its arguments tell the two apart.
@@ -10,8 +10,8 @@ use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 const MAX_COMMAND_LINE_BYTES: u64 = 64 << 10;
 
 /// Returns whether the client is known to be such a clamdscan. On TCP, or if its process is hidden, it is not.
-pub(crate) fn is_clamdscan_with_files(socket: &OwnedFd) -> bool {
-    command_line(socket).is_some_and(|line| names_files(&line))
+pub(crate) fn is_clamdscan_with_stdin(socket: &OwnedFd) -> bool {
+    command_line(socket).is_some_and(|line| names_stdin(&line))
 }
 
 fn command_line(socket: &OwnedFd) -> Option<Vec<u8>> {
@@ -21,11 +21,10 @@ fn command_line(socket: &OwnedFd) -> Option<Vec<u8>> {
     Some(line)
 }
 
-/// Checks the program's name too, because any other may be a proxy for `clamdscan -`.
-fn names_files(command_line: &[u8]) -> bool {
+fn names_stdin(command_line: &[u8]) -> bool {
     let mut args = command_line.split(|byte| *byte == 0);
     args.next().is_some_and(|program| program == b"clamdscan" || program.ends_with(b"/clamdscan"))
-        && args.all(|arg| arg != b"-")
+        && args.any(|arg| arg == b"-")
 }
 
 #[cfg(test)]
@@ -35,17 +34,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clamdscan_without_standard_input_is_recognized() {
+    fn only_clamdscan_with_standard_input_is_recognized() {
         let (socket, _peer) = UnixStream::pair().unwrap();
         assert_eq!(command_line(&OwnedFd::from(socket)), Some(fs::read("/proc/self/cmdline").unwrap()));
         for (line, expected) in [
-            ("clamdscan\0--stream\0dir\0", true),
-            ("/usr/bin/clamdscan\0--fdpass\0", true),
-            ("clamdscan\0-\0--stream\0", false),
-            ("haproxy\0", false),
+            ("clamdscan\0--stream\0dir\0", false),
+            ("/usr/bin/clamdscan\0-\0", true),
+            ("clamdscan\0-\0--stream\0", true),
+            ("python3\0-\0", false),
             ("", false),
         ] {
-            assert_eq!(names_files(line.as_bytes()), expected, "{line:?}");
+            assert_eq!(names_stdin(line.as_bytes()), expected, "{line:?}");
         }
     }
 }

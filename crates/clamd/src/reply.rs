@@ -80,8 +80,8 @@ pub(crate) struct Reply {
     pub(crate) number: Option<u64>,
     pub(crate) terminator: u8,
     pub(crate) matches: Matches,
-    /// Whether the request may come from `clamdscan -`, whose errors need a second line; see [`crate::peer`].
-    pub(crate) may_be_stdin: bool,
+    /// Whether the request comes from `clamdscan -`, whose errors need a second line; see [`crate::peer`].
+    pub(crate) is_stdin: bool,
 }
 
 impl Reply {
@@ -104,7 +104,7 @@ impl Reply {
     fn format(&self, subject: &Subject, verdict: &Verdict) -> String {
         let (label, is_session, is_unnamed) = (subject.label(), self.number.is_some(), subject.path().is_none());
         // clamdscan cannot parse a line without a colon.
-        let trailer = if self.may_be_stdin && !label.is_empty() { "\0Scan incomplete. ERROR" } else { "" };
+        let trailer = if self.is_stdin && !label.is_empty() { "\0Scan incomplete. ERROR" } else { "" };
         match verdict {
             Verdict::Clean | Verdict::Allowed { .. } => format!("{label}OK"),
             Verdict::Matched { rules, .. } => {

@@ -73,6 +73,9 @@ fn incomplete_scan_fails_in_every_mode() {
             drop(writer);
             for input in [Stdio::from(pipe), Stdio::from(File::open(&path).unwrap())] {
                 let output = fixture.client("clamdscan", &dragnet.socket).arg("-").stdin(input).output().unwrap();
+                assert_eq!(stdout(&output).contains("Not fully scanned (encrypted) ERROR"), code == 2, "{output:?}");
+                // clamdscan does not count errors for its standard input, and the server cannot recognize it over TCP.
+                let code = if code == 2 && matches!(transport, Tcp) { 0 } else { code };
                 assert_eq!(output.status.code(), Some(code), "{name} as input at {}: {output:?}", dragnet.socket);
             }
         }

@@ -445,7 +445,8 @@ async fn verdict_request_is_looked_up_but_is_no_event_and_causes_no_listing() {
     let gating_rulesets = Some(["gate"].into_iter().collect());
     let gated = v1::PutCorpusRequest { gating_rulesets, ..with_events("file:///in", EventSourceKind::Webhook, "") };
     let corpus_id = put(&channel, gated).await.unwrap().id;
-    let mut worker = Worker::connect(&cluster, "one").await;
+    let capabilities = v1::Capabilities { incremental: true, object_versions: true, ..Default::default() };
+    let mut worker = Worker::connect_with(&cluster, "one", Some(capabilities)).await;
     let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
     worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
     let verdict = async |name: &str| {

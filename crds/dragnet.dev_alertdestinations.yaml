@@ -210,6 +210,14 @@ spec:
                 default: false
                 description: Pauses delivery. Alerts stay pending until it resumes.
                 type: boolean
+              roleArn:
+                description: |-
+                  IAM role that the orchestrator assumes to write tags, instead of `secretFrom`. The external ID is
+                  `dragnet-TENANT`. An administrator must approve the role with `dragnet alerts approve`.
+                maxLength: 2048
+                minLength: 1
+                nullable: true
+                type: string
               secretFrom:
                 description: Key of a Secret that holds a webhook's signing secret (`whsec_` followed by base64) or the Splunk HEC token.
                 nullable: true
@@ -310,8 +318,10 @@ spec:
               rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
             - message: set either url or urlFrom
               rule: has(self.url) != has(self.urlFrom)
-            - message: 'secretFrom is required: it holds a webhook''s signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags'
-              rule: self.format == 'slack' || has(self.secretFrom)
+            - message: 'secretFrom is required: it holds a webhook''s signing secret, the token for splunk-hec, or ACCESS_KEY_ID:SECRET_ACCESS_KEY for s3-tags without roleArn'
+              rule: self.format == 'slack' || has(self.secretFrom) || has(self.roleArn)
+            - message: roleArn is only for the format s3-tags, and replaces secretFrom
+              rule: '!has(self.roleArn) || (self.format == ''s3-tags'' && !has(self.secretFrom))'
             - message: the format slack takes only urlFrom, because the URL of a Slack webhook is its secret
               rule: self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))
           status:

@@ -275,6 +275,23 @@ DragnetFilesUnanswered: |
   in the receipt:
 
   kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet --tenant {{ $labels.namespace }} hunt rescan RULESET --exceptions
+DragnetGateHolding: |
+  What to look at
+
+  The lines that start with `holding` name the problems.
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet corpus show {{ $labels.corpus }} --tenant {{ $labels.tenant }}
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet status --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If a gating ruleset is missing, paused, retired or does not select the corpus, fix it or `spec.gatingRulesets`.
+  2. If it has only disabled or private rules, enable or add a rule.
+  3. If a read budget holds its rules, a curator runs `dragnet rules approve RULESET`.
+  4. If the corpus is suspended, approve its location again. If its listing failed, fix the error that is shown.
+  5. If the job `verdicts` is failing, `dragnet status --jobs` has the error. Check the cluster's object storage.
+  6. If no worker is connected, check the ScanWorkers. If files are only slow, look for retries and awaited datasets in
+     `dragnet hunt list`, or add workers.
 DragnetMemberSilent: |
   What to look at
 

@@ -276,8 +276,8 @@ export interface paths {
          * @description Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
          *     `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
          *     server responds after the files have been looked up and the result is committed, or after about 1 s if they are
-         *     still queued. The API token may also be sent as the Basic authentication password or in the `token` query
-         *     parameter.
+         *     still queued. With `wait=false` it responds as soon as they are queued. The API token may also be sent as the Basic
+         *     authentication password or in the `token` query parameter.
          */
         post: operations["notify_changes"];
         delete?: never;
@@ -300,8 +300,9 @@ export interface paths {
         };
         /**
          * Get a file's verdict
-         * @description Returns whether the corpus's gating rulesets found a file clean. An unknown key or version is `pending`. Name the
-         *     version that you will use, because the file may have been replaced since its last listing or event.
+         * @description Returns whether the corpus's gating rulesets found a file clean. An unknown key or version is `pending`, and is
+         *     looked up. A key that the corpus never scans is `incomplete`, with the cause `excluded`. Name the version that you
+         *     will use, because the file may have been replaced since its last listing or event.
          */
         get: operations["get_verdict"];
         put?: never;
@@ -345,7 +346,7 @@ export interface paths {
          * Add a destination or replace its settings
          * @description A new destination receives only future findings. Nothing is sent until the destination is approved. Destinations
          *     that an admin saves are approved automatically. If any other user changes the URL's origin, `ca_pem`,
-         *     `include_matches` or the names in `headers`, the approval is withdrawn.
+         *     `role_arn`, `include_matches` or the names in `headers`, the approval is withdrawn.
          */
         put: operations["put_destination"];
         post?: never;
@@ -1945,6 +1946,8 @@ export interface components {
         ApproveDestination: {
             /** @description The `origin` that the admin reviewed. The request fails if the destination now has a different origin. */
             origin: string;
+            /** @description The `role_arn` that the admin reviewed. Required if the destination has one. */
+            role_arn?: string | null;
         };
         ApproveFeed: {
             /** @description The `source` that the admin reviewed. The request fails if the feed now has a different source. */
@@ -1973,7 +1976,7 @@ export interface components {
         };
         /** @description One problem that needs attention. */
         AttentionItem: {
-            /** @description The corpus of a failed listing, of held rules or of unscanned files. */
+            /** @description The corpus of a gate, of a failed listing, of held rules or of unscanned files. */
             corpus: string | null;
             /**
              * Format: int64
@@ -1983,17 +1986,14 @@ export interface components {
             kind: components["schemas"]["AttentionKind"];
             /** @description A sentence that names the object and the problem. It may contain untrusted text. */
             message: string;
-            /**
-             * @description The name of the job, destination or ruleset, or of the corpus whose listing failed. For unscanned files, the
-             *     ruleset that has the most.
-             */
+            /** @description The name of the job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most. */
             name: string;
         };
         /**
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "failing_job" | "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "unscanned_files";
+        AttentionKind: "failing_job" | "gate_holding" | "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -2099,6 +2099,8 @@ export interface components {
              * @description The number of listed files that still exist.
              */
             files: number;
+            /** @description The reasons why files stay pending, if the corpus has gating rulesets. */
+            gate_problems: string[];
             /**
              * Format: int64
              * @description The number of files that were deleted or changed after they were listed.
@@ -2299,6 +2301,8 @@ export interface components {
             next_attempt_at: components["schemas"]["Time"] | null;
             oldest_pending_at: components["schemas"]["Time"] | null;
             state: components["schemas"]["DeliveryState"];
+            /** @description A problem with the tags of single objects, which does not hold up the others. */
+            warning: string | null;
         };
         /** @description A receiver of alerts, without its secrets. */
         Destination: {
@@ -2323,6 +2327,8 @@ export interface components {
             origin: string;
             paused: boolean;
             receipt: components["schemas"]["DestinationReceipt"];
+            /** @description The IAM role that writes tags. */
+            role_arn: string | null;
             status: components["schemas"]["DeliveryStatus"];
             /** @description Whether changes to the triage of the selected findings are sent. */
             triage: boolean;
@@ -3959,6 +3965,8 @@ export interface components {
                  * @description The number of listed files that still exist.
                  */
                 files: number;
+                /** @description The reasons why files stay pending, if the corpus has gating rulesets. */
+                gate_problems: string[];
                 /**
                  * Format: int64
                  * @description The number of files that were deleted or changed after they were listed.
@@ -4026,6 +4034,8 @@ export interface components {
                 origin: string;
                 paused: boolean;
                 receipt: components["schemas"]["DestinationReceipt"];
+                /** @description The IAM role that writes tags. */
+                role_arn: string | null;
                 status: components["schemas"]["DeliveryStatus"];
                 /** @description Whether changes to the triage of the selected findings are sent. */
                 triage: boolean;
@@ -4385,6 +4395,8 @@ export interface components {
              *     `include_matches` then withdraws the destination's approval.
              */
             request_approval?: boolean;
+            /** @description For `s3-tags`, the IAM role that the orchestrator assumes instead of using `secret`. */
+            role_arn?: string | null;
             /**
              * @description A webhook's signing secret (`whsec_` followed by Base64), or a Splunk HEC token. If omitted, the stored secret
              *     is kept, unless the URL's origin changes. A secret is generated for a webhook that would otherwise have none.
@@ -5726,6 +5738,8 @@ export interface components {
             key: string;
             /** @description Explanations for people, such as the rules that matched. */
             reasons: string[];
+            /** @description Whether the file is clean only because a curator released it. It was not scanned in full. */
+            released: boolean;
             /** @description The version of each gating ruleset that last scanned the file. It omits those that have no result. */
             rulesets: {
                 [key: string]: number;
@@ -7238,7 +7252,13 @@ export interface operations {
     };
     notify_changes: {
         parameters: {
-            query?: never;
+            query?: {
+                /**
+                 * @description Whether to wait for the look-up. Use `false` for a sender that posts one event at a time, such as MinIO.
+                 *     Default: true.
+                 */
+                wait?: boolean;
+            };
             header?: never;
             path: {
                 /**
@@ -8296,7 +8316,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The destination has a different origin; nothing was approved */
+            /** @description The destination has a different origin or role; nothing was approved */
             409: {
                 headers: {
                     [name: string]: unknown;

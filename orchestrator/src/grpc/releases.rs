@@ -32,8 +32,9 @@ pub(super) async fn change(
     let action = caller.audit_action("Search/ReleaseFile").about(&corpus_key.tenant, &corpus_key.name);
     let access = Access::release(&corpus_key.name, sha256);
     let (command, change) = match (withdraw, existing) {
-        // An earlier call may have failed to record the withdrawal.
-        (true, None) => return Box::pin(node.storage.finish_revocation(&action, access)).await.map(|_| false),
+        // An earlier call may have failed to record the withdrawal, or the corpus may have lost the release with its
+        // gate. A backup can still have it.
+        (true, None) => return Box::pin(node.storage.record_absence(&action, access)).await.map(|()| false),
         (false, Some(_)) => return Ok(false),
         (true, Some(FileRelease { by, reason, .. })) => (
             VerdictCommand::Withdraw { sha256 },

@@ -115,6 +115,15 @@ impl Storage {
         self.write_revocation(action, access, position).await
     }
 
+    /// Records that `access` does not exist now, so that no earlier backup revives it.
+    pub(crate) async fn record_absence(&self, action: &AuditAction, access: Access) -> Result<(), Status> {
+        let position = {
+            let (index, state) = self.replica.view.clone_state();
+            (index, state.now())
+        };
+        self.write_revocation(action, access, position).await.map(drop)
+    }
+
     /// Writes a record. Returns false if it already existed.
     async fn write_revocation(
         &self,

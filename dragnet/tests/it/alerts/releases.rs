@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use types::Digest;
 
 use super::{Fixture, NEEDLE, verdicts::history};
@@ -56,4 +56,18 @@ fn release_covers_one_content_until_it_is_withdrawn_or_matched() {
     for event in receiver.alerts("/app") {
         assert_eq!(event["data"]["released"] == true, event["data"]["verdict"] == "clean", "{event}");
     }
+    withdrawal_of_a_lost_release_is_recorded_after_the_backup(&fixture, second);
+}
+
+fn withdrawal_of_a_lost_release_is_recorded_after_the_backup(fixture: &Fixture, sha256: Digest) {
+    let backup = fixture.ok(&format!("cluster backup --to file://{}/backups", fixture.cluster.dir.path().display()));
+    let backup_index: u64 = backup.split_whitespace().next_back().unwrap().replace(',', "").parse().unwrap();
+    fixture.ok("corpus set files --no-gating-rulesets");
+    fixture.ok("corpus set files --gating-ruleset gate");
+    assert!(fixture.ok(&format!("corpus release files --sha256 {sha256} --withdraw")).contains("has no release"));
+
+    let records = fs::read_dir(fixture.cluster.data().join("objects/revocations/default")).unwrap();
+    let records: Vec<Value> =
+        records.map(|it| serde_json::from_slice(&fs::read(it.unwrap().path()).unwrap()).unwrap()).collect();
+    assert!(records.iter().any(|it| it["index"].as_u64().unwrap() > backup_index), "{records:?}");
 }

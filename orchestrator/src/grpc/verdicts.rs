@@ -53,7 +53,9 @@ pub(super) async fn get(
             answer = Box::pin(now.answer(node, queries, &places, &wanted)).await?;
         }
         let is_unknown = answer.verdict == FileVerdict::Pending && answer.file.is_none();
-        if is_unknown && Instant::now() >= look_up_at {
+        // An unread file answers for any hash, but the caller may be asking about its replacement.
+        let is_unconfirmed = wanted.sha256.is_some() && answer.file.as_ref().is_some_and(|it| it.sha256.is_none());
+        if (is_unknown || is_unconfirmed) && Instant::now() >= look_up_at {
             look_up_at = Instant::now() + LOOK_UP_INTERVAL;
             if let Some(reason) = Box::pin(now.look_up(node, &name, !places.is_empty())).await {
                 answer = excluded(reason);

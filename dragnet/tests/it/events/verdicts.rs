@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::wait_until_listed;
-use crate::cluster::{Cluster, stdout};
+use crate::cluster::{Cluster, eventually, stdout};
 
 pub(super) fn requests_look_up_unknown_files(cluster: &Cluster) {
     let dir = cluster.write_dir("gated", &[("old", "hay")]);
-    let flags = ["--gating-ruleset", "words", "--exclude", "*.tmp", "--list-every", "24h"];
+    let flags = ["--gating-ruleset", "words", "--exclude", "*.tmp", "--list-every", "24h", "--max-file-size", "1KiB"];
     cluster.ok(&[&["corpus", "add", "gated", dir.to_str().unwrap()][..], &flags[..]].concat());
     wait_until_listed(cluster, "gated");
     let ask = |arguments: &[&str]| {
@@ -31,4 +31,10 @@ pub(super) fn requests_look_up_unknown_files(cluster: &Cluster) {
     }
     assert_eq!(ask(&["link", "--wait", "2m"]), excluded);
     assert_eq!(ask(&["late", "--wait", "2m"])[0], "matched");
+
+    cluster.write_dir("gated", &[("big", "hay".repeat(1_000).as_str())]);
+    assert_eq!(ask(&["big", "--wait", "2m"]), json!(["incomplete", ["too_large"]]));
+    cluster.write_dir("gated", &[("big", "hay")]);
+    let sha256 = Digest::of(b"hay").to_string();
+    eventually("the unread file's replacement is clean", || ask(&["big", "--sha256", &sha256])[0] == "clean");
 }

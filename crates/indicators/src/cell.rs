@@ -6,8 +6,11 @@ use crate::{
     hashes,
     hint::{self, Hint},
     names::MAX_NAME_BYTES,
+    prose,
     refang::Refanged,
-    values, wrap, yara,
+    scope,
+    typography::Typed,
+    values, whole_names, wrap, yara,
 };
 
 /// Returns the items in a cell. Values in a description are listed; the caller decides whether to demote them.
@@ -19,6 +22,8 @@ pub(crate) fn read(text: &str, hint: Hint) -> Vec<Item> {
     if !rules.is_empty() {
         return rules;
     }
+    let typed = Typed::new(text);
+    let text = &*typed.text;
     let joined = wrap::join_cell(text, None);
     let found = hashes::find(joined.as_deref().unwrap_or(text), false);
     let mut items: Vec<_> = found.into_iter().map(|found| found.item).collect();
@@ -28,6 +33,7 @@ pub(crate) fn read(text: &str, hint: Hint) -> Vec<Item> {
         Hint::FileName if items.iter().all(|item| item.listed_hash().is_none()) => items.extend(file_names(text)),
         _ => items.extend(text_values(text, hint)),
     }
+    typed.add_written_names(&mut items);
     items
 }
 
@@ -68,7 +74,14 @@ fn text_values(text: &str, hint: Hint) -> Vec<Item> {
     if !may_have_values(text) {
         return Vec::new();
     }
-    values::find_in_cell(&Refanged::new(text), hint).into_iter().map(|found| found.item).collect()
+    let refanged = Refanged::new(text);
+    let mut found = values::find_in_cell(&refanged, hint);
+    // `file_names` takes a cell with one name as a whole.
+    if hint != Hint::FileName || found.len() > 1 {
+        found = whole_names::complete(&refanged, hint, found);
+    }
+    prose::mark(&refanged.text, &mut found);
+    found.into_iter().map(|found| found.item).collect()
 }
 
 /// Returns whether `text` may have a domain, an address, a URL or a file name. This test only saves time.
@@ -90,9 +103,16 @@ fn file_names(text: &str) -> Vec<Item> {
     };
     let is_valid =
         name.len() <= MAX_NAME_BYTES && name.contains(char::is_alphanumeric) && !name.contains(char::is_control);
-    if !is_whole || !is_valid {
+    if !is_whole || !is_valid || is_field_name(name) {
         return items;
     }
     let defanged = refanged.is_changed(&(0..refanged.text.len()));
-    vec![Item::Value { kind: IndicatorKind::FileName, value: name.to_owned(), role: IndicatorRole::Listed, defanged }]
+    vec![Item::value(IndicatorKind::FileName, name.to_owned(), IndicatorRole::Listed, defanged)]
+}
+
+/// Returns whether a cell among file names is a repeated header, or the name of another field.
+fn is_field_name(text: &str) -> bool {
+    let is_header =
+        || hint::hash_rank(text).is_some() || Hint::of(text) == Hint::FileName || scope::announces_indicators(text);
+    text.ends_with(':') || (!text.contains('.') && is_header())
 }

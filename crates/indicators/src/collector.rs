@@ -6,17 +6,19 @@ use foldhash::fast::RandomState;
 use indexmap::{IndexMap, map::Entry};
 
 use crate::{
-    Indicator, IndicatorKind, IndicatorRole, Limits, ReadError, Reading, SkippedExample, SkippedReason, SkippedValues,
-    reading::MAX_EXAMPLES,
+    Indicator, IndicatorKind, IndicatorRole, Limits, Placement, ReadError, Reading, SkippedExample, SkippedReason,
+    SkippedValues, reading::MAX_EXAMPLES, scope::Scope, unread,
 };
 
 const MAX_LABEL_BYTES: usize = 200;
 const MAX_WARNINGS: usize = 100;
+const MAX_UNREAD_LINES: usize = 100;
 
 /// Something that a parser found.
+#[derive(Clone)]
 pub(crate) enum Item {
-    Value { kind: IndicatorKind, value: String, role: IndicatorRole, defanged: bool },
-    Rule { name: String, source: String },
+    Value { kind: IndicatorKind, value: String, role: IndicatorRole, defanged: bool, is_in_prose: bool },
+    Rule { name: String, source: String, is_repaired: bool },
     Skipped { reason: SkippedReason, text: String },
 }
 
@@ -35,6 +37,17 @@ pub(crate) struct Record {
 }
 
 impl Item {
+    pub(crate) fn value(kind: IndicatorKind, value: String, role: IndicatorRole, defanged: bool) -> Self {
+        Self::Value { kind, value, role, defanged, is_in_prose: false }
+    }
+
+    /// Marks a value as a part of a sentence or a description, whatever the placement of its record.
+    pub(crate) fn mark_as_prose(&mut self) {
+        if let Self::Value { is_in_prose, .. } = self {
+            *is_in_prose = true;
+        }
+    }
+
     pub(crate) fn skipped(reason: SkippedReason, text: &str) -> Self {
         Self::Skipped { reason, text: one_line(text) }
     }
@@ -58,6 +71,7 @@ impl Item {
 
     /// Makes a listed value other than a hash a mention. A defanged one stays, because references are not defanged.
     pub(crate) fn demote_text(&mut self) {
+        self.mark_as_prose();
         if let Self::Value { kind, role, defanged: false, .. } = self
             && !kind.is_hash()
         {
@@ -84,14 +98,17 @@ impl Item {
 }
 
 /// The fields of an [`Indicator`] other than its kind and value.
+#[derive(Clone)]
 struct Details {
     label: String,
     line: u64,
     role: IndicatorRole,
     defanged: bool,
+    placement: Placement,
 }
 
 pub(crate) struct Collector {
+    pub(crate) scope: Scope,
     limits: Limits,
     indicators: IndexMap<(IndicatorKind, String), Details, RandomState>,
     listed_hashes: usize,
@@ -103,26 +120,29 @@ pub(crate) struct Collector {
 impl Collector {
     pub(crate) fn new(limits: Limits) -> Self {
         let (indicators, skipped) = (IndexMap::default(), BTreeMap::new());
-        Self { limits, indicators, listed_hashes: 0, skipped, reading: Reading::default() }
+        Self { scope: Scope::default(), limits, indicators, listed_hashes: 0, skipped, reading: Reading::default() }
     }
 
     /// Adds a record, and counts it.
-    pub(crate) fn add(&mut self, line: u64, record: Record) -> Result<(), ReadError> {
+    pub(crate) fn add(&mut self, line: u64, record: Record, placement: Placement) -> Result<(), ReadError> {
         self.reading.records += 1;
-        self.add_uncounted(line, record)
+        self.add_uncounted(line, record, placement)
     }
 
     /// Adds the items of a comment.
-    pub(crate) fn add_uncounted(&mut self, line: u64, record: Record) -> Result<(), ReadError> {
+    pub(crate) fn add_uncounted(&mut self, line: u64, record: Record, placement: Placement) -> Result<(), ReadError> {
         let label = one_line(&record.label);
         for item in record.items {
             match item {
-                Item::Value { kind, value, role, defanged } => {
+                Item::Value { kind, value, role, defanged, is_in_prose } => {
                     let role = role.within(record.role);
-                    self.insert(kind, value, Details { label: label.clone(), line, role, defanged })?;
+                    let placement = if is_in_prose { Placement::Prose } else { placement };
+                    self.insert(kind, value, Details { label: label.clone(), line, role, defanged, placement })?;
                 }
-                Item::Rule { name, source } => {
-                    let details = Details { label: one_line(&name), line, role: record.role, defanged: false };
+                Item::Rule { name, source, is_repaired } => {
+                    self.reading.repaired_rules.extend(is_repaired.then(|| one_line(&name)));
+                    let details =
+                        Details { label: one_line(&name), line, role: record.role, defanged: false, placement };
                     self.insert(IndicatorKind::YaraRule, source, details)?;
                 }
                 Item::Skipped { reason, text } => self.skip(reason, 1, [SkippedExample { line, text }]),
@@ -134,7 +154,26 @@ impl Collector {
     /// Counts a line or row that has no items.
     pub(crate) fn add_empty(&mut self, line: u64, text: &str) {
         self.reading.records += 1;
+        self.check_unread(line, &[], || text.to_owned());
         self.skip(SkippedReason::NoIndicator, 1, iter::once_with(|| SkippedExample { line, text: one_line(text) }));
+    }
+
+    /// Names a line that looks like an indicator, unless `items` has a value or a digest that is skipped on purpose.
+    pub(crate) fn check_unread(&mut self, line: u64, items: &[Item], text: impl FnOnce() -> String) {
+        let is_unread = |it: &Item| matches!(it, Item::Skipped { reason, .. } if *reason != SkippedReason::OtherDigest);
+        let Some(text) = items.iter().all(is_unread).then(text).filter(|it| unread::looks_like_indicator(it)) else {
+            return;
+        };
+        self.reading.unread_count += 1;
+        if self.reading.unread.len() < MAX_UNREAD_LINES {
+            self.reading.unread.push(SkippedExample { line, text: one_line(&text) });
+        }
+    }
+
+    /// Lists a hash that was added as an alias.
+    pub(crate) fn list_alias(&mut self, hash: (IndicatorKind, String)) -> Result<(), ReadError> {
+        let Some(known) = self.indicators.get(&hash).cloned() else { return Ok(()) };
+        self.insert(hash.0, hash.1, Details { role: IndicatorRole::Listed, ..known })
     }
 
     pub(crate) fn warn(&mut self, warning: String) {
@@ -155,16 +194,25 @@ impl Collector {
         self.reading.records = self.reading.records.saturating_add(other.records);
         other.warnings.into_iter().for_each(|warning| self.warn(warning));
         other.skipped.into_iter().for_each(|it| self.skip(it.reason, it.count, it.examples));
-        other.indicators.into_iter().try_for_each(|Indicator { kind, value, label, line, role, defanged }| {
-            self.insert(kind, value, Details { label, line, role, defanged })
-        })
+        self.scope.has_prose |= other.has_prose;
+        self.reading.unread.extend(other.unread);
+        self.reading.unread.truncate(MAX_UNREAD_LINES);
+        self.reading.unread_count = self.reading.unread_count.saturating_add(other.unread_count);
+        self.reading.repaired_rules.extend(other.repaired_rules);
+        other.indicators.into_iter().try_for_each(
+            |Indicator { kind, value, label, line, role, defanged, placement }| {
+                self.insert(kind, value, Details { label, line, role, defanged, placement })
+            },
+        )
     }
 
     pub(crate) fn finish(self) -> Reading {
-        let indicators = self.indicators.into_iter().map(|((kind, value), Details { label, line, role, defanged })| {
-            Indicator { kind, value, label, line, role, defanged }
+        let indicators = self.indicators.into_iter().map(|((kind, value), details)| {
+            let Details { label, line, role, defanged, placement } = details;
+            Indicator { kind, value, label, line, role, defanged, placement }
         });
-        Reading { indicators: indicators.collect(), skipped: self.skipped.into_values().collect(), ..self.reading }
+        let (skipped, has_prose) = (self.skipped.into_values().collect(), self.scope.has_prose);
+        Reading { indicators: indicators.collect(), skipped, has_prose, ..self.reading }
     }
 
     /// Adds an indicator. A repeated one keeps its strongest role, and the first label that it had in that role.
@@ -174,7 +222,7 @@ impl Collector {
             Entry::Vacant(entry) => _ = entry.insert(new),
             Entry::Occupied(entry) => {
                 let known = entry.into_mut();
-                let defanged = known.defanged || new.defanged;
+                let (defanged, placement) = (known.defanged || new.defanged, known.placement.max(new.placement));
                 is_newly_listed &= !known.role.is_listed();
                 if known.role == new.role || (known.role.is_listed() && new.role.is_listed()) {
                     known.role = known.role.min(new.role);
@@ -184,7 +232,7 @@ impl Collector {
                 } else if new.role < known.role {
                     *known = new;
                 }
-                known.defanged = defanged;
+                (known.defanged, known.placement) = (defanged, placement);
             }
         }
         self.listed_hashes += usize::from(is_newly_listed && kind.is_hash());

@@ -7,7 +7,7 @@ use encoding_rs::WINDOWS_1252;
 use crate::ReadError;
 
 /// Byte order marks, and the invisible characters with which reports break or defang long words.
-const INVISIBLE: [char; 8] =
+pub(crate) const INVISIBLE: [char; 8] =
     ['\u{feff}', '\u{ad}', '\u{200b}', '\u{200c}', '\u{200d}', '\u{200e}', '\u{200f}', '\u{2060}'];
 /// The first bytes of formats in which indicators may be, but not as plain text.
 const SIGNATURES: [(&[u8], &str); 12] = [

@@ -47,7 +47,7 @@ pub(crate) fn find(text: &str, has_description: bool) -> Vec<Found> {
 /// Returns the hash that consists of `digits`, which must be hexadecimal.
 pub(crate) fn hash(digits: &str, role: IndicatorRole) -> Option<Item> {
     let kind = IndicatorKind::of_digits(digits.len())?;
-    Some(Item::Value { kind, value: digits.to_ascii_lowercase(), role, defanged: false })
+    Some(Item::value(kind, digits.to_ascii_lowercase(), role, false))
 }
 
 /// Returns whether `text` has a word that is a hash, whatever the words before it say.

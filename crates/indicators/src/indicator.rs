@@ -18,6 +18,22 @@ pub struct Indicator {
     pub role: IndicatorRole,
     /// Whether the value was defanged. If others are, a plain domain or URL is usually a reference.
     pub defanged: bool,
+    /// The most explicit placement among the value's occurrences.
+    #[serde(default)]
+    pub placement: Placement,
+}
+
+/// The position of a value in its document, from the least to the most explicit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Placement {
+    /// In a sentence or a description, or in a list among prose.
+    #[default]
+    Prose,
+    /// In a list without a heading for indicators. A cover page looks the same.
+    List,
+    /// In a typed row or field, in a column of indicators, or in a row under a heading for them.
+    Declared,
 }
 
 /// The type of an indicator's value.

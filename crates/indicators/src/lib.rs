@@ -24,20 +24,27 @@ mod json;
 mod line;
 mod names;
 mod plain;
+mod prose;
 mod reader;
 mod reading;
 mod refang;
+mod rule_string;
+mod scope;
 mod table;
 #[cfg(test)]
 mod tests;
 mod text;
+mod typography;
+mod unread;
 mod values;
+mod whole_names;
 mod wrap;
 mod yara;
 
 pub use decode::normalize;
-pub use indicator::{Indicator, IndicatorKind, IndicatorRole};
+pub use indicator::{Indicator, IndicatorKind, IndicatorRole, Placement};
 pub use plain::is_plain_list;
 pub use reader::{Limits, ReadError, Reader, read};
 pub use reading::{LeftOut, Reading, SkippedExample, SkippedReason, SkippedValues};
 pub use refang::refang;
+pub use typography::ligature;

@@ -12,13 +12,15 @@
 use std::ops::Range;
 
 use crate::{
-    IndicatorRole, cell,
+    IndicatorKind, IndicatorRole, cell,
     collector::{Found, Item, Record},
     hashes,
     hint::{self, Hint},
+    prose,
     refang::Refanged,
     table::DELIMITERS,
-    values,
+    typography::Typed,
+    values, whole_names,
 };
 
 /// Punctuation between an indicator and its label.
@@ -57,7 +59,28 @@ pub(crate) fn is_tool_text(line: &str) -> bool {
         || (line.starts_with("Algorithm ") && line.split_whitespace().eq(["Algorithm", "Hash", "Path"]))
 }
 
+/// Returns whether a line with these items looks like the row of a list.
+pub(crate) fn is_row(line: &str, items: &[Item]) -> bool {
+    let is_listed = |it: &Item| matches!(it, Item::Value { kind, is_in_prose: false, .. } if !kind.is_hash());
+    let starts_with_hash = || line.split_whitespace().take(2).any(hashes::has_any);
+    items.iter().any(is_listed) || (!items.is_empty() && starts_with_hash())
+}
+
+/// Returns whether the heading or the first field of a row says that its items are domains, addresses or URLs.
+pub(crate) fn is_network_row(line: &str, section: &Section, items: &[Item]) -> bool {
+    use IndicatorKind::{Domain, Ipv4, Ipv6, Url};
+    let is_typed = || {
+        let name = line.split([':', ',', ';', '|', '\t']).next().filter(|name| is_name(name));
+        // A report gives its own address as `URL: …`.
+        name.is_some_and(|name| Hint::of(name) == Hint::Network) && !line.starts_with("URL:")
+    };
+    items.iter().all(|it| matches!(it, Item::Value { kind: Domain | Ipv4 | Ipv6 | Url, .. }))
+        && (section.hint == Hint::Network || is_typed())
+}
+
 pub(crate) fn read(line: &str, section: &Section) -> (Record, Content) {
+    let typed = Typed::new(line);
+    let line = &*typed.text;
     let mut hashes = hashes::find(line, true);
     let starts_line = |found: &Found| !line[..found.range.start].contains(char::is_alphanumeric);
     if is_section_signature(line) || (section.hint == Hint::OtherDigest && hashes.first().is_some_and(starts_line)) {
@@ -72,6 +95,7 @@ pub(crate) fn read(line: &str, section: &Section) -> (Record, Content) {
     }
     let (values, value_label, content) = read_values(line, section, has_hash);
     items.extend(values);
+    typed.add_written_names(&mut items);
     let label = hash_span.map_or(value_label, |span| {
         let (before, after) = (without_algorithm(&line[..span.start]), &line[span.end..]);
         [trim(before), trim(clamav_name(after).unwrap_or(after))].join(" ")
@@ -97,7 +121,8 @@ fn read_values(line: &str, section: &Section, has_hash: bool) -> (Vec<Item>, Str
     let first_word =
         || text.split(' ').next().filter(|word| is_name(word)).map(Hint::of).filter(|it| it.names_indicators());
     let hint = name.map(Hint::of).filter(|hint| *hint != Hint::None).or_else(first_word).unwrap_or(section.hint);
-    let found = values::find(&refanged, hint);
+    let mut found = whole_names::complete(&refanged, hint, values::find(&refanged, hint));
+    prose::mark(text, &mut found);
     let Some(span) = span(found.iter()) else { return (Vec::new(), String::new(), Content::Prose) };
     let before = trim(&text[..span.start]);
     let is_type = is_name(before) && !before.contains(' ') && Hint::of(before).names_indicators();

@@ -1,5 +1,7 @@
 //! Tells domains from file names and from other words with a dot.
 
+use std::net::Ipv4Addr;
+
 /// The extensions of files that reports name. Those that are also top-level domains, such as `zip` and `py`, are more
 /// common as extensions.
 const EXTENSIONS: &[&str] = &[
@@ -67,7 +69,8 @@ impl<'a> DottedName<'a> {
             Evidence::None if self.stem.starts_with("www.") => has_tld,
             Evidence::None => has_tld && !self.is_file_name() && !self.is_identifier(),
         };
-        is_plausible && self.name.split('.').all(is_label)
+        let is_masked_address = self.ending == "xxx" && format!("{}.0", self.stem).parse::<Ipv4Addr>().is_ok();
+        is_plausible && !is_masked_address && self.name.split('.').all(is_label)
     }
 
     /// Returns whether a domain may instead be an expression in source code.

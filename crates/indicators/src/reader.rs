@@ -58,7 +58,13 @@ impl Reader {
     /// Adds a file, like [`read`].
     pub fn add_bytes(&mut self, bytes: &[u8]) -> Result<(), ReadError> {
         self.charge(bytes.len())?;
+        self.start_file();
         self.parse(&decode::to_text(bytes)?)
+    }
+
+    /// Starts another file or sheet, to which the earlier headings and prose do not apply.
+    pub fn start_file(&mut self) {
+        self.collector.scope.begin(false);
     }
 
     /// Adds decoded text, which may be a table or JSON.

@@ -20,12 +20,24 @@ pub struct Reading {
     pub records: u64,
     /// Whether the input is plain text with more sentences than lines with hashes, and fewer than 10 of those.
     pub is_prose: bool,
+    /// Whether any line is a sentence of 8 or more words.
+    #[serde(default)]
+    pub has_prose: bool,
     /// The distinct indicators, in the order of the input.
     pub indicators: Vec<Indicator>,
     /// One entry for each reason that occurred.
     pub skipped: Vec<SkippedValues>,
     /// Problems that may have hidden or changed indicators.
     pub warnings: Vec<String>,
+    /// The first 100 lines that look like an indicator, but have no value.
+    #[serde(default)]
+    pub unread: Vec<SkippedExample>,
+    /// Number of all such lines.
+    #[serde(default)]
+    pub unread_count: u64,
+    /// The names of the YARA rules in which quotes, dashes or line breaks were repaired.
+    #[serde(default)]
+    pub repaired_rules: Vec<String>,
 }
 
 /// The values that are skipped for one reason.

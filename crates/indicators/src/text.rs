@@ -1,9 +1,11 @@
 //! Divides a text into comments, headings, YARA rules, the rows of tables, and other lines.
 
+use std::mem;
+
 use types::HashKind;
 
 use crate::{
-    IndicatorRole, ReadError, Reading,
+    IndicatorRole, Placement, ReadError, Reading,
     collector::{Collector, Record},
     hint::{self, Hint},
     line::{self, Content, Section},
@@ -25,6 +27,7 @@ pub(crate) fn read(text: &str, out: &mut Collector) -> Result<(), ReadError> {
         parser.number += rest[..rest.len() - after.len()].matches('\n').count() as u64;
         rest = after;
     }
+    parser.set_table(None)?;
     let Counts { rows, lines, hash_lines, prose_lines, ambiguous_joins, first_ambiguous_join } = parser.counts;
     if let Some(first) = first_ambiguous_join {
         let others = if ambiguous_joins > 1 { format!(" and {} more", ambiguous_joins - 1) } else { String::new() };
@@ -75,14 +78,17 @@ impl<'a> Parser<'a, '_> {
     fn step(&mut self, text: &'a str) -> Result<&'a str, ReadError> {
         if let Some(yara::Statement { items, name, rest }) = yara::statement(text) {
             if !items.is_empty() {
-                self.out.add(self.number, Record { items, label: name.to_owned(), role: IndicatorRole::Listed })?;
+                self.out.check_unread(self.number, &items, || format!("rule {name} {{"));
+                let record = Record { items, label: name.to_owned(), role: IndicatorRole::Listed };
+                self.out.add(self.number, record, Placement::Declared)?;
             }
             return Ok(rest);
         }
         let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
         let number = self.number;
         if let Some((header_line, table)) = self.first_table.take_if(|(header_line, _)| *header_line <= number) {
-            (self.state.table, self.state.follows_row) = (Some(table), true);
+            self.set_table(Some(table))?;
+            self.out.scope.begin(true);
             if header_line == number {
                 return Ok(rest);
             }
@@ -91,6 +97,7 @@ impl<'a> Parser<'a, '_> {
             self.read_comment(comment)?;
         } else if line.trim().is_empty() {
             self.state.follows_row = false;
+            self.out.scope.end_paragraph();
             if self.state.section.hint == Hint::OtherDigest {
                 self.state.section = Section::default();
             }
@@ -108,6 +115,8 @@ impl<'a> Parser<'a, '_> {
         // Markdown's headings look like comments. A list's comments may name digests that it does not contain.
         if record.items.is_empty() {
             let title = Some(line::trim(comment)).filter(|title| line::is_name(title)).unwrap_or_default();
+            self.out.scope.add_heading(line::trim(comment));
+            self.out.scope.add_closing(title);
             let hint = Some(Hint::of(title)).filter(|hint| *hint != Hint::OtherDigest).unwrap_or_default();
             (self.state.section, self.state.algorithm) = (Section { title: title.to_owned(), hint }, None);
         }
@@ -116,12 +125,12 @@ impl<'a> Parser<'a, '_> {
             item.demote_text();
         }
         record.items.retain(|item| !item.is_wrong_length());
-        self.out.add_uncounted(self.number, record)
+        self.out.add_uncounted(self.number, record, Placement::Prose)
     }
 
     /// Reads a row of the current table, and returns the text after it. Returns `None` if `line` does not start one.
     fn read_row(&mut self, text: &'a str, line: &str) -> Result<Option<&'a str>, ReadError> {
-        let Some(table) = &self.state.table else { return Ok(None) };
+        let Some(table) = &mut self.state.table else { return Ok(None) };
         let (cells, rest) = table::split_row(text, table.delimiter);
         // Cells that span lines are always taken, because splitting them again would take quadratic time.
         let spans_lines = text.len() - rest.len() > line.len() + 1;
@@ -129,13 +138,20 @@ impl<'a> Parser<'a, '_> {
             return Ok(None);
         }
         let record = table.layout.read(&cells);
+        let placement = if self.out.scope.is_sentence_with_commas(line) {
+            self.out.scope.add_line(line, false)
+        } else {
+            self.out.scope.add_cells(&cells, !record.items.is_empty());
+            table.layout.placement(self.out.scope.placement())
+        };
         if record.items.is_empty() {
-            if !self.start_table(line, rest) {
+            if !self.start_table(line, rest)? {
                 self.out.add_empty(self.number, line);
             }
         } else {
             self.counts.hash_lines += u64::from(record.items.iter().any(|item| item.listed_hash().is_some()));
-            self.out.add(self.number, record)?;
+            self.out.check_unread(self.number, &record.items, || line.to_owned());
+            self.out.add(self.number, record, placement)?;
         }
         self.counts.rows += 1;
         self.state.follows_row = true;
@@ -166,9 +182,15 @@ impl<'a> Parser<'a, '_> {
             return Ok(());
         }
         let (record, content) = line::read(line, &self.state.section);
+        let placement = self.out.scope.add_line(line, line::is_row(line, &record.items));
         if !record.items.is_empty() {
-            self.out.add(self.number, record)?;
-        } else if self.start_table(line, rest) || self.start_section(line) || self.first_table.is_some() {
+            let is_declared = line::is_network_row(line, &self.state.section, &record.items);
+            self.out.check_unread(self.number, &record.items, || line.to_owned());
+            self.out.add(self.number, record, if is_declared { Placement::Declared } else { placement })?;
+        } else if self.start_table(line, rest)? {
+            return Ok(());
+        } else if self.start_section(line) || self.first_table.is_some() {
+            self.out.check_unread(self.number, &[], || line.to_owned());
             return Ok(());
         } else {
             self.out.add_empty(self.number, line);
@@ -180,16 +202,26 @@ impl<'a> Parser<'a, '_> {
     }
 
     /// Starts a table if `line` is a header that fits the next line.
-    fn start_table(&mut self, line: &str, rest: &str) -> bool {
-        let Some(table) = Table::from_later_header(line, rest, self.state.follows_row) else { return false };
-        (self.state.table, self.state.follows_row) = (Some(table), true);
-        true
+    fn start_table(&mut self, line: &str, rest: &str) -> Result<bool, ReadError> {
+        let Some(table) = Table::from_later_header(line, rest, self.state.follows_row) else { return Ok(false) };
+        if table.layout.is_header(true) {
+            self.out.scope.add_cells(&table::split_row(line, table.delimiter).0, false);
+        }
+        self.set_table(Some(table))?;
+        Ok(true)
+    }
+
+    /// Ends the current table, and starts the next one.
+    fn set_table(&mut self, next: Option<Table>) -> Result<(), ReadError> {
+        self.state.follows_row = true;
+        mem::replace(&mut self.state.table, next).map_or(Ok(()), |table| table.layout.finish(self.out))
     }
 
     /// Ends the section at a line without indicators. Returns whether the line is a heading that names a kind of them.
     fn start_section(&mut self, line: &str) -> bool {
         let title = Some(line::trim(line)).filter(|title| line::is_name(title)).unwrap_or_default();
         let hint = Hint::of(title);
+        self.out.scope.add_closing(title);
         self.state.section = Section { title: title.to_owned(), hint };
         self.state.algorithm = hint::algorithm(title);
         hint.names_indicators() || hint::hash_rank(line).is_some()

@@ -174,7 +174,7 @@ impl Scanner<'_> {
     /// Returns the role of 4 numbers, or `None` if they are a version.
     fn role_of(&self, text: &str, address: Ipv4Addr) -> Option<IndicatorRole> {
         let before = self.word_before(text);
-        if VERSION_WORDS.iter().any(|word| before.eq_ignore_ascii_case(word)) {
+        if VERSION_WORDS.iter().any(|word| before.eq_ignore_ascii_case(word)) || self.is_version_field(text) {
             return None;
         }
         let [_, minor, patch, _] = address.octets();
@@ -182,6 +182,13 @@ impl Scanner<'_> {
         let has_port = self.source.text[self.range(text).end..].starts_with(':');
         let is_doubtful = follows_product && minor < 20 && patch < 20 && !has_port && self.hint != Hint::Network;
         Some(if is_doubtful { IndicatorRole::Mentioned } else { IndicatorRole::Listed })
+    }
+
+    /// Returns whether `part` is the value of a field such as `version="…"` or `FileVersion`.
+    fn is_version_field(&self, part: &str) -> bool {
+        let before = self.source.text[..self.range(part).start].trim_end_matches([' ', ':', '=', '"', '\'', '“', '”']);
+        let name = &before[before.trim_end_matches(char::is_alphabetic).len()..];
+        name == "version" || name.ends_with("Version")
     }
 
     fn host_kind(&self, host: &str, evidence: Evidence) -> Option<IndicatorKind> {
@@ -216,7 +223,7 @@ impl Scanner<'_> {
     fn push(&mut self, part: &str, kind: IndicatorKind, value: String, role: IndicatorRole) {
         let range = self.range(part);
         let defanged = self.source.is_changed(&range);
-        self.found.push(Found { range, item: Item::Value { kind, value, role, defanged } });
+        self.found.push(Found { range, item: Item::value(kind, value, role, defanged) });
     }
 
     fn skip(&mut self, part: &str) {

@@ -1,8 +1,8 @@
-//! Finds the extent of YARA rules in other text. It does not check their syntax.
+//! Finds the extent of YARA rules in other text, and undoes their typesetting. It does not check their syntax.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
-use crate::{IndicatorRole, SkippedReason, collector::Item, hashes};
+use crate::{IndicatorRole, SkippedReason, collector::Item, hashes, rule_string, typography};
 
 /// Maximum length of a rule's modifiers, name and tags.
 const MAX_HEAD_BYTES: usize = 512;
@@ -30,15 +30,16 @@ pub(crate) fn statement(text: &str) -> Option<Statement<'_>> {
         return MODULES.contains(&module).then(|| Statement { items: Vec::new(), name: "", rest: &rest[1..] });
     }
     let (name, body_start) = head(text)?;
-    let Some((end, modules)) = body(text, body_start) else {
+    let Some(Body { end, modules, repairs }) = body(text, body_start) else {
         let (line, rest) = text.split_at(text.find('\n').unwrap_or(text.len()));
         let mut items = vec![Item::skipped(SkippedReason::IncompleteRule, name)];
         items.extend(mentioned_hashes(line));
         return Some(Statement { items, name, rest });
     };
     let imports: String = modules.iter().flat_map(|module| ["import \"", *module, "\"\n"]).collect();
-    // Web pages indent with no-break spaces, which libyara rejects.
-    let mut items = vec![Item::Rule { name: name.to_owned(), source: imports + &text[..end].replace('\u{a0}', " ") }];
+    let source = imports + &repair(&text[..end], &repairs);
+    let is_repaired = repairs.iter().any(|(_, replacement)| replacement != " ");
+    let mut items = vec![Item::Rule { name: name.to_owned(), source, is_repaired }];
     items.extend(mentioned_hashes(&text[..end]));
     Some(Statement { items, name, rest: &text[end..] })
 }
@@ -83,37 +84,52 @@ fn head(text: &str) -> Option<(&str, usize)> {
 #[derive(Clone, Copy)]
 enum State {
     Code,
-    /// In a string or a regular expression that ends with this byte.
-    Quoted(u8),
+    Regex,
     LineComment,
     BlockComment,
 }
 
-/// Returns the end of the rule whose body starts at `start`, and the modules that its condition uses.
+struct Body<'a> {
+    end: usize,
+    /// The modules that the condition uses.
+    modules: BTreeSet<&'a str>,
+    /// The parts of the rule that a document has changed, in order, and their replacements.
+    repairs: Vec<(Range<usize>, String)>,
+}
+
+/// Reads the rule whose body starts at `start`.
 ///
 /// Gives up at the start of another rule, which keeps the time linear if many rules are incomplete.
-fn body(text: &str, start: usize) -> Option<(usize, BTreeSet<&str>)> {
+fn body(text: &str, start: usize) -> Option<Body<'_>> {
     let (bytes, mut at, mut state, mut depth) = (text.as_bytes(), start, State::Code, 1_usize);
-    let (mut is_condition, mut modules) = (false, BTreeSet::new());
+    let (mut is_meta, mut is_condition, mut modules) = (false, false, BTreeSet::new());
+    let spaces = text[..start].match_indices(|it: char| !it.is_ascii());
+    let mut repairs: Vec<_> = spaces.map(|(at, space)| (at..at + space.len(), " ".to_owned())).collect();
     while depth > 0 {
         let (byte, next, mut length) = (*bytes.get(at)?, bytes.get(at + 1).copied(), 1);
         if byte == b'r' && matches!(state, State::Code | State::BlockComment) && head(&text[at..]).is_some() {
             return None;
         }
         match (state, byte, next) {
-            (State::Quoted(_) | State::LineComment, b'\n', _) => state = State::Code,
-            (State::Quoted(_), b'\\', Some(escaped)) if escaped != b'\n' => length = 2,
-            (State::Quoted(end), ..) if byte == end => state = State::Code,
+            (State::Regex | State::LineComment, b'\n', _) => state = State::Code,
+            (State::Regex, b'\\', Some(escaped)) if escaped != b'\n' => length = 2,
+            (State::Regex, b'/', _) => state = State::Code,
             (State::BlockComment, b'*', Some(b'/')) => (state, length) = (State::Code, 2),
             (State::Code, b'/', Some(b'/')) => state = State::LineComment,
             (State::Code, b'/', Some(b'*')) => (state, length) = (State::BlockComment, 2),
-            (State::Code, b'"' | b'/', _) => state = State::Quoted(byte),
+            (State::Code, b'/', _) => state = State::Regex,
+            (State::Code, b'"' | 0xc0.., _) => {
+                let replacement;
+                (length, replacement) = string_or_symbol(&text[at..], is_meta)?;
+                repairs.extend(replacement.map(|replacement| (at..at + length, replacement)));
+            }
             (State::Code, b'{', _) => depth += 1,
             (State::Code, b'}', _) => depth -= 1,
             (State::Code, ..) if is_word(byte) => {
                 length = bytes[at..].iter().take_while(|byte| is_word(**byte)).count();
                 let word = &text[at..at + length];
                 is_condition |= word == "condition";
+                is_meta = !is_condition && word != "strings" && (is_meta || text[at..].starts_with("meta:"));
                 if is_condition && bytes[at - 1] != b'.' && bytes.get(at + length) == Some(&b'.') {
                     modules.extend(MODULES.contains(&word).then_some(word));
                 }
@@ -122,7 +138,31 @@ fn body(text: &str, start: usize) -> Option<(usize, BTreeSet<&str>)> {
         }
         at += length;
     }
-    is_condition.then_some((at, modules))
+    is_condition.then_some(Body { end: at, modules, repairs })
+}
+
+/// Returns the length of the string or the non-ASCII character at the start of `text`, and its replacement if any.
+fn string_or_symbol(text: &str, is_meta: bool) -> Option<(usize, Option<String>)> {
+    let first = text.chars().next()?;
+    let replacement = match first {
+        _ if rule_string::QUOTES.contains(&first) => return Some(rule_string::read(text, first, is_meta)),
+        _ if first.is_whitespace() => Some(" "),
+        _ if typography::DASHES.contains(&first) => Some("-"),
+        _ => typography::ligature(first),
+    };
+    Some((first.len_utf8(), replacement.map(str::to_owned)))
+}
+
+fn repair(rule: &str, repairs: &[(Range<usize>, String)]) -> String {
+    let (mut source, mut done) = (String::new(), 0);
+    for (range, replacement) in repairs {
+        source.extend([&rule[done..range.start], replacement.as_str()]);
+        done = range.end;
+    }
+    source.push_str(&rule[done..]);
+    // A web page that indents with no-break spaces also uses them for the spaces in strings.
+    let is_from_page = repairs.iter().any(|(range, _)| rule[range.clone()].starts_with('\u{a0}'));
+    if is_from_page { source.replace('\u{a0}', " ") } else { source }
 }
 
 fn window(text: &str) -> &str {

@@ -6,7 +6,7 @@ mod stix;
 use serde_json::{Deserializer, Map, Value};
 
 use crate::{
-    IndicatorRole, ReadError, cell,
+    IndicatorRole, Placement, ReadError, cell,
     collector::{Collector, Item, Record, one_line},
     hashes,
     hint::{self, Hint, LABEL_NAMES, TYPE_NAMES, VALUE_NAMES},
@@ -51,11 +51,17 @@ struct Scope<'a> {
     /// The role of a hash. It is only mentioned under an unknown key, so that the token or the request ID in an error
     /// response does not become a hash list.
     hash_role: IndicatorRole,
+    placement: Placement,
 }
 
 impl Scope<'_> {
-    const ROOT: Self =
-        Self { label: "", role: IndicatorRole::Listed, hint: Hint::None, hash_role: IndicatorRole::Listed };
+    const ROOT: Self = Self {
+        label: "",
+        role: IndicatorRole::Listed,
+        hint: Hint::None,
+        hash_role: IndicatorRole::Listed,
+        placement: Placement::List,
+    };
 }
 
 struct Walker<'o> {
@@ -113,7 +119,10 @@ impl Walker<'_> {
                 _ if hint == Hint::Hash || is_value => IndicatorRole::Listed,
                 _ => IndicatorRole::Mentioned,
             };
-            self.value(value, Scope { hint, hash_role, ..scope })?;
+            // The key `url` often has the address of the report itself.
+            let is_declared = is_value || (hint.names_indicators() && name != "url");
+            let placement = if is_declared { Placement::Declared } else { scope.placement };
+            self.value(value, Scope { hint, hash_role, placement, ..scope })?;
         }
         Ok(())
     }
@@ -122,7 +131,9 @@ impl Walker<'_> {
     fn add_typed(&mut self, type_name: &str, value: &str, scope: Scope) -> Result<(), ReadError> {
         let is_incidental = cell::hint_of_type(type_name).excludes_hashes();
         let hash_role = if is_incidental { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
-        self.add(cell::read_typed(type_name, value.trim()), Scope { hint: Hint::None, hash_role, ..scope })
+        let items = cell::read_typed(type_name, value.trim());
+        self.out.check_unread(0, &items, || format!("{type_name}: {value}"));
+        self.add(items, Scope { hint: Hint::None, hash_role, placement: Placement::Declared, ..scope })
     }
 
     /// Adds the values that a description mentions.
@@ -141,7 +152,7 @@ impl Walker<'_> {
                 item.demote_text();
             }
         }
-        self.out.add(0, Record { items, label: scope.label.to_owned(), role: scope.role })
+        self.out.add(0, Record { items, label: scope.label.to_owned(), role: scope.role }, scope.placement)
     }
 }
 

@@ -4,9 +4,10 @@ use std::{borrow::Cow, cmp::Reverse};
 
 use types::HashKind;
 
+use super::aliases::{Aliases, Rows};
 use crate::{
-    IndicatorRole, cell,
-    collector::{Item, Record},
+    IndicatorRole, Placement, ReadError, cell,
+    collector::{Collector, Item, Record},
     hashes,
     hint::{self, Hint, LABEL_NAMES, TYPE_NAMES, VALUE_NAMES},
     line, wrap,
@@ -14,6 +15,8 @@ use crate::{
 
 /// Maximum number of columns that may hold different hashes of one file.
 const MAX_HASH_COLUMNS: usize = 8;
+/// The names of columns that only a table of files has.
+const FILE_PROPERTIES: [&str; 7] = ["bytes", "filesize", "filetype", "mimetype", "signature", "size", "sizebytes"];
 
 struct Column {
     /// The normalized name.
@@ -22,6 +25,25 @@ struct Column {
     algorithm: Option<HashKind>,
     /// Whether the column may hold a label.
     is_label: bool,
+}
+
+impl Column {
+    fn names_indicators(&self) -> bool {
+        let name = self.name.as_str();
+        self.hint.names_indicators() || VALUE_NAMES.contains(&name) || TYPE_NAMES.contains(&name)
+    }
+}
+
+/// Returns the relation between the hashes of a row. A spreadsheet may have one column for each kind of indicator.
+fn rows_of(columns: &[Column]) -> Rows {
+    let has_names = columns.iter().any(|it| it.hint == Hint::FileName || matches!(it.name.as_str(), "file" | "name"));
+    if columns.iter().any(|it| FILE_PROPERTIES.contains(&it.name.as_str())) {
+        Rows::Files
+    } else if !has_names && columns.iter().any(|it| it.hint == Hint::Network) {
+        Rows::Unrelated
+    } else {
+        Rows::Unknown
+    }
 }
 
 /// The columns of a table.
@@ -36,6 +58,9 @@ pub(crate) struct Layout {
     locates_hashes: bool,
     /// Whether every name is short, and is not empty unless it is first or last.
     is_regular: bool,
+    /// Whether any column is named as one of indicators or of their types.
+    names_indicators: bool,
+    aliases: Aliases,
 }
 
 impl Layout {
@@ -66,6 +91,8 @@ impl Layout {
             typed: pair(TYPE_NAMES, VALUE_NAMES),
             label_columns: LABEL_NAMES.iter().filter_map(position).collect(),
             is_regular: names.iter().all(|name| line::is_name(name)) && inner.iter().all(|name| !hint::is_blank(name)),
+            names_indicators: columns.iter().any(Column::names_indicators),
+            aliases: Aliases::new(rows_of(&columns)),
             columns,
         }
     }
@@ -86,10 +113,8 @@ impl Layout {
 
     /// Returns whether the names are those of a table of indicators. If `is_strict`, they must be unlike a row of one.
     pub(crate) fn is_header(&self, is_strict: bool) -> bool {
-        let names_values = |it: &Column| it.hint.names_indicators() || VALUE_NAMES.contains(&it.name.as_str());
-        let is_type = |it: &Column| TYPE_NAMES.contains(&it.name.as_str());
-        let known = self.columns.iter().filter(|it| names_values(it) || is_type(it) || it.is_label).count();
-        self.columns.iter().any(|it| names_values(it) || is_type(it)) && (!is_strict || (known > 1 && self.is_regular))
+        let known = self.columns.iter().filter(|it| it.names_indicators() || it.is_label).count();
+        self.names_indicators && (!is_strict || (known > 1 && self.is_regular))
     }
 
     /// Returns whether a line with this number of cells is a row. If `is_lenient`, some may be missing or extra.
@@ -97,16 +122,27 @@ impl Layout {
         cells == self.columns.len() || (cells > 1 && (is_lenient || self.locates_hashes))
     }
 
-    pub(crate) fn read(&self, cells: &[Cow<'_, str>]) -> Record {
+    /// Returns the placement of the rows, at a position where a bare line has the placement `outer`.
+    pub(crate) fn placement(&self, outer: Placement) -> Placement {
+        if self.names_indicators && outer == Placement::List { Placement::Declared } else { outer }
+    }
+
+    /// Ends the table. Only then is it known whether its weaker hashes are aliases.
+    pub(crate) fn finish(self, out: &mut Collector) -> Result<(), ReadError> {
+        self.aliases.finish(out)
+    }
+
+    pub(crate) fn read(&mut self, cells: &[Cow<'_, str>]) -> Record {
         let mut items: Vec<_> = (0..cells.len()).map(|at| self.read_cell(cells, at)).collect();
-        self.mark_aliases(&mut items);
+        let role = self.role(cells);
+        self.aliases.mark(&self.hash_columns, &mut items, role);
         let is_context = |at: usize| self.hint(at).is_context();
         if items.iter().enumerate().any(|(at, items)| !items.is_empty() && !is_context(at)) {
             let context = items.iter_mut().enumerate().filter(|(at, _)| is_context(*at));
             context.flat_map(|(_, items)| items).for_each(Item::demote_text);
         }
         let label = self.label(cells, &items);
-        Record { items: items.into_iter().flatten().collect(), label, role: self.role(cells) }
+        Record { items: items.into_iter().flatten().collect(), label, role }
     }
 
     fn hint(&self, at: usize) -> Hint {
@@ -143,21 +179,6 @@ impl Layout {
         let before = at.checked_sub(1).filter(|before| is_candidate && self.hint(*before) == Hint::None)?;
         let is_type = |name: &&str| line::is_name(name) && !matches!(Hint::of(name), Hint::None | Hint::Identifier);
         Some(&*cells[before]).filter(is_type)
-    }
-
-    /// Leaves only the strongest hash of a file listed, so that the file gets one finding.
-    fn mark_aliases(&self, items: &mut [Vec<Item>]) {
-        let mut strongest = None;
-        for &at in &self.hash_columns {
-            let Some(cell) = items.get_mut(at) else { continue };
-            match strongest {
-                None => strongest = cell.iter().find_map(Item::listed_hash),
-                Some(kind) => {
-                    let others = cell.iter_mut().filter(|item| item.listed_hash() != Some(kind));
-                    others.for_each(|item| item.demote_hash(IndicatorRole::Alias));
-                }
-            }
-        }
     }
 
     /// Returns the best cell of a label column. Without such columns, joins the cells that say anything else.

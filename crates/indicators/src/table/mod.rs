@@ -2,9 +2,10 @@
 //!
 //! The abuse.ch exports put the header in a comment and a space before each quote, which CSV libraries do not accept.
 
+mod aliases;
 mod layout;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, mem};
 
 use layout::Layout;
 
@@ -77,23 +78,27 @@ pub(crate) fn read_rows(rows: &[Vec<String>], out: &mut Collector) -> Result<(),
     let (mut layout, mut is_first, mut follows_row) = (Layout::new(&[], false), true, false);
     for (row, number) in rows.iter().zip(1..) {
         let cells: Vec<_> = row.iter().map(|cell| decode::normalize(cell.trim())).collect();
+        if cells.iter().all(|cell| cell.is_empty()) {
+            follows_row = false;
+            continue;
+        }
         let record = layout.read(&cells);
-        let is_filled = cells.iter().any(|cell| !cell.is_empty());
+        out.scope.add_cells(&cells, !record.items.is_empty());
         if !record.items.is_empty() {
             is_first &= record.items.iter().all(|item| item.listed_hash().is_none());
             follows_row = true;
-            out.add(number, record)?;
-        } else if !is_filled {
-            follows_row = false;
+            out.check_unread(number, &record.items, || cells.join(", "));
+            let placement = layout.placement(out.scope.placement());
+            out.add(number, record, placement)?;
         } else if let Some(header) = Some(Layout::new(&cells, is_first)).filter(|it| it.is_header(follows_row)) {
             follows_row = header.is_header(true);
-            layout = header;
+            mem::replace(&mut layout, header).finish(out)?;
         } else {
             out.add_empty(number, &cells.join(", "));
         }
     }
     out.end_part(Reading::TABLE, false);
-    Ok(())
+    layout.finish(out)
 }
 
 /// Splits the row at the start of `text`. Returns its cells without their quotes, and the text after it.

@@ -77,3 +77,16 @@ fn cells_are_read_with_or_without_a_header() {
     let fields = from_rows(&[&["MD5", "{md5}"], &["Imphash", "{other}"], &["File name", "a b.exe"]]);
     assert_eq!(describe(&fields), "{md5}, file_name a b.exe, 1 other_digest");
 }
+
+#[test]
+fn hashes_are_aliases_only_if_a_row_is_one_file() {
+    assert_finds(&[
+        ("IP;MD5;SHA256\n192.0.2.1;{md5};{sha256}", "ipv4 192.0.2.1, {md5}, {sha256}"),
+        ("MD5;SHA256\n{md5};{sha256}\n{other};", "{md5}, {sha256}, {other}"),
+        ("MD5;SHA256\n{other};\n{md5};{sha256}", "{other}, {md5} (Alias), {sha256}"),
+        ("MD5;SHA256;Size;C2\n{md5};{sha256};1;\n{other};;2;", "{md5} (Alias), {sha256}, {other}"),
+        ("MD5;SHA1;Action\n{md5};{sha1};allow\n{other};;", "{md5} (Allowed), {sha1} (Allowed), {other}"),
+    ]);
+    let sheet = from_rows(&[&["MD5", "SHA256"], &["{md5}", "{sha256}"], &["{other}"]]);
+    assert_eq!(describe(&sheet), "{md5}, {sha256}, {other}");
+}

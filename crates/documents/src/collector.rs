@@ -50,6 +50,7 @@ impl Collector {
     }
 
     pub(crate) fn add_file(&mut self, name: &str, bytes: &[u8]) -> Result<Format> {
+        self.start_file();
         match detect::container(name, bytes) {
             None => self.reader.add_bytes(bytes).map(|()| None).map_err(Error::from),
             Some(_) if self.path.len() >= MAX_DEPTH => Err(Error::unreadable("it is nested too deeply; extract it")),
@@ -58,6 +59,11 @@ impl Collector {
             Some(Container::Html) => self.add_web_page(&html::decode(bytes)).map(|()| Some("HTML")),
             Some(Container::Mail) => mail::read(self, bytes).map(|()| Some("e-mail")),
         }
+    }
+
+    /// Starts a file or a sheet, to which the earlier headings and prose do not apply.
+    pub(crate) fn start_file(&mut self) {
+        self.reader.start_file();
     }
 
     /// Adds an archive member or an attachment. If it cannot be read, adds a warning and returns `false`.

@@ -1,8 +1,11 @@
 //! Reads each sheet of an XLSX, XLSB, XLS or ODS workbook as a table, including hidden sheets.
 
-use std::io::Cursor;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Cursor,
+};
 
-use calamine::{Reader as _, Sheets};
+use calamine::{Data, Reader as _, Sheets, XlsxError};
 
 use crate::{
     Error, Result,
@@ -11,6 +14,10 @@ use crate::{
 
 /// Excel's limit on the rows of a sheet.
 const MAX_ROWS: usize = 1 << 20;
+
+/// The cells that have a value, by row and column.
+#[derive(Default)]
+struct Cells(BTreeMap<(usize, usize), String>);
 
 /// Reads all sheets, and returns whether any has a value.
 ///
@@ -21,7 +28,9 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8], has_formulas: bool) 
     let (mut has_values, mut has_failed) = (false, false);
     for name in workbook.sheet_names() {
         let is_read = collector.try_part(&format!("sheet {name}"), |collector| {
-            let rows = read_rows(&mut workbook, &name, has_formulas)?;
+            let cells = read_cells(&mut workbook, &name, has_formulas);
+            let rows = cells.map_err(|error| Error::damaged(one_line(&error.to_string())))?.into_rows()?;
+            collector.start_file();
             has_values |= !rows.is_empty();
             collector.add_table(rows)
         })?;
@@ -30,42 +39,70 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8], has_formulas: bool) 
     if has_failed && !has_values { Err(collector.nothing_read()) } else { Ok(has_values) }
 }
 
-/// Returns the rows of a sheet. Empty rows are kept, so that an indicator's line is its row number.
-fn read_rows(workbook: &mut Sheets<Cursor<&[u8]>>, name: &str, has_formulas: bool) -> Result<Vec<Vec<String>>> {
-    let damaged = |error: calamine::Error| Error::damaged(one_line(&error.to_string()));
-    let mut rows = Vec::new();
-    let values = workbook.worksheet_range(name).map_err(damaged)?;
-    for (row, column, value) in values.used_cells() {
-        fill(&mut rows, values.start(), (row, column), value.to_string())?;
-    }
-    drop(values);
-    if has_formulas {
-        let formulas = workbook.worksheet_formula(name).map_err(damaged)?;
-        for (row, column, formula) in formulas.used_cells() {
-            let literals: Vec<_> = formula.split('"').skip(1).step_by(2).collect();
-            fill(&mut rows, formulas.start(), (row, column), literals.join(" "))?;
+/// Reads a sheet cell by cell where calamine can, because its ranges allocate the whole rectangle around the cells.
+fn read_cells(workbook: &mut Sheets<Cursor<&[u8]>>, name: &str, has_formulas: bool) -> Result<Cells, calamine::Error> {
+    let mut cells = Cells::default();
+    match workbook {
+        Sheets::Xlsx(workbook) => {
+            let mut values = match workbook.worksheet_cells_reader(name) {
+                Err(XlsxError::NotAWorksheet(_)) => return Ok(cells),
+                values => values?,
+            };
+            while let Some(cell) = values.next_cell()? {
+                cells.fill(widen(cell.get_position()), Data::from(cell.get_value().clone()).to_string());
+            }
+        }
+        Sheets::Xlsb(workbook) => {
+            let mut values = workbook.worksheet_cells_reader(name)?;
+            while let Some(cell) = values.next_cell()? {
+                cells.fill(widen(cell.get_position()), Data::from(cell.get_value().clone()).to_string());
+            }
+        }
+        Sheets::Xls(_) | Sheets::Ods(_) => {
+            let values = workbook.worksheet_range(name)?;
+            let (top, left) = widen(values.start().unwrap_or_default());
+            for (row, column, value) in values.used_cells() {
+                cells.fill((top + row, left + column), value.to_string());
+            }
         }
     }
-    Ok(rows)
+    if has_formulas && let Sheets::Xlsx(workbook) = workbook {
+        let mut formulas = workbook.worksheet_cells_reader(name)?;
+        while let Some(cell) = formulas.next_formula()? {
+            let literals: Vec<_> = cell.get_value().split('"').skip(1).step_by(2).collect();
+            cells.fill(widen(cell.get_position()), literals.join(" "));
+        }
+    }
+    Ok(cells)
 }
 
-/// Sets a cell unless it has a value. The position is relative to `origin`.
-fn fill(
-    rows: &mut Vec<Vec<String>>,
-    origin: Option<(u32, u32)>,
-    (row, column): (usize, usize),
-    text: String,
-) -> Result {
-    let (top, left) = origin.unwrap_or_default();
-    let (row, column) = (top as usize + row, left as usize + column);
-    if row >= MAX_ROWS {
-        return Err(Error::Limit(format!("it has a sheet with more than {MAX_ROWS} rows; split it")));
+fn widen((row, column): (u32, u32)) -> (usize, usize) {
+    (row as usize, column as usize)
+}
+
+impl Cells {
+    /// Sets a cell unless it has a value.
+    fn fill(&mut self, position: (usize, usize), text: String) {
+        if !text.is_empty() {
+            self.0.entry(position).or_insert(text);
+        }
     }
-    rows.resize_with(rows.len().max(row + 1), Vec::new);
-    let cells = &mut rows[row];
-    cells.resize_with(cells.len().max(column + 1), String::new);
-    if cells[column].is_empty() {
-        cells[column] = text;
+
+    /// Returns the rows, with one empty column for each run of them. Empty rows are kept, so that an indicator's line
+    /// is its row number.
+    fn into_rows(self) -> Result<Vec<Vec<String>>> {
+        let mut kept = BTreeSet::new();
+        kept.extend(self.0.keys().flat_map(|&(_, column)| [column.saturating_sub(1), column]));
+        let kept: Vec<usize> = kept.into_iter().collect();
+        let mut rows = Vec::<Vec<String>>::new();
+        for ((row, column), text) in self.0 {
+            if row >= MAX_ROWS {
+                return Err(Error::Limit(format!("it has a sheet with more than {MAX_ROWS} rows; split it")));
+            }
+            rows.resize_with(row + 1, Vec::new);
+            rows[row].resize_with(kept.partition_point(|it| *it < column), String::new);
+            rows[row].push(text);
+        }
+        Ok(rows)
     }
-    Ok(())
 }

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod hashes;
+mod margins;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,8 @@ const SPACE: f64 = 0.15;
 const FRAGMENT_GAP: f64 = 0.3;
 /// A wider gap is written as a tab, also between words that are not hashes.
 const CELL_GAP: f64 = 1.0;
+/// Minimum advance of the glyphs of a monospaced font.
+const MONOSPACED: f64 = 0.58;
 /// Baselines that are closer belong to the same row, although cells may be centred vertically.
 const SAME_ROW: f64 = 0.75;
 /// Maximum distance between the baselines of two lines in one paragraph or cell.
@@ -39,6 +42,8 @@ pub(crate) struct Fragment {
     pub(crate) text: String,
     /// The baseline.
     pub(crate) top: f64,
+    /// Whether the fragment is where a page has its header or footer.
+    pub(crate) is_in_margin: bool,
     /// The baseline of the last line that was joined to this fragment.
     bottom: f64,
     left: f64,
@@ -55,6 +60,8 @@ pub(crate) struct Fragments {
     page: usize,
     /// The position after the last glyph, which may be a space.
     pen: f64,
+    /// The advance of the last glyph.
+    advance: f64,
 }
 
 pub(crate) struct Text {
@@ -73,7 +80,7 @@ impl Fragments {
 
     pub(crate) fn add(&mut self, glyph: &Glyph<'_>) {
         let &Glyph { text, x, y, advance, size, angle } = glyph;
-        let (gap, is_blank) = ((x - self.pen) / size, text.trim().is_empty());
+        let (gap, is_blank) = (self.gap_before(glyph), text.trim().is_empty());
         let continues = |last: &&mut Fragment| {
             is_parallel(last.angle, angle) && (last.top - y).abs() < 0.2 * size && (-0.7..FRAGMENT_GAP).contains(&gap)
         };
@@ -93,6 +100,7 @@ impl Fragments {
                 self.fragments.push(Fragment {
                     text,
                     top: y,
+                    is_in_margin: false,
                     bottom: y,
                     left: x,
                     right: x + advance,
@@ -102,7 +110,16 @@ impl Fragments {
                 });
             }
         }
-        self.pen = x + advance;
+        (self.pen, self.advance) = (x + advance, advance);
+    }
+
+    /// Returns the gap before a glyph, without the optical kerning that sets an underscore apart in monospaced text.
+    /// A real space is as wide as a glyph there.
+    fn gap_before(&self, glyph: &Glyph<'_>) -> f64 {
+        let (gap, width) = ((glyph.x - self.pen) / glyph.size, glyph.advance / glyph.size);
+        let is_monospaced = width > MONOSPACED && (glyph.advance - self.advance).abs() < 0.01 * glyph.size;
+        let has_underscore = glyph.text == "_" || self.fragments.last().is_some_and(|last| last.text.ends_with('_'));
+        if is_monospaced && has_underscore && gap < 0.8 * width { gap.min(0.0) } else { gap }
     }
 
     pub(crate) fn finish(mut self) -> Vec<Fragment> {
@@ -165,6 +182,7 @@ pub(crate) fn arrange(mut fragments: Vec<Fragment>) -> Text {
     for fragment in fragments.into_iter().filter(|fragment| !fragment.text.is_empty()) {
         add_to_row(&mut rows, fragment);
     }
+    let rows = margins::without_repeats(rows);
     let lines = rows.iter().map(|row| &row.text).chain(guesses.values().flatten());
     Text {
         lines: lines.flat_map(|line| [line.as_str(), "\n"]).collect(),

@@ -47,6 +47,6 @@ fn specifications(pdf: &Pdf) -> Vec<Dict<'_>> {
 }
 
 /// Returns the dictionaries in the array at `key`.
-fn dictionaries<'a>(parent: &Dict<'a>, key: &str) -> Vec<Dict<'a>> {
+pub(super) fn dictionaries<'a>(parent: &Dict<'a>, key: &str) -> Vec<Dict<'a>> {
     parent.get::<Array<'a>>(key).map(|array| array.filter_iter::<Dict<'a>>().collect()).unwrap_or_default()
 }

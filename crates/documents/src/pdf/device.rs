@@ -31,8 +31,6 @@ const LITTLE_TEXT_BYTES: usize = 200;
 const LARGE_IMAGES: f64 = 0.2;
 /// The number of path segments from which such a page may have letters that are drawn as shapes.
 const MANY_SEGMENTS: usize = 1000;
-const LIGATURES: [(char, &str); 7] =
-    [('ﬀ', "ff"), ('ﬁ', "fi"), ('ﬂ', "fl"), ('ﬃ', "ffi"), ('ﬄ', "ffl"), ('ﬅ', "st"), ('ﬆ', "st")];
 
 /// The reason why a page was not read completely.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +70,7 @@ pub(super) fn interpret<'a>(page: &Page<'a>, number: usize, cache: &InterpreterC
     let mut device = TextDevice { fragments: Fragments::new(number), ..TextDevice::default() };
     interpret_page(page, &mut context, &mut device);
 
-    let fragments = device.fragments.finish();
+    let mut fragments = device.fragments.finish();
     let has_little_text = fragments.iter().map(|fragment| fragment.text.len()).sum::<usize>() < LITTLE_TEXT_BYTES;
     let has_pictures = device.image_area > LARGE_IMAGES * bounds.area()
         || (device.image_area > 0.0 && fragments.is_empty())
@@ -83,7 +81,8 @@ pub(super) fn interpret<'a>(page: &Page<'a>, number: usize, cache: &InterpreterC
         (Gap::UnknownGlyphs, has_bad_font.load(Ordering::Relaxed) || fragments.iter().any(has_unknown_word)),
     ];
     let body = MARGIN * bounds.height()..(1.0 - MARGIN) * bounds.height();
-    let margins = fragments.iter().filter(|fragment| !body.contains(&fragment.top));
+    fragments.iter_mut().for_each(|fragment| fragment.is_in_margin = !body.contains(&fragment.top));
+    let margins = fragments.iter().filter(|fragment| fragment.is_in_margin);
     Content {
         margins: margins.flat_map(|fragment| [fragment.text.as_str(), "\n"]).collect(),
         gaps: gaps.into_iter().filter(|(_, applies)| *applies).map(|(gap, _)| gap).collect(),
@@ -159,8 +158,8 @@ fn expand(text: String) -> String {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return text;
     }
-    let replace = |character: char| match LIGATURES.iter().find(|(ligature, _)| *ligature == character) {
-        Some((_, letters)) => (*letters).to_owned(),
+    let replace = |character: char| match indicators::ligature(character) {
+        Some(letters) => letters.to_owned(),
         None if character.is_whitespace() => " ".to_owned(),
         // A soft hyphen that has a glyph is visible.
         None if matches!(character, '\u{ad}' | '\u{2010}' | '\u{2011}' | '\u{2212}') => "-".to_owned(),

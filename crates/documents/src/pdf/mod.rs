@@ -1,4 +1,4 @@
-//! Reads the text and the attachments of a PDF file, and reports the pages whose content is not text.
+//! Reads the text, notes and attachments of a PDF file, and reports the pages whose content is not text.
 //!
 //! `device` receives the glyphs of each page, and the `layout` module turns them into lines.
 
@@ -7,10 +7,10 @@ mod device;
 
 use std::collections::BTreeMap;
 
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::Encoding;
 use hayro_interpret::{
     InterpreterCache,
-    hayro_syntax::{DecryptionError, LoadPdfError, Pdf},
+    hayro_syntax::{DecryptionError, LoadPdfError, Pdf, object},
 };
 use memchr::memmem;
 
@@ -47,9 +47,12 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8]) -> Result {
         margins.push(content.margins);
         fragments.extend(content.fragments);
     }
-    let has_text = fragments.iter().any(|fragment| fragment.text.contains(char::is_alphanumeric));
     let layout::Text { lines, doubtful_pages } = layout::arrange(fragments);
     collector.add_text(&lines)?;
+    let notes = notes(&pdf);
+    collector.start_file();
+    collector.add_text(&notes)?;
+    let has_text = lines.contains(char::is_alphanumeric) || notes.contains(char::is_alphanumeric);
     describe(collector, &pdf, &margins);
     let has_attachments = attachments::read(collector, &pdf)?;
     let is_truncated = memmem::find(&bytes[bytes.len().saturating_sub(TAIL_BYTES)..], b"%%EOF").is_none();
@@ -70,6 +73,20 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8]) -> Result {
     Ok(())
 }
 
+/// Returns the text of notes, comments and text boxes. The interpreter draws only those that have an appearance.
+fn notes(pdf: &Pdf) -> String {
+    let mut notes = String::new();
+    for annotation in pdf.pages().iter().flat_map(|page| attachments::dictionaries(page.raw(), "Annots")) {
+        // The text of a link or an attachment only names its target.
+        let has_target = ["A", "Dest", "FS"].into_iter().any(|key| annotation.contains_key(key));
+        if let Some(text) = annotation.get::<object::String<'_>>("Contents").filter(|_| !has_target) {
+            notes.push_str(&decode(text.as_bytes()));
+            notes.push_str("\n\n");
+        }
+    }
+    notes
+}
+
 /// Records the metadata, and the domains that the headers or footers of at least half of the pages repeat.
 fn describe(collector: &mut Collector, pdf: &Pdf, margins: &[String]) {
     let metadata = pdf.metadata();
@@ -84,9 +101,15 @@ fn describe(collector: &mut Collector, pdf: &Pdf, margins: &[String]) {
     collector.add_publishers(counts.into_iter().filter(|(_, pages)| *pages >= enough).map(|(domain, _)| domain));
 }
 
-/// Decodes a text string by its byte order mark. Without one it is in PDFDocEncoding, which resembles Windows-1252.
+/// Decodes a text string by its byte order mark. Without one it is in PDFDocEncoding.
 fn decode(bytes: &[u8]) -> String {
-    WINDOWS_1252.decode(bytes).0.into_owned()
+    /// The characters from 0x80 on in which that encoding differs from Latin-1.
+    const SPECIAL: &str = "•†‡…—–ƒ⁄‹›−‰„“”‘’‚™ﬁﬂŁŒŠŸŽıłœšž\u{fffd}€";
+    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
+        return encoding.decode(bytes).0.into_owned();
+    }
+    let special = |byte: u8| SPECIAL.chars().nth(usize::from(byte.checked_sub(0x80)?));
+    bytes.iter().map(|&byte| special(byte).unwrap_or(char::from(byte))).collect()
 }
 
 fn list_pages(pages: &[usize]) -> String {

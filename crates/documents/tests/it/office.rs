@@ -93,3 +93,15 @@ fn documents_without_readable_text_are_refused() {
     let legacy = pack("gsf createole out WordDocument >&2 && cat out", &[("WordDocument", &[0; 32])]);
     assert!(refusal("a.doc", legacy).ends_with("save it as DOCX or PDF"));
 }
+
+#[test]
+fn distant_cell_is_read_without_the_cells_before_it() {
+    let row = |column: &str, row: u32| {
+        format!(r#"<row r="{row}"><c r="{column}{row}" t="inlineStr"><is><t>{}</t></is></c></row>"#, md5(column))
+    };
+    let sheet = format!("<worksheet><sheetData>{}{}</sheetData></worksheet>", row("A", 1), row("XFD", 500_000));
+    let files = [("a.xlsx", &fixture("iocs.xlsx")[..]), ("xl/worksheets/sheet1.xml", sheet.as_bytes())];
+    let document = read("a.xlsx", pack("zip -qrD a.xlsx xl && cat a.xlsx", &files));
+    assert_eq!(hashes(&document)[..2], ["A", "XFD"].map(md5));
+    assert_eq!(document.reading.indicators[1].line, 500_000);
+}

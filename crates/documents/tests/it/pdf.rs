@@ -7,6 +7,10 @@ const SCAN: &str = "q 600 0 0 800 0 0 cm BI /W 1 /H 1 /BPC 8 /CS /G /F /AHx ID 8
 
 /// Returns a file with one page for each content stream. `/F` is Courier, and `/Q` has glyphs without a meaning.
 fn build(pages: &[String]) -> Vec<u8> {
+    build_annotated(pages, "")
+}
+
+fn build_annotated(pages: &[String], annotations: &str) -> Vec<u8> {
     let fonts = "/F<</Type/Font/Subtype/Type1/BaseFont/Courier>>\
                  /Q<</Type/Font/Subtype/Type1/BaseFont/Courier/Encoding<</Differences[97/blob/blot]>>>>";
     let kids: Vec<_> = (0..pages.len()).map(|index| format!("{} 0 R", 3 + 2 * index)).collect();
@@ -16,7 +20,7 @@ fn build(pages: &[String]) -> Vec<u8> {
     ];
     for content in pages {
         let page = format!("/MediaBox[0 0 600 800]/Contents {} 0 R/Resources<</Font<<{fonts}>>>>", objects.len() + 2);
-        objects.push(format!("<</Type/Page/Parent 2 0 R{page}>>"));
+        objects.push(format!("<</Type/Page/Parent 2 0 R{page}/Annots[{annotations}]>>"));
         objects.push(format!("<</Length {}>>\nstream\n{content}\nendstream", content.len()));
     }
     let size = objects.len() + 1;
@@ -170,4 +174,27 @@ fn running_footer_names_the_publisher() {
 #[test]
 fn rule_that_quotes_the_signature_is_not_a_pdf_file() {
     assert!(!documents::is_container("a.yar", br#"rule pdf { strings: $a = "%PDF-" condition: $a }"#));
+}
+
+#[test]
+fn notes_and_text_boxes_are_read() {
+    let utf16 = md5("b").bytes().map(|byte| format!("{byte:04x}")).collect::<Vec<_>>().concat();
+    let annotations = format!(
+        "<</Subtype/Text/Rect[0 0 9 9]/Contents({} \\223le.example)>>\
+         <</Subtype/FreeText/Rect[0 0 9 9]/Contents<feff{utf16}>>>",
+        md5("a")
+    );
+    let document = read("a.pdf", build_annotated(&[page(&[(50, 100, "See the notes.")])], &annotations));
+    assert_eq!(values(&document), [md5("a").as_str(), "file.example", md5("b").as_str()]);
+}
+
+#[test]
+fn rule_is_read_without_footers_and_false_spaces() {
+    let kerned = "BT /F 10 Tf 50 600 Td [($s) -330 (_) -290 (1 = \"A) -330 (_) -600 (B\")] TJ ET\n";
+    let pages = [
+        page(&[(50, 20, "Lantern"), (50, 100, "rule moth { strings:")]) + kerned + &page(&[(300, 780, "Page 1 of 2")]),
+        page(&[(50, 20, "Lantern"), (50, 100, "condition: all of them }"), (300, 780, "Page 2 of 2")]),
+    ];
+    let expected = "rule moth { strings:\n$s_1 = \"A_ B\"\ncondition: all of them }";
+    assert_eq!(values(&read("a.pdf", build(&pages))), [expected]);
 }

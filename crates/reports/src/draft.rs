@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use indicators::{Indicator, IndicatorKind, IndicatorRole, Limits, SkippedReason};
+use indicators::{Indicator, IndicatorKind, IndicatorRole, Limits, Placement, Reading, SkippedExample, SkippedReason};
 use scanner::document::Document;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::{
     Error, MAX_INDICATORS, ReportIndicator,
-    exclusions::{WELL_KNOWN, commonness, host_of, is_shared, is_trusted, is_within},
+    exclusions::{WELL_KNOWN, commonness, host_of, is_common_name, is_shared, is_trusted, is_within},
     indicator::{MAX_TITLE_CHARS, one_line},
     yara,
 };
@@ -18,6 +18,7 @@ use crate::{
 pub const LIMITS: Limits = Limits { bytes: 16 << 20, indicators: MAX_INDICATORS, ..Limits::DEFAULT };
 /// Words beside a domain that name it as the report's source.
 const PUBLISHER_MARKS: [&str; 5] = ["©", "copyright", "published by", "all rights reserved", "contact us"];
+const MAX_PUBLISHERS: usize = 32;
 
 /// The indicators of a document, before a user's review.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -36,10 +37,7 @@ impl ReportDraft {
     /// Reviews a document that was read with [`LIMITS`]. `file_name` is the title if the document has none.
     pub fn new(document: &Document, file_name: Option<&str>) -> Result<Self, Error> {
         let reading = &document.reading;
-        // Most lines of a report are prose.
-        let skipped = reading.skipped.iter().filter(|it| it.reason != SkippedReason::NoIndicator);
-        let notes = reading.warnings.iter().cloned().chain(skipped.map(|it| format!("Skipped {it}.")));
-        let notes: Vec<_> = notes.collect();
+        let notes = notes(reading);
         if reading.indicators.is_empty() {
             let what = "no indicator was found: no hash, domain, IP address, URL, file name or YARA rule";
             return Err(Error::Invalid(notes.iter().fold(what.to_owned(), |text, note| format!("{text}\n{note}"))));
@@ -48,7 +46,8 @@ impl ReportDraft {
         let review = |(position, found): (usize, &Indicator)| {
             let Indicator { kind, value, label, .. } = found.clone();
             let alias_of = stronger_hash(&reading.indicators, position);
-            let indicator = ReportIndicator { kind, value, label, excluded: None, alias_of };
+            let indicator =
+                ReportIndicator { kind, value, label, excluded: None, alias_of, possible: context.is_possible(found) };
             let excluded = indicator.problem().or_else(|| context.exclusion(found).map(str::to_owned));
             ReportIndicator { excluded, ..indicator }
         };
@@ -66,6 +65,25 @@ impl ReportDraft {
     }
 }
 
+/// Returns sentences about everything that the reader skipped or changed.
+fn notes(reading: &Reading) -> Vec<String> {
+    let mut notes = reading.warnings.clone();
+    // Most lines of a report are prose.
+    let skipped = reading.skipped.iter().filter(|it| it.reason != SkippedReason::NoIndicator);
+    notes.extend(skipped.map(|it| format!("Skipped {it}.")));
+    if !reading.repaired_rules.is_empty() {
+        let names = reading.repaired_rules.join(", ");
+        notes.push(format!("Repaired the quotes, dashes or line breaks of these rules: {names}."));
+    }
+    notes.extend(reading.unread.iter().map(|SkippedExample { line, text }| {
+        let subject = if *line == 0 { "A value".to_owned() } else { format!("Line {line}") };
+        format!("{subject} looks like an indicator, but was not read: {text}")
+    }));
+    let more = reading.unread_count.saturating_sub(reading.unread.len() as u64);
+    notes.extend((more > 0).then(|| format!("More lines look like an indicator, but were not read: {more}")));
+    notes
+}
+
 /// Returns the hash beside an alias that the reader has preferred to it.
 fn stronger_hash(all: &[Indicator], position: usize) -> Option<String> {
     let alias = all.get(position).filter(|it| it.role == IndicatorRole::Alias)?;
@@ -74,9 +92,18 @@ fn stronger_hash(all: &[Indicator], position: usize) -> Option<String> {
     same_row.find(|it| it.kind.is_hash() && it.value.len() > alias.value.len()).map(|it| it.value.clone())
 }
 
+/// Returns whether a value is declared in a file without prose, which has no footers or details of samples either.
+fn is_in_data(indicator: &Indicator, has_prose: bool) -> bool {
+    indicator.placement == Placement::Declared && !has_prose && !indicator.label.contains('©')
+}
+
 /// The facts about a whole document that decide about its single indicators.
 struct Context<'a> {
+    /// The domains that the document names as its publisher's.
     publishers: Vec<&'a str>,
+    /// The domains that look like the publisher's by their position or spelling.
+    guessed_publishers: Vec<&'a str>,
+    has_prose: bool,
     /// Whether most domains, addresses and URLs are defanged. The other URLs are then references.
     defangs: bool,
     /// The hosts of the URLs that are hunted.
@@ -85,27 +112,43 @@ struct Context<'a> {
 
 impl<'a> Context<'a> {
     fn new(document: &'a Document) -> Self {
-        let all = &document.reading.indicators;
+        let (all, has_prose) = (&document.reading.indicators, document.reading.has_prose);
         let written = all.iter().filter(|it| it.role != IndicatorRole::Embedded);
         let network: Vec<_> = written.filter_map(|it| Some((it, host_of(it)?.0))).collect();
         // References can outnumber the indicators, so URLs count only if they are defanged.
         let defanged = network.iter().filter(|(it, _)| it.defanged).count();
         let defangs = defanged > network.iter().filter(|(it, _)| !it.defanged && it.kind != IndicatorKind::Url).count();
-        let is_publisher = |position: usize, found: &Indicator| {
-            let label = found.label.to_lowercase();
+        let mut publishers: Vec<_> = document.publisher_domains.iter().map(String::as_str).collect();
+        let mut guessed_publishers = Vec::new();
+        for (position, &(found, host)) in network.iter().enumerate() {
+            if found.defanged || !matches!(found.kind, IndicatorKind::Domain | IndicatorKind::Url) {
+                continue;
+            }
+            let (label, domain) = (found.label.to_lowercase(), host.strip_prefix("www.").unwrap_or(host));
             // Many reports cite well-known sites, so position and spelling say nothing about those.
-            let is_cited = host_of(found).is_some_and(|(host, _)| is_shared(host) || is_trusted(host));
+            let is_cited = is_shared(host) || is_trusted(host);
             let is_in_heading = defangs && !is_cited && (position == 0 || found.value.starts_with("www."));
-            let is_name = matches!(found.kind, IndicatorKind::Domain | IndicatorKind::Url);
-            is_name && !found.defanged && (is_in_heading || PUBLISHER_MARKS.iter().any(|mark| label.contains(mark)))
-        };
-        let named = network.iter().enumerate().filter(|(position, (found, _))| is_publisher(*position, found));
-        let named = named.map(|(_, (_, host))| host.strip_prefix("www.").unwrap_or(host));
-        let publishers = document.publisher_domains.iter().map(String::as_str).chain(named).take(32).collect();
-        let mut context = Self { publishers, defangs, hunted_hosts: BTreeSet::new() };
+            if PUBLISHER_MARKS.iter().any(|mark| label.contains(mark)) && !is_in_data(found, has_prose) {
+                publishers.push(domain);
+            } else if is_in_heading && found.placement != Placement::Declared {
+                guessed_publishers.push(domain);
+            }
+        }
+        publishers.truncate(MAX_PUBLISHERS);
+        guessed_publishers.truncate(MAX_PUBLISHERS);
+        let mut context = Self { publishers, guessed_publishers, has_prose, defangs, hunted_hosts: BTreeSet::new() };
         let urls = network.iter().filter(|(it, _)| it.kind == IndicatorKind::Url && context.exclusion(it).is_none());
         context.hunted_hosts = urls.map(|(_, host)| *host).collect();
         context
+    }
+
+    /// Returns whether an indicator is a name that harmless files may have too, so that its hits prove little.
+    fn is_possible(&self, indicator: &Indicator) -> bool {
+        // The columns of a document's tables are unreliable, so a word among file names may be any other cell.
+        let is_word =
+            self.has_prose && !indicator.value.rsplit_once('.').is_some_and(|(_, it)| it.contains(char::is_alphabetic));
+        indicator.kind == IndicatorKind::FileName
+            && (indicator.placement == Placement::Prose || is_word || is_common_name(&indicator.value))
     }
 
     /// Returns the reason to leave an indicator out.
@@ -123,9 +166,12 @@ impl<'a> Context<'a> {
             return Some("a private rule, which only other rules use");
         }
         let host = host_of(indicator).map(|(host, _)| host);
+        let is_declared = indicator.placement == Placement::Declared;
+        let is_round = indicator.kind == IndicatorKind::Ipv4 && indicator.value.ends_with(".0.0");
         // A publisher does not defang its own domain.
         if let Some(host) = host.filter(|_| !indicator.defanged) {
-            let mut publishers = self.publishers.iter().filter(|domain| is_within(host, domain));
+            let guessed = self.guessed_publishers.iter().filter(|_| !is_declared);
+            let mut publishers = self.publishers.iter().chain(guessed).filter(|domain| is_within(host, domain));
             // A publisher has only an account on a shared service, and owns none of its domain.
             if is_shared(host) && publishers.next().is_some() {
                 return Some(WELL_KNOWN);
@@ -141,7 +187,10 @@ impl<'a> Context<'a> {
             IndicatorRole::Embedded if host.is_some_and(|host| !self.hunted_hosts.contains(host)) => {
                 Some("the host of a URL that is left out")
             }
-            _ if indicator.kind == IndicatorKind::Url && self.defangs && !indicator.defanged => {
+            _ if is_round && !indicator.defanged && !is_in_data(indicator, self.has_prose) => {
+                Some("probably a version number")
+            }
+            _ if indicator.kind == IndicatorKind::Url && self.defangs && !indicator.defanged && !is_declared => {
                 Some("probably a reference, because the report defangs its indicators")
             }
             _ => None,
@@ -226,6 +275,50 @@ mod tests {
             &Document { publisher_domains, ..report },
             &[("twitter.com", Some(WELL_KNOWN)), ("www.mitre.org", Some("the publisher's own domain"))],
         );
+    }
+
+    #[test]
+    fn declared_rows_overrule_guesses_but_not_facts() {
+        let table = "type,value\ndomain,relay.example\ndomain,www.login.example\nurl,https://plain.example/a\n\
+                     domain,microsoft.com\nurl,hxxp://c.example/a\nurl,hxxp://c.example/b\nurl,hxxp://c.example/c\n\
+                     url,hxxp://c.example/d\n";
+        let hunted = ["relay.example", "www.login.example", "https://plain.example/a"];
+        assert_reasons(&document(table), &hunted.map(|value| (value, None)));
+        assert_reasons(&document(table), &[("microsoft.com", Some(WELL_KNOWN))]);
+        let report = document("www.labs.example\nIndicators\nwww.login.example\na[.]test\nb[.]test\nc[.]test\n");
+        assert_reasons(&report, &[("www.labs.example", Some("the publisher's own domain")), (hunted[1], None)]);
+    }
+
+    #[test]
+    fn names_from_prose_and_common_names_are_only_possible() {
+        let text = "The loader injects itself into ctfmon.exe, and then it calls moth.example.\n\
+                    Indicators\nmoth.dll\nupdate.exe\nFile name: Count\n";
+        let draft = ReportDraft::new(&document(text), None).unwrap();
+        assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
+        let possible: Vec<_> = draft.indicators.iter().filter(|it| it.possible).map(ReportIndicator::name).collect();
+        assert_eq!((possible, draft.indicators.len()), (vec!["ctfmon.exe", "update.exe", "Count"], 5));
+    }
+
+    #[test]
+    fn placeholders_and_versions_are_left_out() {
+        let zeros = "0".repeat(32);
+        assert_reasons(
+            &document(&format!("{zeros}\n11.0.0.0\n12.0.0[.]0\nIP: 13.0.0.0")),
+            &[
+                (zeros.as_str(), Some("a placeholder for a hash")),
+                ("11.0.0.0", Some("probably a version number")),
+                ("12.0.0.0", None),
+                ("13.0.0.0", None),
+            ],
+        );
+    }
+
+    #[test]
+    fn unread_lines_are_named_and_then_counted() {
+        let text = format!("moth.example\n{}", "203.0.113.777\n".repeat(102));
+        let notes = ReportDraft::new(&document(&text), None).unwrap().notes;
+        assert_eq!(notes[0], "Line 2 looks like an indicator, but was not read: 203.0.113.777");
+        assert_eq!(notes[100..], ["More lines look like an indicator, but were not read: 2"]);
     }
 
     #[test]

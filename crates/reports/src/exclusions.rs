@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use indicators::{Indicator, IndicatorKind};
+use indicators::{Indicator, IndicatorKind, Placement};
 
 use crate::token;
 
@@ -70,13 +70,17 @@ pub(crate) fn host_of(indicator: &Indicator) -> Option<(&str, bool)> {
     }
 }
 
-/// Returns the reason why an indicator would match on most hosts, judging by its value alone.
+/// Returns the reason why an indicator would match on most hosts.
 pub(crate) fn commonness(indicator: &Indicator) -> Option<&'static str> {
     if indicator.hash().is_some_and(|hash| hash.is_of_empty_file()) {
         return Some("the hash of an empty file");
     }
+    if indicator.kind.is_hash() && indicator.value.as_bytes().windows(2).all(|pair| pair[0] == pair[1]) {
+        return Some("a placeholder for a hash");
+    }
     if indicator.kind == IndicatorKind::FileName {
-        return is_common_name(&indicator.value.to_lowercase()).then_some("a common file name");
+        let is_declared = indicator.placement == Placement::Declared;
+        return (!is_declared && is_common_name(&indicator.value)).then_some("a common file name");
     }
     let (host, has_path) = host_of(indicator)?;
     // Attackers also keep files on well-known sites. The report then defangs the URL.
@@ -100,9 +104,11 @@ pub(crate) fn is_trusted(host: &str) -> bool {
     TRUSTED_SITES.split_whitespace().any(|site| is_within(host, site))
 }
 
-fn is_common_name(name: &str) -> bool {
+/// Returns whether most hosts have a file with this name.
+pub(crate) fn is_common_name(name: &str) -> bool {
+    let name = name.to_lowercase();
     let is_listed = |list, extension| name.strip_suffix(extension).is_some_and(|stem| contains(list, stem));
-    is_listed(COMMON_PROGRAMS, ".exe") || is_listed(COMMON_LIBRARIES, ".dll") || contains(COMMON_FILES, name)
+    is_listed(COMMON_PROGRAMS, ".exe") || is_listed(COMMON_LIBRARIES, ".dll") || contains(COMMON_FILES, &name)
 }
 
 /// Returns whether an address cannot belong to one particular machine on the internet.

@@ -7,7 +7,7 @@ use protocol::v1::{self, ReportAction};
 use tokio::task::spawn_blocking;
 use types::{Name, lifecycle::IDENTITY_NAMESPACE};
 
-use crate::{Error, Prepared, ReportProgress, ReportSummary, definition::Definition, generate, prepare};
+use crate::{Error, Prepared, ReportProgress, ReportSummary, definition::Definition, generate, prepare, suppressions};
 
 /// Stores a report and starts its search. If the same report exists, refreshes that one.
 pub async fn create(cluster: &Cluster, prepared: Prepared) -> Result<ReportSummary, Error> {
@@ -54,16 +54,21 @@ pub async fn deactivate(cluster: &Cluster, name: &Name) -> Result<ReportSummary,
     summary(cluster.change_report(name, ReportAction::Deactivate, Vec::new()).await?)
 }
 
-/// Removes a report with its findings, except those on which work has started.
+/// Removes a report with its suppressions and its findings, except those on which work has started.
 pub async fn delete(cluster: &Cluster, name: &Name) -> Result<(), Error> {
     cluster.change_report(name, ReportAction::Delete, Vec::new()).await?;
-    Ok(())
+    suppressions::remove_all(cluster, name).await
 }
 
 /// Keeps a report active for new files. This adds the rules for its hashes and file names.
-pub async fn activate(cluster: &Cluster, name: &Name) -> Result<ReportSummary, Error> {
+///
+/// Possible hits cause alerts only with `alerts_on_possible`. Activating an active report changes just that.
+pub async fn activate(cluster: &Cluster, name: &Name, alerts_on_possible: bool) -> Result<ReportSummary, Error> {
     let title = summary(cluster.report(name).await?.report)?.title;
     let (mut artifact, definition) = Definition::read(cluster, name).await?;
+    if definition.has_possible_hits() {
+        suppressions::set_alerts_on_possible(cluster, name, alerts_on_possible).await?;
+    }
     let complete = move || {
         let has_them = artifact.sources.iter().any(|source| source.namespace == IDENTITY_NAMESPACE);
         if !has_them && let Some(source) = generate::identity_rules(&definition, &title) {

@@ -1,20 +1,24 @@
-//! Decides the verdict of each indicator, and sums up the affected hosts.
+//! Decides the verdict and the grade of each indicator, and of the report.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use client::{
     Cluster,
     coverage::{Gap, GapKind, Verdict},
     look_up::LookUpOptions,
+    text::plural,
 };
 use indicators::IndicatorKind;
 use protocol::v1;
-use types::{Name, Timestamp};
+use types::Name;
 
 use crate::{
-    Error, IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportIndicator, actions,
+    Error, Grade, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, actions,
     definition::{Definition, Entry},
-    evidence::{Evidence, Places, open_gap},
+    evidence::{Evidence, Query, open_gap},
+    hosts,
+    places::Places,
+    suppressions::Suppressions,
 };
 
 /// Maximum number of gaps that the reason for an unknown verdict names.
@@ -39,6 +43,8 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let progress = actions::progress_of(cluster, name, &status).await?;
     let (_, definition) = Definition::read(cluster, name).await?;
     let entries: Vec<_> = definition.hunted().collect();
+    let policy = cluster.policy().await?;
+    let suppressions = Suppressions::new(name, &policy.matcher);
     let mut evidence = if status.corpora.is_empty() {
         without_corpus(entries.len())
     } else {
@@ -46,31 +52,43 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
         let max_places = if extent.max_places == 0 { 0 } else { usize::MAX };
         let options =
             LookUpOptions { corpora: corpora.collect(), max_places, is_bounded: extent.is_bounded, cursor: None };
-        Box::pin(Evidence::collect(cluster, name, &entries, &options)).await?
+        let query = Query {
+            report: name,
+            entries: &entries,
+            options,
+            host_patterns: policy.hosts,
+            suppressions: &suppressions,
+        };
+        Box::pin(Evidence::collect(cluster, &query)).await?
     };
     let places = std::mem::take(&mut evidence.places);
     let mut notes = notes(&entries, &report.corpora, &status.corpora, evidence.lacks_times);
     notes.extend(definition.notes.iter().cloned());
     let gaps = Gaps::new(name, &entries, evidence, &mut status);
-    let (hosts, places_without_host) = hosts(&places);
-    let results = entries.iter().zip(places).map(|(entry, places)| result(entry, places, &gaps, extent.max_places));
+    let (hosts, places_without_host) = hosts::summarize(&entries, &places);
+    let numbered = definition.entries.iter().enumerate().filter(|(_, entry)| entry.indicator.is_hunted());
+    let results = numbered.zip(places).map(|((id, entry), places)| IndicatorResult {
+        dismissed: suppressions.dismisses(entry),
+        ..result(id, entry, places, &gaps, extent.max_places)
+    });
     let mut indicators: Vec<_> = results.collect();
-    indicators.sort_by_key(|it| (it.verdict != Verdict::Seen, it.verdict == Verdict::NotSeen));
+    indicators.sort_by_key(|it| (it.verdict != Verdict::Seen, it.verdict == Verdict::NotSeen, it.grade));
+    let grade = indicators.first().and_then(|first| first.grade);
     let excluded = definition.entries.iter().map(|entry| &entry.indicator).filter(|it| !it.is_hunted());
     let excluded: Vec<_> = excluded.cloned().collect();
-    let count = |verdict| indicators.iter().filter(|it| it.verdict == verdict).count() as u64;
-    let [seen, not_seen, unknown] = [Verdict::Seen, Verdict::NotSeen, Verdict::Unknown].map(count);
-    let gaps = gaps.into_list();
+    let gaps: Vec<_> = cap_gap(name, &indicators).into_iter().chain(gaps.into_list()).collect();
     let needs_refresh = |gap: &Gap| {
         matches!(gap.kind, GapKind::LaterFiles | GapKind::Unscanned | GapKind::RuleFailed | GapKind::RuleDisabled)
     };
     Ok(ReportAnswer {
+        alerts_on_possible: report.active && definition.has_possible_hits() && !suppressions.covers_possible_hits(),
         report,
         can_refresh: !progress.searching && gaps.iter().any(needs_refresh),
         progress,
         verdict: indicators.first().map_or(Verdict::Unknown, |first| first.verdict),
-        counts: ReportCounts { seen, not_seen, unknown, excluded: excluded.len() as u64 },
-        first_seen: indicators.iter().filter_map(|it| it.first_seen).min(),
+        grade,
+        counts: counts(&indicators, excluded.len() as u64),
+        first_seen: indicators.iter().filter(|it| it.grade == grade).filter_map(|it| it.first_seen).min(),
         hosts,
         places_without_host,
         indicators,
@@ -78,6 +96,26 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
         gaps,
         notes,
     })
+}
+
+fn counts(indicators: &[IndicatorResult], excluded: u64) -> ReportCounts {
+    let count = |verdict| indicators.iter().filter(|it| it.verdict == verdict).count() as u64;
+    let [seen, not_seen, unknown] = [Verdict::Seen, Verdict::NotSeen, Verdict::Unknown].map(count);
+    let graded = |grade| indicators.iter().filter(|it| it.grade == Some(grade)).count() as u64;
+    let [possible, dismissed] = [Grade::Possible, Grade::Dismissed].map(graded);
+    ReportCounts { seen, possible, dismissed, not_seen, unknown, excluded }
+}
+
+/// Returns the gap for the indicators whose places were capped. They are seen, so it changes no verdict.
+fn cap_gap(report: &Name, indicators: &[IndicatorResult]) -> Option<Gap> {
+    let mut capped = indicators.iter().filter(|it| it.place_count_capped);
+    let first = capped.next()?.name();
+    let others = match capped.count() as u64 {
+        0 => String::new(),
+        others => format!(" and {}", plural(others, "other indicator")),
+    };
+    let message = format!("not all places of {first}{others} were read, so hosts may be missing and first times late");
+    Some(open_gap(message, &format!("run `dragnet report export {report}`, which has no limit")))
 }
 
 fn without_corpus(indicators: usize) -> Evidence {
@@ -93,6 +131,9 @@ fn notes(entries: &[&Entry], named: &[String], existing: &[String], lacks_times:
             "Excluded, deleted or replaced files were not searched for text, only for hashes and file names."
                 .to_owned(),
         );
+    }
+    if entries.iter().any(|entry| entry.indicator.kind.is_hash() && entry.rule.is_none()) {
+        notes.push("The files' contents were not searched for hashes; add the report under another title.".to_owned());
     }
     if lacks_times {
         notes.push("The times of some matching files could not be looked up, so a first time may be late.".to_owned());
@@ -121,7 +162,7 @@ impl Gaps {
         let Evidence { hash_gaps: hashes, name_gaps: names, finding_gaps: mut pass, .. } = evidence;
         pass.extend(status.gaps.take().unwrap_or_default().gaps.into_iter().map(convert));
         let known: HashMap<&str, &str> =
-            entries.iter().filter_map(|entry| Some((entry.rule.as_deref()?, entry.indicator.name()))).collect();
+            entries.iter().flat_map(|&entry| entry.rules().map(move |rule| (rule, entry.indicator.name()))).collect();
         let mut by_rule = HashMap::<String, Vec<Gap>>::new();
         for v1::RulesGap { rules, gap } in std::mem::take(&mut status.rule_gaps) {
             let gap = convert(gap.unwrap_or_default());
@@ -150,8 +191,7 @@ impl Gaps {
             .iter()
             .filter(move |gap| hash_kind.is_some() && (gap.hash_kind.is_none() || gap.hash_kind == hash_kind));
         let names = self.names.iter().filter(move |_| entry.indicator.kind == IndicatorKind::FileName);
-        let pass =
-            entry.rule.iter().flat_map(move |rule| self.by_rule.get(rule).into_iter().flatten().chain(&self.pass));
+        let pass = entry.rules().flat_map(move |rule| self.by_rule.get(rule).into_iter().flatten().chain(&self.pass));
         pass.chain(hashes).chain(names)
     }
 
@@ -163,8 +203,8 @@ impl Gaps {
     }
 }
 
-fn result(entry: &Entry, places: Places, gaps: &Gaps, max_places: usize) -> IndicatorResult {
-    let Places { mut kept, omitted, is_capped } = places;
+fn result(id: usize, entry: &Entry, places: Places, gaps: &Gaps, max_places: usize) -> IndicatorResult {
+    let Places { mut kept, omitted, is_capped, .. } = places;
     let mut reasons: Vec<&str> = entry.problem.as_deref().into_iter().collect();
     for gap in gaps.affecting(entry).filter(|gap| !gap.permanent) {
         if reasons.len() < MAX_REASONS && !reasons.contains(&gap.message.as_str()) {
@@ -176,59 +216,48 @@ fn result(entry: &Entry, places: Places, gaps: &Gaps, max_places: usize) -> Indi
         (true, true) => Verdict::NotSeen,
         (true, false) => Verdict::Unknown,
     };
-    let hosts: BTreeSet<&String> = kept.iter().filter_map(|place| place.host.as_ref()).collect();
+    kept.sort_by(|a, b| {
+        (a.grade, a.gone, &a.corpus, &a.path, &a.member).cmp(&(b.grade, b.gone, &b.corpus, &b.path, &b.member))
+    });
+    let grade = kept.first().map(|place| place.grade);
+    let best = &kept[..kept.partition_point(|place| Some(place.grade) == grade)];
     let (max_places, max_hosts) =
         if max_places == 0 { (usize::MAX, usize::MAX) } else { (max_places, MAX_LISTED_HOSTS) };
+    let mut all_hosts = HashSet::new();
+    let mut hosts: Vec<_> = kept.iter().filter_map(|it| it.host.as_ref()).filter(|it| all_hosts.insert(*it)).collect();
+    hosts.truncate(max_hosts);
+    hosts.sort();
     let ReportIndicator { kind, value, label, .. } = entry.indicator.clone();
     let result = IndicatorResult {
+        id,
         kind,
         value,
         label,
         verdict,
+        grade,
+        dismissed: false,
         reason: (verdict == Verdict::Unknown).then(|| reasons.join("; ")),
-        first_seen: kept.iter().filter_map(|place| place.first_seen).min(),
-        first_modified: kept.iter().filter_map(|place| place.modified_at).min(),
+        first_seen: best.iter().filter_map(|place| place.first_seen).min(),
+        first_modified: best.iter().filter_map(|place| place.modified_at).min(),
         place_count: kept.len() as u64 + omitted,
         place_count_capped: is_capped && verdict == Verdict::Seen,
         places: Vec::new(),
-        host_count: hosts.len() as u64,
-        hosts: hosts.into_iter().take(max_hosts).cloned().collect(),
+        host_count: all_hosts.len() as u64,
+        hosts: hosts.into_iter().cloned().collect(),
     };
-    kept.sort_by(|a, b| (a.gone, &a.corpus, &a.path, &a.member).cmp(&(b.gone, &b.corpus, &b.path, &b.member)));
     kept.truncate(max_places);
     IndicatorResult { places: kept, ..result }
 }
 
-/// Returns the hosts that have any of the places, earliest first, and the number of places without a host.
-fn hosts(by_indicator: &[Places]) -> (Vec<ReportHost>, u64) {
-    let earliest = |a: Option<Timestamp>, b: Option<Timestamp>| a.into_iter().chain(b).min();
-    let (mut hosts, mut counted) = (BTreeMap::<Option<&str>, ReportHost>::new(), HashSet::new());
-    for places in by_indicator {
-        let mut names = HashSet::new();
-        for place in &places.kept {
-            let host = hosts.entry(place.host.as_deref()).or_default();
-            host.indicators += u64::from(names.insert(place.host.as_deref()));
-            host.places += u64::from(counted.insert(place.key()));
-            host.first_seen = earliest(host.first_seen, place.first_seen);
-            host.first_modified = earliest(host.first_modified, place.modified_at);
-        }
-    }
-    let without_host = hosts.get(&None).map_or(0, |host| host.places);
-    let named = hosts.into_iter().filter_map(|(name, host)| Some(ReportHost { name: name?.to_owned(), ..host }));
-    let mut named: Vec<_> = named.collect();
-    named.sort_by_key(|host| (host.first_seen.is_none(), host.first_seen));
-    (named, without_host)
-}
-
 #[cfg(test)]
 mod tests {
-    use types::HashKind;
+    use types::{HashKind, Timestamp};
 
     use super::*;
-    use crate::indicator::tests::indicator;
+    use crate::{HitKind, ReportMatch, ReportPlace, indicator::tests::indicator};
 
     fn entry(kind: IndicatorKind, value: &str, rule: Option<&str>) -> Entry {
-        Entry { indicator: indicator(kind, value), rule: rule.map(str::to_owned), problem: None }
+        Entry { indicator: indicator(kind, value), rule: rule.map(str::to_owned), possible_rule: None, problem: None }
     }
 
     /// Returns whether an MD5, a SHA-1, a domain and a file name are unknown if nothing was found.
@@ -237,10 +266,79 @@ mod tests {
             entry(IndicatorKind::Md5, &"a".repeat(32), None),
             entry(IndicatorKind::Sha1, &"a".repeat(40), None),
             entry(IndicatorKind::Domain, "a.example", Some("domain")),
-            entry(IndicatorKind::FileName, "moth.exe", Some("name")),
+            Entry {
+                possible_rule: Some("part".to_owned()),
+                ..entry(IndicatorKind::FileName, "moth.exe", Some("name"))
+            },
         ];
         let gaps = Gaps::new(&"report-a".parse().unwrap(), &entries.each_ref(), evidence, &mut status);
-        entries.each_ref().map(|entry| result(entry, Places::default(), &gaps, 0).verdict == Verdict::Unknown)
+        entries.each_ref().map(|entry| result(0, entry, Places::default(), &gaps, 0).verdict == Verdict::Unknown)
+    }
+
+    /// Returns places from their hosts, grades and times.
+    fn places(hits: &[(&str, Grade, u64)]) -> Places {
+        let mut places = Places::default();
+        for &(host, grade, time) in hits {
+            places.add(ReportPlace {
+                corpus: "fleet".to_owned(),
+                path: format!("/{host}/{time}"),
+                member: Vec::new(),
+                host: Some(host.to_owned()),
+                sha256: None,
+                size: 1,
+                matched: ReportMatch::Content,
+                evidence: HitKind::Fragment,
+                grade,
+                dismissed: false,
+                context: None,
+                gone: false,
+                gone_reason: None,
+                first_seen: Some(Timestamp(time)),
+                modified_at: None,
+                deleted_at: None,
+                file_sha256: None,
+            });
+        }
+        places
+    }
+
+    #[test]
+    fn weaker_hits_neither_date_nor_displace_strong_ones() {
+        let entries = ["moth.exe", "ctfmon.exe"].map(|name| entry(IndicatorKind::FileName, name, Some(name)));
+        let found = [
+            places(&[("a", Grade::Dismissed, 1), ("b", Grade::Possible, 9), ("b", Grade::Strong, 9)]),
+            places(&[("b", Grade::Possible, 2)]),
+        ];
+        let (hosts, _) = hosts::summarize(&entries.each_ref(), &found);
+        let shown: Vec<_> = hosts.iter().map(|it| (it.name.as_str(), it.grade, it.first_seen)).collect();
+        assert_eq!(shown, [("b", Grade::Strong, Some(Timestamp(9))), ("a", Grade::Dismissed, Some(Timestamp(1)))]);
+        assert_eq!(hosts[0].values, ["moth.exe"]);
+
+        let [moth, _] = found;
+        let moth = result(0, &entries[0], moth, &Gaps::default(), 1);
+        assert_eq!((moth.grade, moth.first_seen, moth.place_count), (Some(Grade::Strong), Some(Timestamp(9)), 2));
+        assert_eq!(moth.places[0].path, "/b/9");
+    }
+
+    #[test]
+    fn capped_places_are_a_gap() {
+        let [whole, capped] = [false, true].map(|is_capped| {
+            let mut found = places(&[("a", Grade::Strong, 1)]);
+            found.is_capped = is_capped;
+            let result = result(0, &entry(IndicatorKind::Domain, "a.example", None), found, &Gaps::default(), 1);
+            cap_gap(&"report-a".parse().unwrap(), &[result])
+        });
+        assert_eq!(whole, None);
+        assert!(capped.unwrap().message.starts_with("not all places of a.example were read"));
+    }
+
+    #[test]
+    fn hash_of_release_0_5_is_strong_and_notes_that_contents_were_not_searched() {
+        let json = format!(r#"{{"kind":"md5","value":"{}","label":"","excluded":null}}"#, "ab".repeat(16));
+        let stored: Entry = serde_json::from_str(&json).unwrap();
+        assert_eq!(serde_json::to_string(&stored).unwrap(), json);
+        assert_eq!(stored.grade_look_up(), (HitKind::FileHash, Grade::Strong));
+        assert!(notes(&[&stored], &[], &[], false)[0].contains("contents were not searched for hashes"));
     }
 
     #[test]
@@ -274,6 +372,7 @@ mod tests {
             (of_pass(GapKind::LaterFiles), [false, false, true, true]),
             (of_pass(GapKind::IncompleteArchives), [false; 4]),
             (of_rule(GapKind::Held, "domain"), [false, false, true, false]),
+            (of_rule(GapKind::Held, "part"), [false, false, false, true]),
             (of_rule(GapKind::RuleDisabled, "md5_a"), [false; 4]),
             (of_rule(GapKind::RuleFailed, "several rules"), [false, false, true, true]),
         ] {

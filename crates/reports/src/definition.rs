@@ -28,9 +28,19 @@ pub(crate) struct Entry {
     /// The name of the rule that searches the contents of files, if one does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rule: Option<String>,
+    /// The name of the rule for those fragments of the text that are too weak for `rule`, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) possible_rule: Option<String>,
     /// The reason why a YARA rule can have no answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
+}
+
+impl Entry {
+    /// Returns the names of the entry's rules in the pass.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = &str> {
+        self.rule.iter().chain(&self.possible_rule).map(String::as_str)
+    }
 }
 
 impl Definition {

@@ -10,29 +10,31 @@ use client::{
     Cluster,
     coverage::{Coverage, Gap, GapKind},
     findings::{Filter, ObjectReader},
-    look_up::{FilePlace, LookUpOptions},
+    look_up::{FilePlace, HashReport, LookUpOptions},
     text::{error_chain, plural},
 };
-use corpus::display_key;
-use findings::{Finding, Presence};
+use findings::{Finding, HostPatterns, Presence};
 use indicators::IndicatorKind;
 use protocol::v1;
 use types::{Digest, FileHash, Name};
 
-use crate::{Error, MAX_INDICATORS, ReportMatch, ReportPlace, definition::Entry};
+use crate::{
+    Error, Grade, MAX_INDICATORS, ReportMatch, ReportPlace, definition::Entry, places::Places,
+    suppressions::Suppressions,
+};
 
-/// Number of findings after which a bounded answer keeps only each indicator's first place on a host. They take about
-/// 50 MB.
-const MAX_BOUNDED_FINDINGS: u64 = 100_000;
+/// Number of strong hits in findings after which a bounded answer keeps only each indicator's first on a host.
+const MAX_BOUNDED_STRONG: u64 = 100_000;
+/// The same limit for each other grade. It is separate, so that weak hits never displace strong ones.
+const MAX_BOUNDED_WEAK: u64 = 20_000;
 
-/// The places of one indicator.
-#[derive(Debug, Default)]
-pub(crate) struct Places {
-    pub(crate) kept: Vec<ReportPlace>,
-    /// Number of places that were counted, but not kept.
-    pub(crate) omitted: u64,
-    /// Whether counting stopped early.
-    pub(crate) is_capped: bool,
+/// The report whose evidence to collect.
+pub(crate) struct Query<'a> {
+    pub(crate) report: &'a Name,
+    pub(crate) entries: &'a [&'a Entry],
+    pub(crate) options: LookUpOptions,
+    pub(crate) host_patterns: Arc<HostPatterns>,
+    pub(crate) suppressions: &'a Suppressions<'a>,
 }
 
 /// The places of all hunted indicators, and the gaps of the methods that found them.
@@ -49,39 +51,38 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    pub(crate) async fn collect(
-        cluster: &Cluster,
-        report: &Name,
-        entries: &[&Entry],
-        options: &LookUpOptions,
-    ) -> Result<Self, Error> {
-        let mut evidence = Self { places: entries.iter().map(|_| Places::default()).collect(), ..Self::default() };
-        evidence.look_up_hashes(cluster, entries, options).await?;
-        evidence.look_up_names(cluster, entries, options).await?;
-        if entries.iter().any(|entry| entry.rule.is_some()) {
-            evidence.read_findings(cluster, report, entries, options.is_bounded).await?;
-            evidence.look_up_times(cluster, options).await;
+    pub(crate) async fn collect(cluster: &Cluster, query: &Query<'_>) -> Result<Self, Error> {
+        let mut evidence =
+            Self { places: query.entries.iter().map(|_| Places::default()).collect(), ..Self::default() };
+        evidence.look_up_hashes(cluster, query).await?;
+        evidence.look_up_names(cluster, query).await?;
+        if query.entries.iter().any(|entry| entry.rule.is_some()) {
+            evidence.read_findings(cluster, query).await?;
+            evidence.look_up_times(cluster, &query.options).await;
         }
         Ok(evidence)
     }
 
-    async fn look_up_hashes(
-        &mut self,
-        cluster: &Cluster,
-        entries: &[&Entry],
-        options: &LookUpOptions,
-    ) -> Result<(), Error> {
+    fn add_found(&mut self, query: &Query<'_>, at: usize, found: Vec<FilePlace>, is_capped: bool) {
+        let (entry, places) = (query.entries[at], &mut self.places[at]);
+        for place in found {
+            places.add(query.suppressions.apply(entry, ReportPlace::of_look_up(entry, place)));
+        }
+        places.is_capped = is_capped;
+    }
+
+    async fn look_up_hashes(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+        let Query { entries, options, .. } = query;
         let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.indicator.hash()?)));
         let (positions, hashes): (Vec<_>, Vec<_>) = wanted.unzip();
         if hashes.is_empty() {
             return Ok(());
         }
-        match cluster.look_up_hashes(&hashes, options).await {
+        match look_up_all(cluster, &hashes, hashes.len(), options).await {
             Ok(report) => {
                 self.hash_gaps = gaps_of(&report.gaps);
                 for (at, result) in positions.into_iter().zip(report.results) {
-                    self.places[at] = Places::of(result.places, ReportMatch::Hash);
-                    self.places[at].is_capped = result.copies_capped || report.cursor.is_some();
+                    self.add_found(query, at, result.places, result.copies_capped || report.cursor.is_some());
                 }
             }
             Err(error) => self.hash_gaps = vec![failed_look_up(error)?],
@@ -89,12 +90,8 @@ impl Evidence {
         Ok(())
     }
 
-    async fn look_up_names(
-        &mut self,
-        cluster: &Cluster,
-        entries: &[&Entry],
-        options: &LookUpOptions,
-    ) -> Result<(), Error> {
+    async fn look_up_names(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+        let Query { entries, options, .. } = query;
         let wanted = entries.iter().enumerate().filter(|(_, entry)| entry.indicator.kind == IndicatorKind::FileName);
         let (positions, names): (Vec<_>, Vec<_>) =
             wanted.map(|(at, entry)| (at, entry.indicator.value.clone())).unzip();
@@ -105,8 +102,7 @@ impl Evidence {
             Ok(report) => {
                 self.name_gaps = gaps_of(&report.gaps);
                 for (at, result) in positions.into_iter().zip(report.results) {
-                    self.places[at] = Places::of(result.places, ReportMatch::Name);
-                    self.places[at].is_capped = report.cursor.is_some();
+                    self.add_found(query, at, result.places, report.cursor.is_some());
                 }
             }
             Err(error) => self.name_gaps = vec![failed_look_up(error)?],
@@ -114,40 +110,26 @@ impl Evidence {
         Ok(())
     }
 
-    /// Adds the findings of the pass. Suppressions are ignored, because they must not turn "seen" into "not seen".
-    async fn read_findings(
-        &mut self,
-        cluster: &Cluster,
-        report: &Name,
-        entries: &[&Entry],
-        is_bounded: bool,
-    ) -> Result<(), Error> {
-        let positions: HashMap<&str, usize> =
-            entries.iter().enumerate().filter_map(|(at, entry)| Some((entry.rule.as_deref()?, at))).collect();
-        // A file may both have a name and contain it.
-        let named = self.places.iter().enumerate().filter(|(at, _)| entries[*at].rule.is_some());
-        let named: HashSet<_> = named.flat_map(|(at, it)| it.kept.iter().map(move |place| (at, place.key()))).collect();
-        let host_patterns = Arc::clone(&cluster.policy().await?.hosts);
-        let filter = Filter { ruleset: Some(report.clone()), gone: true, host_patterns, ..Filter::default() };
-        let (mut total, mut hosts) = (0, HashSet::new());
+    /// Adds the findings of the pass, including suppressed ones, because nothing may turn "seen" into "not seen".
+    async fn read_findings(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+        let mut positions = HashMap::<&str, usize>::new();
+        for (at, entry) in query.entries.iter().enumerate() {
+            positions.extend(entry.rules().map(|rule| (rule, at)));
+        }
+        let (is_bounded, host_patterns) = (query.options.is_bounded, Arc::clone(&query.host_patterns));
+        let filter = Filter { ruleset: Some(query.report.clone()), gone: true, host_patterns, ..Filter::default() };
+        let mut quota = is_bounded.then(Quota::default);
         let add = |findings: &[Finding], presence: Presence| {
             // A later version of the file has the same findings.
             if presence == Presence::Carried {
                 return Ok(ControlFlow::Continue(()));
             }
-            for finding in findings {
-                let Some(&at) = positions.get(finding.rule.as_str()) else { continue };
-                let (place, places) = (ReportPlace::of_finding(finding, presence), &mut self.places[at]);
-                if !named.is_empty() && named.contains(&(at, place.key())) {
-                    continue;
-                }
-                total += 1;
-                if hosts.insert((at, place.host.clone())) || !is_bounded || total <= MAX_BOUNDED_FINDINGS {
-                    places.kept.push(place);
-                } else {
-                    (places.omitted, places.is_capped) = (places.omitted + 1, true);
-                }
-            }
+            let hit = |finding: &Finding| {
+                let at = *positions.get(finding.rule.as_str())?;
+                let entry = query.entries[at];
+                Some((at, query.suppressions.apply(entry, ReportPlace::of_finding(entry, finding, presence))))
+            };
+            self.add_hits(findings.iter().filter_map(hit).collect(), &mut quota);
             Ok::<_, client::Error>(ControlFlow::Continue(()))
         };
         // A server must not read the storage with its own credentials.
@@ -160,28 +142,112 @@ impl Evidence {
         Ok(())
     }
 
+    /// Adds the hits in some stored files, each with the position of its indicator.
+    fn add_hits(&mut self, mut hits: Vec<(usize, ReportPlace)>, quota: &mut Option<Quota>) {
+        // A place may match both rules of an indicator. It counts once, with the better grade.
+        hits.sort_by_key(|(_, place)| place.rank());
+        let mut counted = HashSet::new();
+        for (at, place) in hits {
+            let (places, key) = (&mut self.places[at], place.key());
+            if !counted.insert((at, key)) {
+                continue;
+            }
+            if places.contains(key) || quota.as_mut().is_none_or(|quota| quota.admits(at, &place)) {
+                places.add(place);
+            } else {
+                (places.omitted, places.is_capped) = (places.omitted + 1, true);
+            }
+        }
+    }
+
+    /// Returns the hashes of the files that have findings, and how many have a strong hit. Those come first.
+    fn undated_files(&self) -> (Vec<FileHash>, usize) {
+        let (mut strong, mut weak) = (BTreeSet::<Digest>::new(), BTreeSet::<Digest>::new());
+        for place in self.places.iter().flat_map(|places| &places.kept).filter(|place| is_undated(place)) {
+            let files = if place.grade == Grade::Strong { &mut strong } else { &mut weak };
+            files.extend(place.file_sha256);
+        }
+        let files = strong.iter().chain(weak.difference(&strong));
+        (files.filter_map(|it| FileHash::from_slice(it.as_bytes())).collect(), strong.len())
+    }
+
     /// Adds the times of the files that have findings, which only look-ups know.
     async fn look_up_times(&mut self, cluster: &Cluster, options: &LookUpOptions) {
-        let is_undated = |place: &ReportPlace| place.matched == ReportMatch::Content;
-        let places = self.places.iter().flat_map(|places| &places.kept).filter(|place| is_undated(place));
-        let files: BTreeSet<Digest> = places.filter_map(|place| place.file_sha256).collect();
-        let limit = if options.is_bounded { MAX_INDICATORS } else { usize::MAX };
-        let hashes: Vec<_> = files.iter().take(limit).filter_map(|it| FileHash::from_slice(it.as_bytes())).collect();
+        let (mut hashes, mut strong) = self.undated_files();
+        let mut is_capped = options.is_bounded && hashes.len() > MAX_INDICATORS;
+        if is_capped {
+            hashes.truncate(MAX_INDICATORS);
+        }
         let mut stored = HashMap::new();
         for hashes in hashes.chunks(MAX_INDICATORS) {
-            let Ok(report) = cluster.look_up_hashes(hashes, options).await else { break };
+            // Weak hits are often in system files that every host has. Their times do not justify a slow look-up.
+            let Ok(report) = look_up_all(cluster, hashes, strong, options).await else { break };
+            strong = strong.saturating_sub(hashes.len());
+            is_capped |= report.cursor.is_some() || report.results.iter().any(|result| result.copies_capped);
             let places = report.results.into_iter().flat_map(|result| result.places).filter(|it| it.member.is_empty());
             stored.extend(places.map(|place| ((place.corpus.clone(), place.path.clone(), place.sha256), place)));
         }
-        for place in self.places.iter_mut().flat_map(|places| &mut places.kept).filter(|place| is_undated(place)) {
-            let Some(file) = stored.get(&(place.corpus.clone(), place.path.clone(), place.file_sha256)) else {
-                self.lacks_times = true;
-                continue;
-            };
-            (place.first_seen, place.deleted_at) = (file.first_seen, file.deleted_at);
-            place.modified_at = file.modified_at.filter(|_| place.member.is_empty());
+        for places in &mut self.places {
+            for place in places.kept.iter_mut().filter(|place| is_undated(place)) {
+                let Some(file) = stored.get(&(place.corpus.clone(), place.path.clone(), place.file_sha256)) else {
+                    self.lacks_times = true;
+                    places.is_capped |= is_capped;
+                    continue;
+                };
+                (place.first_seen, place.deleted_at) = (file.first_seen, file.deleted_at);
+                place.modified_at = file.modified_at.filter(|_| place.member.is_empty());
+            }
         }
     }
+}
+
+/// Limits the findings that a bounded answer keeps, without losing a host or its grade.
+#[derive(Default)]
+struct Quota {
+    totals: HashMap<Grade, u64>,
+    hosts: HashSet<(usize, Grade, Option<String>)>,
+}
+
+impl Quota {
+    fn admits(&mut self, indicator: usize, place: &ReportPlace) -> bool {
+        let limit = if place.grade == Grade::Strong { MAX_BOUNDED_STRONG } else { MAX_BOUNDED_WEAK };
+        let total = self.totals.entry(place.grade).or_default();
+        *total += 1;
+        self.hosts.insert((indicator, place.grade, place.host.clone())) || *total <= limit
+    }
+}
+
+fn is_undated(place: &ReportPlace) -> bool {
+    place.matched == ReportMatch::Content
+}
+
+/// Looks up hashes, and repeats without a cap those of the first `required` whose earliest places a hash index omitted.
+///
+/// If the repetition is incomplete, a hash stays capped and has the places of both look-ups, some of them twice.
+async fn look_up_all(
+    cluster: &Cluster,
+    hashes: &[FileHash],
+    required: usize,
+    options: &LookUpOptions,
+) -> Result<HashReport, client::Error> {
+    let mut report = cluster.look_up_hashes(hashes, options).await?;
+    let positions: Vec<usize> =
+        (0..required.min(hashes.len())).filter(|at| report.results[*at].copies_capped).collect();
+    if positions.is_empty() {
+        return Ok(report);
+    }
+    let capped: Vec<FileHash> = positions.iter().map(|at| hashes[*at]).collect();
+    let uncapped = LookUpOptions { max_places: 0, ..options.clone() };
+    let Ok(again) = cluster.look_up_hashes(&capped, &uncapped).await else { return Ok(report) };
+    let is_complete = again.cursor.is_none() && again.errors.is_empty() && again.coverage.unreadable_files == 0;
+    for (at, result) in positions.into_iter().zip(again.results) {
+        if is_complete {
+            report.results[at] = result;
+        } else {
+            report.results[at].places.extend(result.places);
+        }
+    }
+    Ok(report)
 }
 
 fn gaps_of(coverage: &Coverage) -> Vec<Gap> {
@@ -199,53 +265,4 @@ fn failed_look_up(error: client::Error) -> Result<Gap, Error> {
 /// Returns a gap that is not limited to a corpus, and that makes an answer unknown.
 pub(crate) fn open_gap(message: String, action: &str) -> Gap {
     Gap { message, action: Some(action.to_owned()), ..v1::CoverageGap::new(GapKind::NotSearched, "", 0).into() }
-}
-
-impl Places {
-    fn of(found: Vec<FilePlace>, matched: ReportMatch) -> Self {
-        let convert = |place: FilePlace| ReportPlace {
-            corpus: place.corpus,
-            path: place.path,
-            member: place.member,
-            host: place.host,
-            sha256: place.sha256,
-            size: place.size,
-            matched,
-            gone: place.gone,
-            gone_reason: place.gone_reason,
-            first_seen: place.first_seen,
-            modified_at: place.modified_at,
-            deleted_at: place.deleted_at,
-            file_sha256: place.file_sha256,
-        };
-        Self { kept: found.into_iter().map(convert).collect(), ..Self::default() }
-    }
-}
-
-impl ReportPlace {
-    fn of_finding(finding: &Finding, presence: Presence) -> Self {
-        let member = finding.member.as_ref();
-        Self {
-            corpus: finding.corpus.clone(),
-            path: display_key(&finding.path),
-            member: member.iter().flat_map(|it| &it.path).map(|name| display_key(name.as_bytes())).collect(),
-            host: finding.host.clone(),
-            sha256: Some(member.map_or(finding.sha256, |it| it.sha256)),
-            size: member.map_or(finding.size, |it| it.size),
-            matched: ReportMatch::Content,
-            gone: presence != Presence::Current,
-            gone_reason: finding.gone_reason,
-            first_seen: None,
-            modified_at: None,
-            deleted_at: None,
-            file_sha256: Some(finding.sha256),
-        }
-    }
-
-    /// Returns a value that is equal for the same version of a file or member.
-    pub(crate) fn key(&self) -> Digest {
-        let file = self.file_sha256.as_ref().map_or(&[][..], |it| it.as_bytes().as_slice());
-        let parts = [self.corpus.as_bytes(), self.path.as_bytes(), file];
-        Digest::of_parts(parts.into_iter().chain(self.member.iter().map(String::as_bytes)))
-    }
 }

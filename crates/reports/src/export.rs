@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::{IndicatorResult, ReportAnswer, ReportPlace};
 
-const COLUMNS: [&str; 18] = [
+const COLUMNS: [&str; 20] = [
     "kind",
     "indicator",
     "label",
@@ -27,6 +27,8 @@ const COLUMNS: [&str; 18] = [
     "file_modified",
     "file_deleted",
     "gone_reason",
+    "grade",
+    "evidence",
 ];
 
 /// The file format of an exported report.
@@ -75,7 +77,7 @@ fn csv(answer: &ReportAnswer) -> String {
     text
 }
 
-fn place_cells(place: &ReportPlace) -> [String; 12] {
+fn place_cells(place: &ReportPlace) -> [String; 14] {
     let time = |time: Option<Timestamp>| {
         let json = serialize_time(&time, serde_json::value::Serializer).unwrap_or_default();
         json.as_str().unwrap_or_default().to_owned()
@@ -93,5 +95,7 @@ fn place_cells(place: &ReportPlace) -> [String; 12] {
         time(place.modified_at),
         time(place.deleted_at),
         place.gone_reason.map(|reason| reason.as_str().to_owned()).unwrap_or_default(),
+        place.grade.name().to_owned(),
+        place.evidence.name().to_owned(),
     ]
 }

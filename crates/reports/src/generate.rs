@@ -1,4 +1,4 @@
-//! Generates a rule for each indicator. Every value and label is escaped, so none can inject YARA syntax.
+//! Generates the rules for each indicator. Every value and label is escaped, so none can inject YARA syntax.
 
 use std::{collections::HashSet, fmt::Write as _};
 
@@ -8,23 +8,57 @@ use types::{Digest, RulesetSource, lifecycle::IDENTITY_NAMESPACE};
 use crate::{
     ReportIndicator,
     definition::{Definition, Entry},
+    grade::{FRAGMENT_PREFIX, POSSIBLE_PREFIX},
     indicator::one_line,
-    token,
+    token::{self, Sides},
 };
 
 /// The source of the rules that search the contents of files.
 const TEXT_NAMESPACE: &str = "text";
 /// Maximum length of a text in a rule's metadata.
 const MAX_META_CHARS: usize = 400;
+/// The condition for a binary file, which may store strings without separators: its first 4 KiB have a UTF-16 NUL.
+/// ZIP and tar files do not count, because their own bytes may contain text files.
+const IS_BINARY: &str = "uint32(0) != 0x04034b50 and not (filesize > 262 and uint32(257) == 0x61747375) \
+                         and for any i in (0..2047) : (uint16(i * 2) == 0)";
 
-/// Returns the name of the rule that searches for a text indicator.
+/// Returns the name of the rule that searches the contents of files for a hash or a text.
 pub(crate) fn text_rule_name(indicator: &ReportIndicator) -> String {
-    rule_name(indicator.kind.name(), indicator)
+    let kind = indicator.kind.name();
+    if indicator.kind.is_hash() { format!("recorded_{kind}_{}", indicator.value) } else { rule_name(kind, indicator) }
 }
 
-fn rule_name(prefix: &str, ReportIndicator { kind, value, .. }: &ReportIndicator) -> String {
+/// Returns the name of the rule for an indicator's weak fragments, unless its first rule matches all fragments.
+pub(crate) fn possible_rule_name(indicator: &ReportIndicator) -> Option<String> {
+    let is_needed = indicator.is_text() && own_fragment(indicator).is_none_or(Sides::has_boundary);
+    is_needed.then(|| format!("{POSSIBLE_PREFIX}{}", text_rule_name(indicator)))
+}
+
+/// Returns a pattern for the names of all rules of an entry, including those that activation adds.
+pub(crate) fn rule_pattern(Entry { indicator, rule, .. }: &Entry) -> Option<String> {
+    match indicator.kind {
+        IndicatorKind::YaraRule => rule.clone(),
+        kind if kind.is_hash() => Some(format!("*{}_{}", kind.name(), indicator.value)),
+        _ => Some(format!("*_{}", short_digest(&indicator.value))),
+    }
+}
+
+fn rule_name(prefix: &str, ReportIndicator { kind, value, possible, .. }: &ReportIndicator) -> String {
     let readable = words(token::searched_text(*kind, value), "_", 60);
-    format!("{prefix}_{readable}_{}", &Digest::of(value.as_bytes()).to_string()[..12])
+    format!("{}{prefix}_{readable}_{}", if *possible { POSSIBLE_PREFIX } else { "" }, short_digest(value))
+}
+
+fn short_digest(value: &str) -> String {
+    Digest::of(value.as_bytes()).to_string()[..12].to_owned()
+}
+
+/// Returns the boundaries of the fragments that have the same grade as the whole token, and so share its rule.
+fn own_fragment(indicator: &ReportIndicator) -> Option<Sides> {
+    if indicator.possible {
+        Some(Sides::default())
+    } else {
+        Sides::of_strong_fragment(indicator.kind, &indicator.value)
+    }
 }
 
 /// Joins the ASCII words and numbers of `text` in lower case, and keeps at most `limit` bytes.
@@ -34,17 +68,36 @@ pub(crate) fn words(text: &str, separator: &str, limit: usize) -> String {
     joined[..joined.len().min(limit)].trim_end_matches(separator).to_owned()
 }
 
-/// Returns the rules for domains, addresses, URLs and file names in the contents of files, if there are any.
+/// Returns the rules for hashes and text in the contents of files, if there are any.
 pub(crate) fn text_rules(definition: &Definition, title: &str) -> Option<RulesetSource> {
     let mut text = String::new();
-    for Entry { indicator, rule, .. } in definition.hunted().filter(|it| it.indicator.kind != IndicatorKind::YaraRule) {
+    let generated = definition.hunted().filter(|it| it.indicator.kind != IndicatorKind::YaraRule);
+    for Entry { indicator, rule, possible_rule, .. } in generated {
         if let Some(name) = rule {
-            let patterns = token::patterns(indicator.kind, &indicator.value).join("\n        ");
-            let body = format!("strings:\n        {patterns}\n    condition:\n        any of them");
-            push_rule(&mut text, name, indicator, title, &body);
+            push_rule(&mut text, name, indicator, title, &text_body(indicator));
+        }
+        if let Some(name) = possible_rule {
+            let patterns = token::fragments(indicator.kind, &indicator.value, Sides::default());
+            push_rule(&mut text, name, indicator, title, &body(&patterns, &format!("any of them and {IS_BINARY}")));
         }
     }
     (!text.is_empty()).then(|| RulesetSource { namespace: TEXT_NAMESPACE.to_owned(), text })
+}
+
+fn text_body(indicator: &ReportIndicator) -> String {
+    let (kind, value) = (indicator.kind, indicator.value.as_str());
+    if kind.is_hash() {
+        // A hash needs no boundaries, and Amcache writes four zeros before it.
+        return body(&[format!("$text = {} ascii wide nocase", quote(value))], "$text");
+    }
+    let mut patterns = token::patterns(kind, value);
+    let Some(sides) = own_fragment(indicator) else { return body(&patterns, "any of them") };
+    patterns.extend(token::fragments(kind, value, sides));
+    body(&patterns, &format!("any of ($text*, $utf16*) or (any of ({FRAGMENT_PREFIX}*) and {IS_BINARY})"))
+}
+
+fn body(patterns: &[String], condition: &str) -> String {
+    format!("strings:\n        {}\n    condition:\n        {condition}", patterns.join("\n        "))
 }
 
 /// Returns the rules for the hashes and the names of files, if there are any.
@@ -72,7 +125,9 @@ pub(crate) fn identity_rules(definition: &Definition, title: &str) -> Option<Rul
 fn push_rule(text: &mut String, name: &str, indicator: &ReportIndicator, title: &str, body: &str) {
     let description = if indicator.label.is_empty() { title } else { indicator.label.as_str() };
     // A destination with a minimum severity would skip a rule that has none.
-    let meta = [("description", description), ("indicator", &indicator.value), ("report", title), ("severity", "high")];
+    let severity = if name.starts_with(POSSIBLE_PREFIX) { "low" } else { "high" };
+    let meta =
+        [("description", description), ("indicator", &indicator.value), ("report", title), ("severity", severity)];
     let meta = meta.map(|(key, value)| format!("{key} = {}", quote(&one_line(value, MAX_META_CHARS))));
     writeln!(text, "rule {name} {{\n    meta:\n        {}\n    {body}\n}}\n", meta.join("\n        "))
         .expect("writing to a String cannot fail");

@@ -38,9 +38,12 @@ pub struct ReportIndicator {
     #[serde(default)]
     #[schema(required)]
     pub excluded: Option<String>,
-    /// A stronger hash of the same file. While that is hunted, this hash causes no alert of its own.
+    /// A stronger hash of the same file. While that is hunted, a file with this hash causes no second alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias_of: Option<String>,
+    /// Whether every hit is only possible, as for a file name in the report's prose. Ignored for hashes and YARA rules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub possible: bool,
 }
 
 /// A report to create.
@@ -69,6 +72,11 @@ impl ReportIndicator {
     /// Returns the text that identifies the indicator to a user: its value, or the name of a YARA rule.
     pub fn name(&self) -> &str {
         display_name(self.kind, &self.value, &self.label)
+    }
+
+    /// Returns whether this is a domain, an address, a URL or a file name.
+    pub(crate) fn is_text(&self) -> bool {
+        !self.kind.is_hash() && self.kind != IndicatorKind::YaraRule
     }
 
     /// Returns the hash, if the indicator is a valid one of its kind.
@@ -109,6 +117,7 @@ impl ReportIndicator {
         } else if let (IndicatorKind::Ipv6, Ok(address)) = (self.kind, self.value.parse::<Ipv6Addr>()) {
             self.value = address.to_string();
         }
+        self.possible &= self.is_text();
         self.label = one_line(&self.label, MAX_LABEL_CHARS);
     }
 }
@@ -166,7 +175,7 @@ impl NewReport {
     }
 }
 
-/// Normalizes the indicators, and keeps the first of those that are equal. It is hunted if any of them is.
+/// Normalizes the indicators, and keeps the first of those that are equal. It is hunted or strong if any of them is.
 fn distinct(all: Vec<ReportIndicator>) -> Vec<ReportIndicator> {
     let (mut kept, mut positions) = (Vec::<ReportIndicator>::new(), HashMap::new());
     for mut indicator in all {
@@ -176,7 +185,11 @@ fn distinct(all: Vec<ReportIndicator>) -> Vec<ReportIndicator> {
                 new.insert(kept.len());
                 kept.push(indicator);
             }
-            Entry::Occupied(known) if indicator.is_hunted() => kept[*known.get()].excluded = None,
+            Entry::Occupied(known) if indicator.is_hunted() => {
+                let first = &mut kept[*known.get()];
+                first.possible = indicator.possible && (first.possible || !first.is_hunted());
+                first.excluded = None;
+            }
             Entry::Occupied(_) => {}
         }
     }
@@ -188,7 +201,14 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn indicator(kind: IndicatorKind, value: &str) -> ReportIndicator {
-        ReportIndicator { kind, value: value.to_owned(), label: String::new(), excluded: None, alias_of: None }
+        ReportIndicator {
+            kind,
+            value: value.to_owned(),
+            label: String::new(),
+            excluded: None,
+            alias_of: None,
+            possible: false,
+        }
     }
 
     pub(crate) fn report(indicators: Vec<ReportIndicator>) -> NewReport {
@@ -198,7 +218,7 @@ pub(crate) mod tests {
     #[test]
     fn repeated_indicator_is_hunted_once_if_any_copy_is() {
         let domain = indicator(IndicatorKind::Domain, "a.example");
-        let excluded = ReportIndicator { excluded: Some("no".to_owned()), ..domain.clone() };
+        let excluded = ReportIndicator { excluded: Some("no".to_owned()), possible: true, ..domain.clone() };
         let validated = report(vec![excluded, indicator(IndicatorKind::Domain, " A.Example\n")]).validated();
         assert_eq!(validated.unwrap().indicators, [domain]);
     }

@@ -6,11 +6,12 @@
 //!                                                                 └──────► look-ups: hashes and names ─────┴──► answer
 //! ```
 //!
-//! A report is a marked ruleset, whose sources also hold the reviewed indicators. Nothing else is stored: each
+//! A report is a marked ruleset, whose sources also hold the reviewed indicators. Dismissals are suppressions. Each
 //! [`answer()`] is computed from the ruleset's findings and from look-ups.
 
 mod actions;
 mod answer;
+mod context;
 mod definition;
 mod draft;
 mod error;
@@ -18,19 +19,27 @@ mod evidence;
 mod exclusions;
 mod export;
 mod generate;
+mod grade;
+mod hosts;
 mod indicator;
+mod places;
 mod prepare;
 mod schema;
+mod suppressions;
 mod token;
 mod yara;
 
 pub use actions::{activate, create, deactivate, delete, list, progress, refresh};
 pub use answer::{Extent, answer};
+pub use context::{HitContext, HitContextRequest, context};
 pub use draft::{LIMITS, ReportDraft};
 pub use error::Error;
 pub use export::ReportExportFormat;
+pub use grade::{Grade, HitKind};
 pub use indicator::{MAX_INDICATORS, NewReport, ReportIndicator};
 pub use prepare::{Prepared, prepare};
 pub use schema::{
-    IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportMatch, ReportPlace, ReportProgress, ReportSummary,
+    HitLocation, IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportMatch, ReportPlace, ReportProgress,
+    ReportSummary,
 };
+pub use suppressions::{ReportDismissal, dismiss};

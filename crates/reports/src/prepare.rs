@@ -9,7 +9,9 @@ use types::{Digest, Name, RulesetArtifact, UnitSource};
 use crate::{
     Error, NewReport, ReportIndicator,
     definition::{Definition, Entry},
-    generate, token, yara,
+    generate,
+    grade::POSSIBLE_PREFIX,
+    token, yara,
 };
 
 /// Maximum length of the title within a report's name.
@@ -26,27 +28,22 @@ pub struct Prepared {
 
 /// Validates a report and generates its rules. Blocks, and compiles any YARA rules in the sandbox.
 ///
-/// Hashes and file names get no rules yet, unless there would be no others. Such rules would keep the content index
-/// from excluding files, and look-ups answer them without reading any.
+/// The files' own hashes and names get no rules yet. Such rules would keep the content index from excluding files, and
+/// look-ups answer them without reading any.
 pub fn prepare(report: NewReport) -> Result<Prepared, Error> {
     let report = report.validated()?;
     let name = name_of(&report);
     let NewReport { title, indicators, notes, corpora } = report;
     let (entries, own_rules) = compile_entries(indicators)?;
     let definition = Definition { entries, notes };
-    let needs_scan = definition.hunted().any(|entry| entry.rule.is_some());
-    let generated = if needs_scan {
-        generate::text_rules(&definition, &title)
-    } else {
-        generate::identity_rules(&definition, &title)
-    };
-    if generated.is_none() && !needs_scan {
+    if definition.hunted().all(|entry| entry.rule.is_none()) {
         let problem = definition.hunted().find_map(|entry| Some((entry.indicator.name(), entry.problem.as_ref()?)));
         let problem = problem.map(|(name, problem)| format!(": {name}: {problem}")).unwrap_or_default();
         return Err(Error::Invalid(format!("the report has only YARA rules, and none can run{problem}")));
     }
+    let generated = generate::text_rules(&definition, &title);
     let mut artifact = rules::split(generated.into_iter().chain([definition.to_source()]).collect());
-    if let Some(own_rules) = own_rules.filter(|_| needs_scan) {
+    if let Some(own_rules) = own_rules {
         append(&mut artifact, own_rules);
     }
     let request = v1::PutReportRequest {
@@ -55,7 +52,7 @@ pub fn prepare(report: NewReport) -> Result<Prepared, Error> {
         indicators: u32::try_from(definition.hunted().count()).unwrap_or(u32::MAX),
         corpora: corpora.iter().map(Name::to_string).collect(),
         artifact: authoring::push::encode(&artifact),
-        needs_scan,
+        needs_scan: true,
     };
     Ok(Prepared { name, corpora, request })
 }
@@ -82,19 +79,17 @@ fn compile_entries(indicators: Vec<ReportIndicator>) -> Result<(Vec<Entry>, Opti
     let is_compiled =
         |it: &ReportIndicator| it.kind == IndicatorKind::YaraRule && (it.is_hunted() || yara::is_private(&it.value));
     let sources: Vec<_> = indicators.iter().filter(|it| is_compiled(it)).map(|it| it.value.as_str()).collect();
-    // Findings are attributed by the rule's name, so only the first rule of each name runs.
     let mut names = HashSet::new();
-    let is_first: Vec<_> = sources.iter().map(|source| names.insert(yara::rule_name(source))).collect();
-    let sources: Vec<_> = sources.into_iter().zip(&is_first).filter(|(_, first)| **first).map(|(it, _)| it).collect();
+    let conflicts: Vec<_> = sources.iter().map(|source| claim_name(yara::rule_name(source), &mut names)).collect();
+    let sources: Vec<_> =
+        sources.into_iter().zip(&conflicts).filter(|(_, it)| it.is_none()).map(|(it, _)| it).collect();
     let yara::Compiled { artifact, problems } = yara::compile(&sources)?;
     let mut compiled = problems.into_iter();
-    let mut problems = is_first.into_iter().map(|is_first| {
-        if is_first { compiled.next().flatten() } else { Some("an earlier rule has the same name".to_owned()) }
-    });
+    let mut problems = conflicts.into_iter().map(|conflict| conflict.or_else(|| compiled.next().flatten()));
     let entry = |indicator: ReportIndicator| {
         let error = if is_compiled(&indicator) { problems.next().flatten() } else { None };
         let (rule, problem) = match (indicator.kind, error) {
-            (kind, _) if kind.is_hash() || !indicator.is_hunted() => (None, None),
+            _ if !indicator.is_hunted() => (None, None),
             (IndicatorKind::YaraRule, Some(error)) => (None, Some(format!("the rule does not compile: {error}"))),
             (IndicatorKind::YaraRule, None) if yara::is_private(&indicator.value) => {
                 (None, Some("the rule is private, so it reports no matches".to_owned()))
@@ -102,9 +97,18 @@ fn compile_entries(indicators: Vec<ReportIndicator>) -> Result<(Vec<Entry>, Opti
             (IndicatorKind::YaraRule, None) => (Some(yara::rule_name(&indicator.value)), None),
             _ => (Some(generate::text_rule_name(&indicator)), None),
         };
-        Entry { indicator, rule, problem }
+        let possible_rule = generate::possible_rule_name(&indicator).filter(|_| indicator.is_hunted());
+        Entry { indicator, rule, possible_rule, problem }
     };
     Ok((indicators.into_iter().map(entry).collect(), artifact))
+}
+
+/// Claims the name of a YARA rule, or returns why it cannot have it. Findings are attributed and suppressed by name.
+fn claim_name(name: String, taken: &mut HashSet<String>) -> Option<String> {
+    if name.starts_with(POSSIBLE_PREFIX) {
+        return Some(format!("names that start with {POSSIBLE_PREFIX} are reserved"));
+    }
+    (!taken.insert(name)).then(|| "an earlier rule has the same name".to_owned())
 }
 
 /// Adds the sources and units of `other`, whose namespaces must be new. This parses no rule.
@@ -138,7 +142,7 @@ mod tests {
         let notes = vec!["one\n// indicator {}".to_owned()];
         let indicators = vec![url, indicator(IndicatorKind::Md5, &"a".repeat(32))];
         let (needs_scan, artifact, names) = built(NewReport { notes: notes.clone(), ..report(indicators.clone()) });
-        assert!(needs_scan && matches!(&names[..], [name] if name.starts_with("url_a_example_x_")), "{names:?}");
+        assert!(needs_scan && matches!(&names[..], [_, name] if name.starts_with("url_a_example_x_")), "{names:?}");
         assert!(artifact.sources.iter().all(|source| rules::unsafe_syntax(&source.text.repeat(10)).is_empty()));
         let stored = Definition::parse(&artifact).unwrap();
         assert_eq!(stored.entries.into_iter().map(|entry| entry.indicator).collect::<Vec<_>>(), indicators);
@@ -146,14 +150,33 @@ mod tests {
     }
 
     #[test]
-    fn alias_has_a_rule_only_if_its_stronger_hash_is_left_out() {
+    fn alias_has_an_identity_rule_only_if_its_stronger_hash_is_left_out() {
         let (md5, sha1) = ("a".repeat(32), "b".repeat(40));
         let alias = ReportIndicator { alias_of: Some(sha1.clone()), ..indicator(IndicatorKind::Md5, &md5) };
         for (excluded, expected) in [(None, format!("sha1_{sha1}")), (Some("no".to_owned()), format!("md5_{md5}"))] {
             let stronger = ReportIndicator { excluded, ..indicator(IndicatorKind::Sha1, &sha1) };
-            let (needs_scan, _, names) = built(report(vec![alias.clone(), stronger]));
-            assert_eq!((needs_scan, names), (false, vec![expected]));
+            let (needs_scan, artifact, names) = built(report(vec![alias.clone(), stronger]));
+            assert!(needs_scan && names.contains(&format!("recorded_md5_{md5}")), "{names:?}");
+            let identities = generate::identity_rules(&Definition::parse(&artifact).unwrap(), "").unwrap();
+            assert_eq!(Vec::from_iter(rules::rule_names(&identities.text)), [expected]);
         }
+    }
+
+    #[test]
+    fn yara_rule_cannot_take_the_prefix_of_possible_hits() {
+        let rule = indicator(IndicatorKind::YaraRule, "rule possible_hit_a { condition: true }");
+        let error = prepare(report(vec![rule])).unwrap_err().to_string();
+        assert!(error.ends_with("names that start with possible_hit_ are reserved"), "{error}");
+    }
+
+    #[test]
+    fn most_indicators_with_two_rules_each_fit_a_ruleset() {
+        let name = |number| ReportIndicator {
+            label: "a".repeat(200),
+            ..indicator(IndicatorKind::FileName, &format!("lantern-moth-loader-{number}.exe"))
+        };
+        let request = prepare(report((0..10).map(name).collect())).unwrap().request;
+        assert!(request.artifact.len() / 10 * crate::MAX_INDICATORS < types::MAX_RULESET_BYTES);
     }
 
     #[test]

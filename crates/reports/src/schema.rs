@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use types::{Digest, Name, RulesetKey, Timestamp, lifecycle::EndReason};
 use utoipa::ToSchema;
 
-use crate::{ReportIndicator, indicator::display_name};
+use crate::{Grade, HitKind, ReportIndicator, indicator::display_name};
 
 /// A stored report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -56,16 +56,19 @@ pub struct ReportAnswer {
     pub progress: ReportProgress,
     /// `seen` if any indicator is, and `not_seen` only if all are.
     pub verdict: Verdict,
+    /// The grade of the best hit. Null unless the verdict is `seen`.
+    #[schema(required)]
+    pub grade: Option<Grade>,
     pub counts: ReportCounts,
-    /// The earliest time at which a file with an indicator was first seen.
+    /// The earliest time at which a file with a hit of that grade was first seen.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
-    /// The affected hosts, earliest first.
+    /// The hosts with hits, best grade first, and then earliest first.
     pub hosts: Vec<ReportHost>,
     /// Number of places whose path names no host.
     pub places_without_host: u64,
-    /// The indicators that are seen, then those that are unknown, then the others.
+    /// The indicators that are seen, by grade, then those that are unknown, then the others.
     pub indicators: Vec<IndicatorResult>,
     /// The indicators that are left out.
     pub excluded: Vec<ReportIndicator>,
@@ -75,26 +78,36 @@ pub struct ReportAnswer {
     pub notes: Vec<String>,
     /// Whether a refresh would search files that lack a result.
     pub can_refresh: bool,
+    /// Whether the report is active, and possible hits cause alerts too.
+    pub alerts_on_possible: bool,
 }
 
 /// The number of indicators with each verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ReportCounts {
     pub seen: u64,
+    /// The part of `seen` with the grade `possible`.
+    pub possible: u64,
+    /// The part of `seen` with the grade `dismissed`.
+    pub dismissed: u64,
     pub not_seen: u64,
     pub unknown: u64,
     pub excluded: u64,
 }
 
 /// A host that has or had a file with an indicator.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ReportHost {
     pub name: String,
+    /// The grade of the host's best hit.
+    pub grade: Grade,
+    /// Up to 4 indicators with a hit of that grade: their values, or the names of YARA rules.
+    pub values: Vec<String>,
     /// Number of indicators that were seen on the host.
     pub indicators: u64,
     /// Number of files and archive members with any of them.
     pub places: u64,
-    /// The earliest time at which one of those files was first seen.
+    /// The earliest time at which a file with a hit of the host's grade was first seen.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
@@ -107,14 +120,21 @@ pub struct ReportHost {
 /// The answer for one indicator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct IndicatorResult {
+    /// The position among all of the report's indicators. It never changes.
+    pub id: usize,
     pub kind: IndicatorKind,
     pub value: String,
     pub label: String,
     pub verdict: Verdict,
+    /// The grade of the best hit. Null unless the verdict is `seen`.
+    #[schema(required)]
+    pub grade: Option<Grade>,
+    /// Whether the whole indicator is dismissed.
+    pub dismissed: bool,
     /// The reason why the verdict is `unknown`. Null for other verdicts.
     #[schema(required)]
     pub reason: Option<String>,
-    /// The earliest time at which a file with the indicator was first seen.
+    /// The earliest time at which a file with a hit of the best grade was first seen.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
@@ -126,7 +146,7 @@ pub struct IndicatorResult {
     pub place_count: u64,
     /// Whether there are so many places that the counts and times cover only some of them.
     pub place_count_capped: bool,
-    /// Existing files come before gone ones.
+    /// Sorted by grade. Within a grade, existing files come before gone ones.
     pub places: Vec<ReportPlace>,
     /// Number of hosts, including those that are not listed.
     pub host_count: u64,
@@ -150,6 +170,13 @@ pub struct ReportPlace {
     /// Size of the file or member in bytes.
     pub size: u64,
     pub matched: ReportMatch,
+    pub evidence: HitKind,
+    pub grade: Grade,
+    /// Whether this hit has a dismissal of its own. A dismissal of the whole indicator changes only `grade`.
+    pub dismissed: bool,
+    /// The first of the best matches in the contents. Null if there is none, or if the file is gone.
+    #[schema(required)]
+    pub context: Option<HitLocation>,
     /// Whether the stored file has since been excluded, deleted or changed.
     pub gone: bool,
     /// Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded.
@@ -170,6 +197,18 @@ pub struct ReportPlace {
     /// SHA-256 of the stored file.
     #[serde(skip)]
     pub(crate) file_sha256: Option<Digest>,
+}
+
+/// The position of a match, for reading the text around it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HitLocation {
+    /// SHA-256 of the stored file.
+    #[schema(value_type = String)]
+    pub file_sha256: Digest,
+    pub segment: u32,
+    /// Offset in the file or member, in bytes.
+    pub offset: u64,
+    pub length: u64,
 }
 
 /// The part of a file that has an indicator.

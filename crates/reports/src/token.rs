@@ -1,4 +1,5 @@
-//! Builds the YARA patterns that match a text indicator as a whole token, in any case, in UTF-8 and UTF-16.
+//! Builds the YARA patterns that match a text indicator in any case, in UTF-8 and UTF-16. It matches as a whole
+//! token, or as a *fragment*, which lacks one or both boundaries.
 //!
 //! The patterns are regular expressions around one literal, which the prefilter and the content index search for.
 //! YARA's `fullword` would match `evil.example` in `not-evil.example`, and its `wide` would require the bytes before and
@@ -7,13 +8,28 @@
 //! Each boundary has an optional byte, so that its length varies. The prefilter would otherwise join every choice on
 //! both sides with the text, and search for up to 24 literals instead of one.
 
-use std::{fmt::Write as _, net::Ipv6Addr};
+use std::{
+    fmt::Write as _,
+    net::{Ipv4Addr, Ipv6Addr},
+};
 
 use indicators::IndicatorKind;
+
+use crate::grade::FRAGMENT_PREFIX;
 
 /// Maximum length of the text that is searched for. libyara matches at most 1,024 bytes around an atom, and UTF-16
 /// doubles the length.
 const MAX_TEXT_BYTES: usize = 400;
+/// Minimum length of a domain, URL or IPv6 address whose fragments are strong. `rt.com` is part of many other domains.
+const MIN_STRONG_NETWORK_BYTES: usize = 12;
+/// Minimum length of an IPv4 address whose fragments are strong. Shorter ones occur in versions and object identifiers.
+const MIN_STRONG_IPV4_BYTES: usize = 11;
+/// Minimum last octet of such an address. A further digit cannot make it another address.
+const MIN_FINAL_OCTET: u8 = 26;
+/// Minimum length of a file name whose fragments are strong.
+const MIN_STRONG_NAME_BYTES: usize = 9;
+/// Minimum length of a fragment in UTF-8. A shorter one occurs in random bytes.
+const MIN_UTF8_FRAGMENT_BYTES: usize = 7;
 const ALPHANUMERIC: &str = "A-Za-z0-9";
 /// The characters of a URL that JSON encoders and HTML escape, each with its escape sequence.
 const URL_ESCAPES: [(char, &str); 3] = [('/', r"\/"), ('&', r"\u0026"), ('&', "&amp;")];
@@ -45,6 +61,34 @@ const IPV6: (Boundary, Boundary) = (Boundary::of(ALPHANUMERIC), Boundary::linked
 const PATH: Boundary = Boundary::linked(r"A-Za-z0-9_\-", ".", ALPHANUMERIC);
 /// A hyphen may follow, as in the names of Windows prefetch files.
 const FILE_NAME: (Boundary, Boundary) = (PATH, Boundary::linked("A-Za-z0-9_", ".", ALPHANUMERIC));
+
+/// The boundaries that a pattern requires. The default requires none.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sides {
+    left: Option<Boundary>,
+    right: Option<Boundary>,
+}
+
+impl Sides {
+    /// Returns the boundaries with which a fragment is strong evidence, or `None` if the text is too short for that.
+    pub(crate) fn of_strong_fragment(kind: IndicatorKind, value: &str) -> Option<Self> {
+        let length = searched_text(kind, value).len();
+        if kind == IndicatorKind::FileName {
+            let sides = Self { left: Some(FILE_NAME.0), right: Some(Boundary::of(".")) };
+            (length >= MIN_STRONG_NAME_BYTES).then_some(sides)
+        } else if let Ok(address) = searched_text(kind, value).parse::<Ipv4Addr>() {
+            let [first, _, _, last] = address.octets();
+            let sides = Self { left: (first < 100).then_some(Boundary::of("0-9")), right: None };
+            (length >= MIN_STRONG_IPV4_BYTES && last >= MIN_FINAL_OCTET).then_some(sides)
+        } else {
+            (length >= MIN_STRONG_NETWORK_BYTES).then(Self::default)
+        }
+    }
+
+    pub(crate) fn has_boundary(self) -> bool {
+        self.left.is_some() || self.right.is_some()
+    }
+}
 
 #[derive(Clone, Copy)]
 enum Encoding {
@@ -79,7 +123,7 @@ pub(crate) fn spellings(text: &str) -> Vec<String> {
     all
 }
 
-/// Returns the pattern definitions for a text indicator, each with its identifier and modifiers.
+/// Returns the pattern definitions for a whole token. Their identifiers start with `$text` or `$utf16`.
 pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
     let text = searched_text(kind, value);
     let (left, right) = match kind {
@@ -94,6 +138,20 @@ pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
         | IndicatorKind::Sha256
         | IndicatorKind::YaraRule => DOMAIN,
     };
+    let sides = Sides { left: Some(left), right: Some(right) };
+    define(kind, text, sides, &[("$text", Encoding::Utf8), ("$utf16", Encoding::Utf16)])
+}
+
+/// Returns the pattern definitions for a fragment. Their identifiers start with [`FRAGMENT_PREFIX`].
+pub(crate) fn fragments(kind: IndicatorKind, value: &str, sides: Sides) -> Vec<String> {
+    let (text, utf16) = (searched_text(kind, value), format!("{FRAGMENT_PREFIX}_utf16"));
+    let mut encodings = vec![(utf16.as_str(), Encoding::Utf16)];
+    encodings.extend((text.len() >= MIN_UTF8_FRAGMENT_BYTES).then_some((FRAGMENT_PREFIX, Encoding::Utf8)));
+    define(kind, text, sides, &encodings)
+}
+
+/// Defines a pattern for each spelling of `text` in each of the encodings, which come with their identifiers.
+fn define(kind: IndicatorKind, text: &str, sides: Sides, encodings: &[(&str, Encoding)]) -> Vec<String> {
     // Anything may follow a URL that ends in `=` or `?`, and a text that is cut off.
     let has_end = !(kind == IndicatorKind::Url && text.ends_with(['=', '?', '&']));
     let mut texts = spellings(text);
@@ -108,10 +166,11 @@ pub(crate) fn patterns(kind: IndicatorKind, value: &str) -> Vec<String> {
         let suffix = if number == 0 { String::new() } else { format!("_{}", number + 1) };
         // With the flag `i`, the prefilter treats every byte above 0x7f as unknown.
         let flags = if text.is_ascii() { "is" } else { "s" };
-        for (name, encoding) in [("text", Encoding::Utf8), ("utf16", Encoding::Utf16)] {
-            let before = encoding.before(left, kind != IndicatorKind::FileName);
-            let after = if has_end && text.len() == whole.len() { encoding.after(right) } else { String::new() };
-            patterns.push(format!("${name}{suffix} = /{before}{}{after}/{flags}", encoding.literal(text)));
+        let right = sides.right.filter(|_| has_end && text.len() == whole.len());
+        for &(name, encoding) in encodings {
+            let before = sides.left.map(|it| encoding.before(it, kind != IndicatorKind::FileName)).unwrap_or_default();
+            let after = right.map(|it| encoding.after(it)).unwrap_or_default();
+            patterns.push(format!("{name}{suffix} = /{before}{}{after}/{flags}", encoding.literal(text)));
         }
     }
     patterns

@@ -53,6 +53,12 @@ impl Answer {
         self.result(name)["places"].as_array().unwrap().iter().map(path).collect()
     }
 
+    /// Returns the host, the grade and the kind of each of an indicator's hits.
+    fn hits(&self, name: &str) -> Vec<String> {
+        let hit = |place: &Value| ["host", "grade", "evidence"].map(|field| place[field].as_str().unwrap()).join(" ");
+        self.result(name)["places"].as_array().unwrap().iter().map(hit).collect()
+    }
+
     /// Returns the reason why an indicator is unknown.
     #[track_caller]
     fn reason(&self, name: &str) -> &str {
@@ -93,11 +99,15 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
     let rules = "rule broken { condition: missing }\n\
                  private rule helper { strings: $a = \"lantern\" condition: $a }\n\
                  rule lantern_notes { condition: helper }\n";
-    let text = "moth[.]example[.]com\n203.0.113[.]7\nmothloader.exe\ncmd.exe\n10.0.0.5\n";
+    let text = "moth[.]example[.]com\n203.0.113[.]7\nmothloader.exe\n10.0.0.5\n\n\
+                The loader is then started by cmd.exe on each host.\n";
     fixture.write("moth.txt", &format!("{dropper}\n{absent}\n{text}\n{rules}"));
 
     let answer = Answer::of(&fixture, &["add", "moth.txt", "--include", "10.0.0[.]5"]);
-    assert_eq!(answer.summary()["counts"], json!({"seen": 5, "not_seen": 2, "unknown": 1, "excluded": 2}));
+    assert_eq!(
+        answer.summary()["counts"],
+        json!({"seen": 5, "possible": 0, "dismissed": 0, "not_seen": 2, "unknown": 1, "excluded": 2})
+    );
     assert_eq!(answer.paths(&dropper), set(["ws-1/dropper"]));
     assert_eq!(answer.result(&dropper)["places"][0]["gone"], true);
     assert_eq!(answer.result(&dropper)["places"][0]["gone_reason"], "deleted");
@@ -126,7 +136,10 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
         csv.lines().any(|row| row.starts_with(r#""domain","moth.example.com""#) && row.contains(r#""ws-2""#)),
         "{csv}"
     );
-    assert!(csv.lines().any(|row| row.contains(&dropper) && row.ends_with(r#","deleted""#)), "{csv}");
+    assert!(
+        csv.lines().any(|row| row.contains(&dropper) && row.ends_with(r#","deleted","strong","file_hash""#)),
+        "{csv}"
+    );
     assert!(csv.contains(r#""excluded","a common file name""#), "{csv}");
 
     for list in [&["findings"][..], &["rules", "list"], &["hunt", "list"], &["sql", "select * from findings"]] {
@@ -134,7 +147,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
     }
     let zip = Digest::of(&fs::read(fixture.path("files/ws-2/a.zip")).unwrap()).to_string();
     fixture.ok(&["suppression", "add", "--sha256", &zip, "--reason", "known"]);
-    assert_eq!(Answer::of(&fixture, &["show", name]).result("moth.example.com")["verdict"], "seen");
+    assert_eq!(Answer::of(&fixture, &["show", name]).result("moth.example.com")["grade"], "strong");
 
     fixture.ok(&["report", "remove", name]);
     assert!(fixture.objects(&["report", "list"]).is_empty());
@@ -189,6 +202,64 @@ fn text_matches_whole_tokens_in_any_case_and_in_utf16() {
 }
 
 #[test]
+fn fragments_in_binary_files_and_recorded_hashes_are_graded() {
+    let (fixture, hash) = (CorpusFixture::start(), Digest::of(b"absent").to_string());
+    let record = format!(
+        "-203.0.113.7749731 C:\\mothdrv.syskernel winword.exe mammothloader.exe 1moth.example.comA \
+         145.33.32.156 0000{}",
+        hash.to_uppercase()
+    );
+    let utf16: String = record.chars().flat_map(|it| [it, '\0']).collect();
+    fixture.write("files/text/log", &record);
+    fixture.write("files/utf16/log", &utf16);
+    fixture.write("files/binary/log", &format!("\0\0\x01{utf16}"));
+    let _worker = start(&fixture, &["--index"]);
+    let strong = ["203.0.113.77", "mothdrv.sys", "moth.example.com"];
+    let possible = ["203.0.113.7", "45.33.32.156", "word.exe", "mothloader.exe"];
+    fixture.write("iocs.txt", &[&strong[..], &possible[..]].concat().join("\n"));
+
+    let answer = Answer::of(&fixture, &["add", "iocs.txt", "--add", &hash, "--strong", "word.exe"]);
+    assert_eq!(strong.map(|value| answer.hits(value)), [["binary strong fragment"]; 3]);
+    assert_eq!(possible.map(|value| answer.hits(value)), [["binary possible fragment"]; 4]);
+    assert_eq!(answer.hits(&hash), ["binary", "text", "utf16"].map(|host| format!("{host} strong recorded_hash")));
+    let counts = &answer.summary()["counts"];
+    assert_eq!((&counts["seen"], &counts["possible"], answer.code), (&json!(8), &json!(4), Some(0)));
+}
+
+#[test]
+fn only_strong_hits_that_are_not_dismissed_make_a_host_affected() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-1/log", "CONNECT moth.example.com:443");
+    fixture.write("files/ws-2/log", "block moth.example.com");
+    fixture.write("files/ws-3/lampsrv.dll", "this is lampsrv.dll");
+    let _worker = start(&fixture, &[]);
+    let prose = "The loader then patches the legitimate lampsrv.dll in the memory of the service.";
+    fixture.write("moth.txt", &format!("moth[.]example[.]com\n\n{prose}\n"));
+    let answer = Answer::of(&fixture, &["add", "moth.txt"]);
+    let (name, domain) = (answer.name(), "moth.example.com");
+    assert_eq!(answer.hits("lampsrv.dll"), ["ws-3 possible file_name"]);
+
+    let path = answer.result(domain)["places"][1]["path"].as_str().unwrap();
+    assert!(stderr(&fixture.run(&["report", "dismiss", name, domain, "--path", "*"])).contains("has no hit at"));
+    fixture.ok(&["report", "dismiss", name, domain, "--path", path]);
+    let shown = fixture.ok(&["report", "show", name, "--context"]);
+    let affected: Vec<_> = shown.lines().filter(|line| line.contains("affected")).collect();
+    assert!(matches!(affected[..], [line] if line.contains("ws-1") && line.contains(domain)), "{shown}");
+    assert!(shown.contains("CONNECT »moth.example.com«:443") && shown.contains("this is »lampsrv.dll«"), "{shown}");
+
+    fixture.ok(&["report", "dismiss", name, domain]);
+    let dismissed = Answer::of(&fixture, &["show", name]);
+    assert_eq!(
+        (&dismissed.result(domain)["verdict"], &dismissed.summary()["grade"]),
+        (&json!("seen"), &json!("possible"))
+    );
+    fixture.ok(&["report", "dismiss", name, domain, "--undo"]);
+    assert_eq!(Answer::of(&fixture, &["show", name]).hits(domain), ["ws-1 strong token", "ws-2 dismissed token"]);
+    fixture.ok(&["report", "remove", name]);
+    assert!(fixture.objects(&["suppression", "list"]).is_empty());
+}
+
+#[test]
 fn second_yara_rule_of_a_name_is_unknown_and_does_not_get_the_findings_of_the_first() {
     let fixture = CorpusFixture::start();
     fixture.write("files/ws-1/notes", "a lantern");
@@ -207,16 +278,18 @@ fn text_is_unknown_while_files_are_held_by_the_budget_or_arrived_later() {
     let _worker = start(&fixture, &[]);
     fixture.ok(&["corpus", "set", "files", "--read-budget", "1%"]);
     let absent = Digest::of(b"absent").to_string();
-    fixture.write("iocs.txt", &format!("{absent}\nmoth.example.com\n"));
+    let stored = Digest::of(b"nothing of interest").to_string();
+    fixture.write("iocs.txt", &format!("{absent}\n{stored}\nmoth.example.com\n"));
 
     let held = Answer::of(&fixture, &["add", "iocs.txt"]);
     assert_eq!(held.reason("moth.example.com"), "1 file held by the read budget in corpus files");
-    assert_eq!(held.result(&absent)["verdict"], "not_seen");
+    assert_eq!(held.reason(&absent), "1 file held by the read budget in corpus files");
+    assert_eq!(held.hits(&stored), ["ws-1 strong file_hash"]);
     assert_eq!(held.summary()["progress"]["reads"][0]["held_estimate"]["bytes"], 19);
     let name = held.name();
     fixture.ok(&["rules", "approve", name]);
     let approved = Answer::of(&fixture, &["show", name]);
-    assert_eq!((&approved.summary()["verdict"], approved.code), (&json!("not_seen"), Some(0)));
+    assert_eq!((&approved.summary()["counts"]["not_seen"], approved.code), (&json!(2), Some(0)));
 
     // Files that arrive before the leader has paused the report are still searched.
     let mut arrivals = 0;

@@ -5,8 +5,10 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
+use client::ErrorKind;
 use reports::{
-    Extent, LIMITS, NewReport, ReportAnswer, ReportDraft, ReportExportFormat, ReportProgress, ReportSummary,
+    Extent, HitContext, HitContextRequest, LIMITS, NewReport, ReportAnswer, ReportDismissal, ReportDraft,
+    ReportExportFormat, ReportProgress, ReportSummary,
 };
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -48,6 +50,13 @@ struct ExportQuery {
     format: ReportExportFormat,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ActivateQuery {
+    /// Whether possible hits cause alerts too. Default: false.
+    possible: Option<bool>,
+}
+
 #[derive(Serialize, ToSchema)]
 struct ReportList {
     /// Newest first.
@@ -61,6 +70,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(get, delete))
         .routes(routes!(progress))
         .routes(routes!(export))
+        .routes(routes!(dismiss))
+        .routes(routes!(context))
         .routes(routes!(activate))
         .routes(routes!(deactivate))
         .routes(routes!(refresh))
@@ -173,18 +184,64 @@ async fn export(
     Ok((headers, spawn_blocking(move || format.render(&answer)).await?).into_response())
 }
 
+/// Dismiss an indicator or a hit
+///
+/// The hits stay in the answer with the grade `dismissed`, and cause no alerts. The request is safe to repeat.
+#[utoipa::path(post, path = "/tenants/{tenant}/reports/{report}/dismiss", operation_id = "dismiss_report_hits",
+    tag = "reports", params(ReportPath), request_body = ReportDismissal,
+    responses(
+        (status = 204, description = "The dismissal was added or removed"),
+        (status = 404, description = "There is no such report"),
+        (status = 409, description = "There are too many suppressions"),
+    ))]
+async fn dismiss(
+    scope: Scope,
+    Path(path): Path<ReportPath>,
+    Json(request): Json<ReportDismissal>,
+) -> Result<StatusCode, ApiError> {
+    Box::pin(reports::dismiss(scope.cluster(), &path.report, &request)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Get the text around a hit
+///
+/// A worker reads the file, and the read is recorded in the audit log.
+#[utoipa::path(post, path = "/tenants/{tenant}/reports/{report}/context", operation_id = "get_report_hit_context",
+    tag = "reports", params(ReportPath), request_body = HitContextRequest,
+    responses(
+        (status = 200, description = "The hit and the text around it", body = HitContext),
+        (status = 404, description = "There is no such report"),
+        (status = 409, description = "The file is gone, or the role may not read these bytes"),
+    ))]
+async fn context(
+    scope: Scope,
+    Path(path): Path<ReportPath>,
+    Json(request): Json<HitContextRequest>,
+) -> Result<Json<HitContext>, ApiError> {
+    scope.cluster().report(&path.report).await?;
+    match reports::context(scope.cluster(), &request).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(ApiError::conflict(ApiError::from(error).message)),
+        result => Ok(Json(result?)),
+    }
+}
+
 /// Keep a report active
 ///
 /// The report then checks new files for all of its indicators and sends alerts, whose description is the indicator's
-/// label. Its findings are listed with all others from now on.
+/// label. Its findings are listed with all others from now on. By default, a suppression covers its possible hits.
 #[utoipa::path(post, path = "/tenants/{tenant}/reports/{report}/activate", operation_id = "activate_report",
-    tag = "reports", params(ReportPath),
+    tag = "reports", params(ReportPath, ActivateQuery),
     responses(
         (status = 200, description = "The report", body = ReportSummary),
         (status = 404, description = "There is no such report"),
+        (status = 409, description = "There are too many suppressions"),
     ))]
-async fn activate(scope: Scope, Path(path): Path<ReportPath>) -> Result<Json<ReportSummary>, ApiError> {
-    let report = Box::pin(reports::activate(scope.cluster(), &path.report)).await?;
+async fn activate(
+    scope: Scope,
+    Path(path): Path<ReportPath>,
+    Query(query): Query<ActivateQuery>,
+) -> Result<Json<ReportSummary>, ApiError> {
+    let report = Box::pin(reports::activate(scope.cluster(), &path.report, query.possible.unwrap_or_default())).await?;
     scope.state().features.findings.invalidate(scope.tenant()).await;
     Ok(Json(report))
 }
@@ -217,7 +274,7 @@ async fn refresh(scope: Scope, Path(path): Path<ReportPath>) -> Result<Json<Repo
 
 /// Delete a report
 ///
-/// Also deletes its findings, except those on which work has started.
+/// Also deletes its suppressions and its findings, except those on which work has started.
 #[utoipa::path(delete, path = "/tenants/{tenant}/reports/{report}", operation_id = "delete_report", tag = "reports",
     params(ReportPath),
     responses(

@@ -7,12 +7,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use reports::{LIMITS, NewReport, ReportDraft, ReportIndicator};
+use indicators::{Indicator, IndicatorRole};
+use reports::{Grade, LIMITS, NewReport, ReportDraft, ReportIndicator};
 use scanner::document;
 use tokio::task::spawn_blocking;
 use types::Name;
 
-use super::show;
+use super::{is_named, show};
 use crate::{
     commands::Context,
     render::{Align, Table, one_line, plural},
@@ -24,8 +25,9 @@ use crate::{
 Reads the hashes, domains, IP addresses, URLs, file names and YARA rules in text, CSV, XLSX, PDF, HTML, e-mail, STIX 2 \
 or MISP JSON, up to 10,000 in total. Indicators that would match everywhere are left out, and listed.
 
-Each indicator is seen, not seen or unknown. Hashes and file names are looked up, also in deleted files. Text and YARA \
-rules share one pass over the files, which obeys the read budget. The report sends no alerts until you activate it. \
+Each indicator is seen, not seen or unknown. Hashes and file names are looked up, also in deleted files. Text, YARA \
+rules and hashes recorded in files share one pass, which obeys the read budget. Weak hits, such as those of a file \
+name from the prose, are only possible, and make no host affected. The report sends no alerts until you activate it. \
 Adding the same report again searches only the files that have arrived since.
 
 Exits with 4 if the answer is unknown for any indicator, and otherwise with 0.
@@ -47,6 +49,12 @@ pub struct Args {
     /// Leave out this indicator, or the YARA rule of this name. May be repeated
     #[arg(long, value_name = "VALUE")]
     exclude: Vec<String>,
+    /// Also hunt for this value, which was not read from the report. May be repeated
+    #[arg(long, value_name = "VALUE")]
+    add: Vec<String>,
+    /// Count this indicator as strong evidence, although its hits are only possible by default. May be repeated
+    #[arg(long, value_name = "VALUE")]
+    strong: Vec<String>,
     /// Search only this corpus. May be repeated [default: all corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
@@ -58,10 +66,12 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { file, title, include, exclude, corpora, dry_run, output } = args;
+    let Args { file, title, include, exclude, add, strong, corpora, dry_run, output } = args;
     let mut draft = spawn_blocking(move || read(&file)).await??;
-    choose(&mut draft.indicators, &include, None)?;
-    choose(&mut draft.indicators, &exclude, Some("left out with --exclude"))?;
+    add.iter().try_for_each(|value| add_value(&mut draft.indicators, value))?;
+    choose(&mut draft.indicators, &include, |it| it.excluded = None)?;
+    choose(&mut draft.indicators, &strong, |it| (it.excluded, it.possible) = (None, false))?;
+    choose(&mut draft.indicators, &exclude, |it| it.excluded = Some("left out with --exclude".to_owned()))?;
     draft.title = title.unwrap_or(draft.title);
     if dry_run {
         return print_draft(&draft, ctx);
@@ -89,15 +99,31 @@ fn read(path: &Path) -> Result<ReportDraft> {
     ReportDraft::new(&document, file_name.as_deref()).with_context(|| format!("failed to read {name}"))
 }
 
-/// Sets the reason for leaving out each of the indicators that `values` name, also in defanged form.
-fn choose(all: &mut [ReportIndicator], values: &[String], excluded: Option<&str>) -> Result<()> {
+/// Adds the indicator in `text` as strong evidence.
+fn add_value(all: &mut Vec<ReportIndicator>, text: &str) -> Result<()> {
+    let mut found = indicators::read(text.as_bytes(), LIMITS).map(|reading| reading.indicators).unwrap_or_default();
+    found.retain(|it| it.role != IndicatorRole::Embedded);
+    // A name with spaces has several readings.
+    let whole = found.iter().find(|it| is_named(&it.value, text));
+    let Some(Indicator { kind, value, label, .. }) = whole.or(found.first().filter(|_| found.len() == 1)).cloned()
+    else {
+        return Err(UsageError(format!("--add takes one hash, domain, address, URL or file name, not {text:?}")).into());
+    };
+    match all.iter_mut().find(|it| it.kind == kind && it.value == value) {
+        Some(known) => (known.excluded, known.possible) = (None, false),
+        None => all.push(ReportIndicator { kind, value, label, excluded: None, alias_of: None, possible: false }),
+    }
+    Ok(())
+}
+
+/// Changes each of the indicators that `values` name.
+fn choose(all: &mut [ReportIndicator], values: &[String], change: fn(&mut ReportIndicator)) -> Result<()> {
     for value in values {
-        let wanted = indicators::refang(value).to_lowercase();
-        let mut named = all.iter_mut().filter(|it| it.name().to_lowercase() == wanted).peekable();
+        let mut named = all.iter_mut().filter(|it| is_named(it.name(), value)).peekable();
         if named.peek().is_none() {
             return Err(UsageError(format!("the report has no indicator {value:?}; --dry-run lists them")).into());
         }
-        named.for_each(|indicator| indicator.excluded = excluded.map(str::to_owned));
+        named.for_each(change);
     }
     Ok(())
 }
@@ -106,10 +132,12 @@ fn print_draft(draft: &ReportDraft, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.object(draft);
     }
-    let mut table = Table::new(&["kind", "indicator", "label", "left out"].map(|name| (name, Align::Left)));
+    let mut table = Table::new(&["kind", "indicator", "label", "grade", "left out"].map(|name| (name, Align::Left)));
     for indicator in &draft.indicators {
         let excluded = indicator.excluded.as_deref().unwrap_or_default();
-        table.row([indicator.kind.name(), indicator.name(), &indicator.label, excluded].map(one_line));
+        let grade = if indicator.possible { Grade::Possible } else { Grade::Strong };
+        let grade = if indicator.is_hunted() { grade.name() } else { "" };
+        table.row([indicator.kind.name(), indicator.name(), &indicator.label, grade, excluded].map(one_line));
     }
     ctx.out.line(table)?;
     ctx.out.flush()?;

@@ -1,12 +1,14 @@
 //! `dragnet report`: answers whether, where and since when the indicators of a threat report were seen.
 
 mod add;
+mod dismiss;
+mod excerpts;
 mod show;
 
 use anyhow::Result;
-use reports::{Extent, ReportExportFormat, ReportSummary};
+use reports::{Extent, ReportExportFormat, ReportPlace, ReportSummary};
 use serde_json::json;
-use types::Name;
+use types::{MEMBER_SEPARATOR, Name};
 
 use super::Context;
 use crate::render::{Align, Table, count, one_line, utc};
@@ -45,11 +47,16 @@ pub enum Command {
         #[arg(long, value_enum)]
         format: Option<Format>,
     },
+    /// Mark an indicator, or one of its hits, as harmless
+    Dismiss(dismiss::Args),
     /// Keep a report active: check new files, send alerts, and list its findings with all others
     #[command(after_help = "Example:\n  dragnet report activate report-moth-1a2b3c4d")]
     Activate {
         /// Name of the report
         name: Name,
+        /// Also alert on possible hits, and list them in the inbox
+        #[arg(long)]
+        alert_on_possible: bool,
     },
     /// Stop checking new files. The report and its findings stay
     #[command(after_help = "Example:\n  dragnet report deactivate report-moth-1a2b3c4d")]
@@ -87,8 +94,9 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
             Box::pin(show::run(&name, output, ctx)).await
         }
         Command::Export { name, format } => Box::pin(export(&name, format, ctx)).await,
-        Command::Activate { name } => {
-            let report = Box::pin(reports::activate(&ctx.cluster, &name)).await?;
+        Command::Dismiss(args) => Box::pin(dismiss::run(args, ctx)).await,
+        Command::Activate { name, alert_on_possible } => {
+            let report = Box::pin(reports::activate(&ctx.cluster, &name, alert_on_possible)).await?;
             print_change(&report, "is active: it checks new files and sends alerts", ctx)
         }
         Command::Deactivate { name } => {
@@ -103,6 +111,15 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
             }
         }
     }
+}
+
+/// Returns whether an argument names an indicator, in any case and also in defanged form.
+fn is_named(indicator: &str, argument: &str) -> bool {
+    indicator == argument || indicator.to_lowercase() == indicators::refang(argument).to_lowercase()
+}
+
+fn full_path(place: &ReportPlace) -> String {
+    [std::slice::from_ref(&place.path), place.member.as_slice()].concat().join(MEMBER_SEPARATOR)
 }
 
 fn print_change(report: &ReportSummary, state: &str, ctx: &mut Context) -> Result<()> {

@@ -8,11 +8,17 @@ use client::{
     coverage::{GapKind, Verdict},
     reads::Reads,
 };
-use reports::{Extent, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, ReportPlace};
+use reports::{
+    Extent, Grade, HitContext, HitKind, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, ReportPlace,
+};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use types::{MEMBER_SEPARATOR, Name, Timestamp};
+use types::{Name, Timestamp};
 
+use super::{
+    excerpts::{self, Excerpts},
+    full_path,
+};
 use crate::{
     commands::{Context, findings::describe_gone, rules::reads},
     render::{Align, Out, Table, count, coverage::EXIT_UNKNOWN, one_line, plural, utc},
@@ -20,7 +26,8 @@ use crate::{
 };
 
 /// Time after which a search that is still running gets a first answer from the look-ups.
-const FIRST_ANSWER_DELAY: Duration = Duration::from_secs(5);
+const FIRST_ANSWER_DELAY: Duration = Duration::from_secs(1);
+const FIRST_PROGRESS_DELAY: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of excluded indicators or hosts that a note names.
 const MAX_NAMED: usize = 10;
@@ -34,17 +41,21 @@ pub struct Args {
     /// List at most this many places for each indicator. 0 lists all
     #[arg(long, value_name = "N", default_value_t = 10)]
     max_places: usize,
+    /// Print the text around up to 20 hits. This reads their files
+    #[arg(long)]
+    context: bool,
 }
 
-pub(super) async fn run(name: &Name, Args { no_wait, max_places }: Args, ctx: &mut Context) -> Result<()> {
+pub(super) async fn run(name: &Name, Args { no_wait, max_places, context }: Args, ctx: &mut Context) -> Result<()> {
     if !no_wait {
         Box::pin(wait(&ctx.cluster, name)).await?;
     }
     let answer = Box::pin(reports::answer(&ctx.cluster, name, Extent { max_places, is_bounded: false })).await?;
+    let excerpts = if context { Box::pin(excerpts::read(&ctx.cluster, &answer)).await } else { Excerpts::new() };
     if ctx.out.is_json() {
-        print_json(&answer, &mut ctx.out)?;
+        print_json(&answer, &excerpts, &mut ctx.out)?;
     } else {
-        print_text(&answer, &mut ctx.out)?;
+        print_text(&answer, &excerpts, &mut ctx.out)?;
     }
     for gap in answer.gaps.iter().filter(|gap| !gap.permanent || gap.kind == GapKind::Empty) {
         notify(format!("warning: {}", one_line(&gap.message)));
@@ -60,7 +71,8 @@ pub(super) async fn run(name: &Name, Args { no_wait, max_places }: Args, ctx: &m
 /// Waits until the search has ended. Prints the estimate, a first answer and the progress on standard error.
 async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
     let started = Instant::now();
-    let (mut has_waited, mut has_estimate, mut has_answered, mut next_line) = (false, false, false, FIRST_ANSWER_DELAY);
+    let (mut has_waited, mut has_estimate, mut has_answered, mut next_line) =
+        (false, false, false, FIRST_PROGRESS_DELAY);
     loop {
         let progress = reports::progress(cluster, name).await?;
         let is_due = started.elapsed() >= next_line;
@@ -74,10 +86,10 @@ async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
         if !progress.searching {
             return Ok(());
         }
+        if started.elapsed() >= FIRST_ANSWER_DELAY && !std::mem::replace(&mut has_answered, true) {
+            notify_first_answer(cluster, name).await;
+        }
         if is_due {
-            if !std::mem::replace(&mut has_answered, true) {
-                notify_first_answer(cluster, name).await;
-            }
             let searched = count(progress.total_files.saturating_sub(progress.pending_files));
             notify(format!("searched {searched} of {}", plural(progress.total_files, "file")));
             next_line = started.elapsed() + PROGRESS_INTERVAL;
@@ -89,36 +101,45 @@ async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
 /// Prints what is known so far. A failure is left to the final answer.
 async fn notify_first_answer(cluster: &Cluster, name: &Name) {
     if let Ok(answer) = Box::pin(reports::answer(cluster, name, Extent { max_places: 1, is_bounded: true })).await {
-        let hosts: Vec<_> = answer.hosts.iter().take(MAX_NAMED).map(|host| one_line(&host.name)).collect();
+        let best = answer.hosts.iter().filter(|host| Some(host.grade) == answer.grade);
+        let hosts: Vec<_> = best.take(MAX_NAMED).map(|host| one_line(&host.name)).collect();
         let hosts = if hosts.is_empty() { String::new() } else { format!(" ({})", hosts.join(", ")) };
         notify(format!("so far: {}{hosts}", seen(&answer)));
     }
     notify(format!("the search continues if you stop waiting; to see the answer later: dragnet report show {name}"));
 }
 
-fn print_json(answer: &ReportAnswer, out: &mut Out) -> Result<()> {
+fn print_json(answer: &ReportAnswer, excerpts: &Excerpts, out: &mut Out) -> Result<()> {
     let mut summary = json!(answer);
     for (list, item) in [("indicators", "result"), ("hosts", "host")] {
         let items = summary.as_object_mut().and_then(|fields| fields.remove(list)).unwrap_or_default();
         items.as_array().into_iter().flatten().try_for_each(|value| out.value(&json!({ item: value })))?;
     }
+    for ((indicator, place), HitContext { before, text, after }) in excerpts {
+        let context = json!({ "indicator": indicator, "place": place, "before": before, "text": text, "after": after });
+        out.value(&json!({ "context": context }))?;
+    }
     out.value(&json!({ "summary": summary }))
 }
 
-fn print_text(answer: &ReportAnswer, out: &mut Out) -> Result<()> {
-    answer.indicators.iter().flat_map(describe).try_for_each(|line| out.line(line))?;
+fn print_text(answer: &ReportAnswer, excerpts: &Excerpts, out: &mut Out) -> Result<()> {
+    answer.indicators.iter().flat_map(|result| describe(result, excerpts)).try_for_each(|line| out.line(line))?;
     if !answer.hosts.is_empty() {
         let (left, right) = (Align::Left, Align::Right);
         let mut table = Table::new(&[
             ("host", left),
+            ("status", left),
             ("indicators", right),
             ("places", right),
             ("file first seen", left),
             ("file modified", left),
+            ("values", left),
         ]);
         for host in &answer.hosts {
             let [seen, modified] = [host.first_seen, host.first_modified].map(|it| it.map_or("-".to_owned(), time));
-            table.row([one_line(&host.name), count(host.indicators), count(host.places), seen, modified]);
+            let status = if host.grade == Grade::Strong { "affected" } else { host.grade.name() };
+            let [name, status, values] = [host.name.as_str(), status, &host.values.join(", ")].map(one_line);
+            table.row([name, status, count(host.indicators), count(host.places), seen, modified, values]);
         }
         out.line(format!("\n{table}"))?;
     }
@@ -139,11 +160,23 @@ fn print_text(answer: &ReportAnswer, out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-/// Formats the number of indicators that were seen, and of the affected hosts.
+/// Formats the number of indicators with the answer's grade, and of their hosts. Weaker ones are counted apart.
 fn seen(answer: &ReportAnswer) -> String {
-    let hosts = answer.hosts.len() as u64;
+    let ReportCounts { seen, possible, dismissed, .. } = answer.counts;
+    let (best, state) = match answer.grade {
+        None | Some(Grade::Strong) => (seen - possible - dismissed, "seen"),
+        Some(Grade::Possible) => (possible, "possibly seen"),
+        Some(Grade::Dismissed) => (dismissed, "seen but dismissed"),
+    };
+    let hosts = answer.hosts.iter().filter(|host| Some(host.grade) == answer.grade).count() as u64;
     let hosts = if hosts == 0 { String::new() } else { format!(" on {}", plural(hosts, "host")) };
-    format!("{} of {} seen{hosts}", count(answer.counts.seen), plural(answer.indicators.len() as u64, "indicator"))
+    let mut line = format!("{} of {} {state}{hosts}", count(best), plural(answer.indicators.len() as u64, "indicator"));
+    for (grade, number) in [(Grade::Possible, possible), (Grade::Dismissed, dismissed)] {
+        if number > 0 && Some(grade) != answer.grade {
+            line += &format!(", {} more {}", count(number), grade.name());
+        }
+    }
+    line
 }
 
 pub(super) fn notify_excluded(excluded: &[ReportIndicator]) {
@@ -162,11 +195,12 @@ fn time(time: Timestamp) -> String {
 }
 
 /// Formats an indicator with its verdict, followed by its places.
-fn describe(result: &IndicatorResult) -> Vec<String> {
+fn describe(result: &IndicatorResult, excerpts: &Excerpts) -> Vec<String> {
     let mut headline = format!("{:<8}  {:<9}  {}", result.verdict.text(), result.kind.name(), one_line(result.name()));
     if !result.label.is_empty() && result.label != result.name() {
         headline += &format!("  ({})", one_line(&result.label));
     }
+    headline += &weakness(result.grade);
     let mut details: Vec<_> = result.reason.as_deref().map(one_line).into_iter().collect();
     if result.verdict == Verdict::Seen {
         let at_least = if result.place_count_capped { "at least " } else { "" };
@@ -174,7 +208,12 @@ fn describe(result: &IndicatorResult) -> Vec<String> {
             if result.host_count == 0 { String::new() } else { format!(" on {}", plural(result.host_count, "host")) };
         let first_seen = result.first_seen.map_or("at an unknown time".to_owned(), time);
         details.push(format!("{at_least}{}{hosts}, first seen {first_seen}", plural(result.place_count, "place")));
-        details.extend(result.places.iter().map(describe_place));
+        for (position, place) in result.places.iter().enumerate() {
+            details.push(describe_place(place));
+            if let Some(HitContext { before, text, after }) = excerpts.get(&(result.id, position)) {
+                details.push(format!("    {before}»{text}«{after}"));
+            }
+        }
         let omitted = result.place_count.saturating_sub(result.places.len() as u64);
         details.extend((omitted > 0).then(|| format!("and {} more", count(omitted))));
     }
@@ -182,8 +221,18 @@ fn describe(result: &IndicatorResult) -> Vec<String> {
 }
 
 fn describe_place(place: &ReportPlace) -> String {
-    let path = [std::slice::from_ref(&place.path), place.member.as_slice()].concat().join(MEMBER_SEPARATOR);
+    let evidence = match place.evidence {
+        HitKind::RecordedHash => "recorded hash",
+        HitKind::Fragment => "fragment",
+        HitKind::FileHash | HitKind::FileName | HitKind::Rule | HitKind::Token => place.matched.name(),
+    };
+    let (path, weakness) = (full_path(place), weakness(Some(place.grade)));
     let host = place.host.as_ref().map_or(String::new(), |host| format!("{host}  "));
     let gone = if place.gone { format!(", {}", describe_gone(place.gone_reason)) } else { String::new() };
-    one_line(&format!("{host}{}  {path}  (by {}{gone})", place.corpus, place.matched.name()))
+    one_line(&format!("{host}{}  {path}  (by {evidence}{gone}){weakness}", place.corpus))
+}
+
+/// Returns the mark of a grade other than `strong`.
+fn weakness(grade: Option<Grade>) -> String {
+    grade.filter(|it| *it != Grade::Strong).map(|it| format!("  [{}]", it.name())).unwrap_or_default()
 }

@@ -64,3 +64,25 @@ fn activated_report_alerts_for_the_matches_that_it_has_not_shown() {
     fixture.wait_receipt("hook", [1, 0, 0, 0]);
     assert_eq!(Vec::from_iter(receiver.values("/hook", "/data/meta/0/value")), ["command server"]);
 }
+
+#[test]
+fn possible_hit_alerts_only_on_request() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.push("words", &[NEEDLE]);
+    fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.add_files("old", 1, "harmless");
+    fixture.wait_scanned(1);
+    fixture.write("iocs.csv", "indicator,description\nmoth.example.com,server\n203.0.113.7,relay\n");
+    let summary = fixture.objects("report add iocs.csv").pop().unwrap()["summary"].clone();
+    let name = summary["report"]["name"].as_str().unwrap();
+    assert_eq!((summary["verdict"].as_str(), &summary["grade"]), (Some("not_seen"), &Value::Null));
+
+    fixture.ok(&format!("report activate {name}"));
+    fixture.add_files("new", 1, "\0\0moth.example.com 203.0.113.77");
+    fixture.wait_receipt("hook", [1, 0, 1, 0]);
+    assert_eq!(Vec::from_iter(receiver.values("/hook", "/data/meta/0/value")), ["server"]);
+
+    fixture.ok(&format!("report activate {name} --alert-on-possible"));
+    fixture.add_files("newer", 1, "\0\0 203.0.113.77");
+    fixture.wait_receipt("hook", [2, 0, 1, 0]);
+}

@@ -10,7 +10,8 @@ const REPORTS: &str = "/tenants/red/reports";
 #[test]
 fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
     let web = Web::start();
-    let dir = web.cluster.write_dir("files", &[("proxy.log", "CONNECT moth.example.com:443")]);
+    let log = "\n".repeat(8_000) + "CONNECT moth.example.com:443";
+    let dir = web.cluster.write_dir("files", &[("proxy.log", log.as_str())]);
     web.cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap(), "--tenant", "red"]);
     let [analyst, viewer] = ["analyst", "viewer"].map(|role| web.login(role, Some("red")));
     let extract = format!("{REPORTS}/extract?name=moth.txt");
@@ -19,7 +20,8 @@ fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
     let too_many: String = (0..10_001).map(|number| format!("host{number}.example.com\n")).collect();
     assert!(analyst.upload(&extract, too_many).error(413).contains("10,000"));
 
-    let mut draft = analyst.upload(&extract, "moth[.]example[.]com\ncmd.exe\n").ok();
+    let mut draft =
+        analyst.upload(&extract, "moth[.]example[.]com\n\nThe loader is then started by cmd.exe on each host.\n").ok();
     assert_eq!((&draft["title"], &draft["indicators"][1]["excluded"]), (&json!("moth"), &json!("a common file name")));
     draft["indicators"][0]["label"] = json!("=1+1");
     let body = json!({"title": "Lantern Moth", "indicators": draft["indicators"]});
@@ -32,11 +34,32 @@ fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
 
     eventually("the search has ended", || analyst.get(&format!("{path}/progress")).ok()["searching"] == false);
     let answer = analyst.get(&path).ok();
-    assert_eq!(answer["counts"], json!({"seen": 1, "not_seen": 0, "unknown": 0, "excluded": 1}));
+    assert_eq!(
+        answer["counts"],
+        json!({"seen": 1, "possible": 0, "dismissed": 0, "not_seen": 0, "unknown": 0, "excluded": 1})
+    );
     let csv = analyst.get(&format!("{path}/export?format=csv"));
     assert_eq!(csv.header("content-disposition"), format!("attachment; filename=\"{name}.csv\""));
     assert!(csv.text().contains(r#""moth.example.com","'=1+1","seen""#), "{}", csv.text());
     assert_eq!(analyst.get(&format!("{path}/export?format=json")).ok()["indicators"], answer["indicators"]);
+
+    let (place, context) = (&answer["indicators"][0]["places"][0], format!("{path}/context"));
+    let mut hit = place["context"].clone();
+    hit["corpus"] = place["corpus"].clone();
+    hit["path"] = place["path"].clone();
+    let around = analyst.post(&context, &hit).ok();
+    assert_eq!((&around["text"], &around["after"]), (&json!("moth.example.com"), &json!(":443")));
+    viewer.post(&context, &hit).error(403);
+    hit["offset"] = json!(6_000);
+    assert!(analyst.post(&context, &hit).error(409).contains("requires the role curator"));
+
+    let dismiss = format!("{path}/dismiss");
+    viewer.post(&dismiss, &json!({"indicator": 0})).error(403);
+    analyst.post(&dismiss, &json!({"indicator": 1})).error(400);
+    for (undo, grade) in [(false, "dismissed"), (true, "strong")] {
+        assert_eq!(analyst.post(&dismiss, &json!({"indicator": 0, "undo": undo})).status, 204);
+        assert_eq!(analyst.get(&path).ok()["grade"], grade);
+    }
 
     let findings = || analyst.get("/tenants/red/findings").ok()["total"].clone();
     assert_eq!(findings(), 0);

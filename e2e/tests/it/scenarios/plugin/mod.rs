@@ -126,6 +126,7 @@ fn check_report_commands(user: &User<'_>, sha256: &str) -> Result<()> {
     let lines = user.objects(&format!("report add {}", file.display()))?;
     let name = lines.iter().find_map(|line| line["summary"]["report"]["name"].as_str()).context("no report")?;
     user.expect_output("report list", name)?;
+    user.expect_output(&format!("report dismiss {name} {sha256}"), "dismissed")?;
     for (command, expected) in [
         ("show", "000000.txt"),
         ("refresh", "000000.txt"),

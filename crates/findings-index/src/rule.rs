@@ -10,8 +10,8 @@ use crate::HashMap;
 
 const MAX_SEVERITY_CHARS: usize = 40;
 
-/// A rule's attributes, taken from its findings. Two versions of a rule count as distinct rules if their severities or
-/// tags differ.
+/// A rule's attributes, taken from its findings. Two versions of a rule count as distinct rules if their attributes
+/// differ.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rule {
     pub ruleset: String,
@@ -22,10 +22,15 @@ pub struct Rule {
     /// The level that the rule states. [`Triage::severity_level`](crate::Triage::severity_level) applies overrides.
     pub severity_level: Option<Severity>,
     pub tags: Vec<String>,
+    /// The value that the rule searches for, if a report generated the rule.
+    pub indicator: Option<String>,
+    /// The report's description of that value.
+    pub indicator_label: Option<String>,
 }
 
 impl Rule {
     pub fn of(finding: &Finding) -> Self {
+        let (indicator, indicator_label) = findings::indicator(finding).unzip();
         Self {
             ruleset: finding.ruleset.clone(),
             namespace: finding.namespace.clone(),
@@ -33,6 +38,8 @@ impl Rule {
             stated_severity: findings::severity(finding),
             severity_level: findings::stated_severity_level(finding),
             tags: finding.tags.clone(),
+            indicator,
+            indicator_label,
         }
     }
 

@@ -7,6 +7,7 @@ mod facets;
 mod filter;
 mod groups;
 mod histogram;
+mod indicators;
 mod page;
 mod scan;
 mod select;

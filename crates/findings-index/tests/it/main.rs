@@ -9,6 +9,8 @@ mod hosts;
 #[cfg(test)]
 mod inbox;
 #[cfg(test)]
+mod indicators;
+#[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
 mod model;

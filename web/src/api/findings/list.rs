@@ -101,9 +101,12 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
             buckets: buckets.collect(),
             undated: facets.times.undated(),
         };
+        let rule = facet(facets.rules);
+        let indicators = view.snapshot.indicators(rule.values.iter().map(|it| it.value.as_str()));
         Ok(FindingFacets {
             total: facets.total,
-            rule: facet(facets.rules),
+            rule,
+            indicators,
             severity: facet(facets.severities),
             tag: facet(facets.tags),
             corpus: facet(facets.corpora),
@@ -156,8 +159,10 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
                 hosts: group.hosts,
             })
         });
+        let rules = page.items.iter().flat_map(|group| &group.rules);
         Ok(FindingGroupPage {
             items: groups.collect::<findings_index::Result<_>>()?,
+            indicators: view.snapshot.indicators(rules.map(String::as_str)),
             next_cursor: page.next.map(|cursor| cursor.to_string()),
             total: page.total,
             coverage: view.coverage(&filter).with_warnings(warnings),

@@ -1,5 +1,7 @@
 //! Request and response types of the findings API.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -141,6 +143,12 @@ pub(crate) struct FindingSummary {
     pub(crate) ruleset: String,
     pub(crate) namespace: String,
     pub(crate) rule: String,
+    /// The value that the rule searches for. Null unless a report generated the rule.
+    #[schema(required)]
+    pub(crate) indicator: Option<String>,
+    /// The report's description of `indicator`, or else the report's title.
+    #[schema(required)]
+    pub(crate) indicator_label: Option<String>,
     /// The severity from the rule's metadata, in lowercase: a word such as `high`, or a score such as `75`.
     #[schema(required)]
     pub(crate) severity: Option<String>,
@@ -276,6 +284,8 @@ pub(crate) struct FindingFacets {
     /// Number of findings that match the whole filter.
     pub(crate) total: u64,
     pub(crate) rule: Facet,
+    /// The indicators of the listed rules that a report generated, by rule name.
+    pub(crate) indicators: BTreeMap<String, String>,
     /// The counts by severity level, with `none` for rules without a level.
     pub(crate) severity: Facet,
     pub(crate) tag: Facet,
@@ -337,6 +347,8 @@ pub(crate) enum GroupBy {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingGroupPage {
     pub(crate) items: Vec<FindingGroup>,
+    /// The indicators of the listed rules that a report generated, by rule name.
+    pub(crate) indicators: BTreeMap<String, String>,
     #[schema(required)]
     pub(crate) next_cursor: Option<String>,
     /// Number of groups on all pages.

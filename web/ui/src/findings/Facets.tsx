@@ -9,6 +9,7 @@ import { useTenant } from "../session/tenant";
 import { Loading, Severity, severityRank, Text } from "../ui";
 import { AssigneeOptions } from "./AssigneeOptions";
 import { FACET_NAMES, type FacetName, FACETS, facetChanges, facetValues, toggled } from "./filter";
+import { ruleTitle } from "./RuleName";
 import { isState, STATE_NAMES, TriageState } from "./TriageState";
 
 const COLLAPSED_VALUES = 5;
@@ -17,7 +18,7 @@ export function Facets({ facets, loading }: { facets: Schemas["FindingFacets"] |
   return (
     <section className="facets" aria-label="Filters">
       {loading && <Loading />}
-      {facets && FACET_NAMES.map((name) => <Facet key={name} name={name} facet={facets[name]} />)}
+      {facets && FACET_NAMES.map((name) => <Facet key={name} name={name} facets={facets} />)}
       {facets && <Assignees />}
       <div className="muted">
         <Flag name="suppressed" label="Only suppressed" />
@@ -69,7 +70,8 @@ function Assignees() {
   );
 }
 
-function Facet({ name, facet }: { name: FacetName; facet: Schemas["Facet"] }) {
+function Facet({ name, facets }: { name: FacetName; facets: Schemas["FindingFacets"] }) {
+  const facet = facets[name];
   const [params, update] = useUrlParams();
   const [expanded, setExpanded] = useState(false);
   const selected = facetValues(params, name);
@@ -103,7 +105,7 @@ function Facet({ name, facet }: { name: FacetName; facet: Schemas["Facet"] }) {
             checked={selected.includes(value)}
             onChange={() => update(facetChanges(name, toggled(selected, value)))}
           />
-          {facetLabel(name, value)}
+          {facetLabel(name, name === "rule" ? ruleTitle(value, facets.indicators) : value)}
           <span className="facet-count num">
             {/* A pattern, or a value outside the most frequent ones, has no count. */}
             {counts.has(value) || name === "state" ? formatCompact(counts.get(value) ?? 0) : ""}

@@ -6,7 +6,7 @@ import type { Schemas } from "../api/client";
 import { useHotkeys } from "../lib/hotkeys";
 import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { ErrorNotice, Query } from "../ui";
+import { ErrorNotice, Query, Table } from "../ui";
 import { AssignDialog } from "./Assignee";
 import { fitWidth } from "./columns";
 import { Coverage, NoFindings } from "./Coverage";
@@ -121,7 +121,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
             {items.length === 0 ? (
               <NoFindings coverage={page.coverage} />
             ) : (
-              <table ref={table} className="table findings-table" aria-label="Findings">
+              <Table ref={table} className="findings-table" aria-label="Findings">
                 <FindingHeader
                   findings={items}
                   showsHost={showsHost}
@@ -147,7 +147,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
                     />
                   ))}
                 </tbody>
-              </table>
+              </Table>
             )}
           </div>
           {selection.ids.length > 0 && canTriage && (
@@ -184,7 +184,7 @@ interface FindingHeaderProps {
 
 function FindingHeader({ findings, showsHost, showsCorpus, showsAssignee, selected, onToggle }: FindingHeaderProps) {
   const rows = findings.length;
-  const rules = findings.map(({ rule }) => rule);
+  const rules = findings.map(({ rule, indicator }) => indicator ?? rule);
   const hosts = findings.map(({ host }) => host ?? "");
   const corpora = findings.map(({ corpus }) => corpus);
   const assignees = findings.map(({ triage }) => triage.assignee ?? "");

@@ -36,7 +36,13 @@ export function FindingPane({ id, onClose }: { id: string; onClose: () => void }
   return (
     <section className="finding-pane" aria-label="Finding">
       <div className="finding-pane-header row">
-        <h2 className="spacer">{query.data?.rule ?? <span className="sr-only">Finding</span>}</h2>
+        <h2 className="spacer">
+          {query.data ? (
+            <Text value={query.data.indicator ?? query.data.rule} />
+          ) : (
+            <span className="sr-only">Finding</span>
+          )}
+        </h2>
         <IconButton icon={X} label="Close the finding" onClick={onClose} />
       </div>
       <div key={id} className="finding-pane-body">

@@ -9,6 +9,7 @@ import { SuppressedIcon } from "../suppressions/Suppressed";
 import { Link, Severity, Text, Time } from "../ui";
 import { FilePath, fullPath } from "./FilePath";
 import { Presence } from "./Presence";
+import { RuleName } from "./RuleName";
 import { TriageState } from "./TriageState";
 
 interface FindingRowProps {
@@ -51,7 +52,7 @@ export function FindingRow({
         <label className="findings-check">
           <input
             type="checkbox"
-            aria-label={`Select ${rule} in ${visible(fullPath(path, member?.path))}`}
+            aria-label={`Select ${visible(finding.indicator ?? rule)} in ${visible(fullPath(path, member?.path))}`}
             checked={selected}
             onChange={({ nativeEvent }) => onSelect((nativeEvent as MouseEvent).shiftKey)}
           />
@@ -64,7 +65,7 @@ export function FindingRow({
         <div className="row">
           <TriageState state={triage.state} iconOnly />
           <Link className="row-link truncate" to={to} title={rule}>
-            {rule}
+            <RuleName finding={finding} />
           </Link>
           {triage.note && <MessageSquareText className="muted" role="img" aria-label="Has a note" />}
           <SuppressedIcon suppression={finding.suppression} />

@@ -6,13 +6,14 @@ import type { Schemas } from "../api/client";
 import { formatCount } from "../lib/format";
 import { useHotkeys } from "../lib/hotkeys";
 import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
-import { Link, Query, Severity, Text, Time } from "../ui";
+import { Link, Query, Severity, Table, Text, Time } from "../ui";
 import { fitWidth } from "./columns";
 import { Coverage, NoFindings } from "./Coverage";
 import { FilePath } from "./FilePath";
 import type { Filter, GroupBy, Sort } from "./filter";
 import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
 import { useGroups } from "./queries";
+import { RuleName, ruleTitle } from "./RuleName";
 import { STATE_NAMES, STATES } from "./TriageState";
 
 export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; sort: Sort }) {
@@ -46,7 +47,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
             {rows === 0 ? (
               <NoFindings coverage={page.coverage} />
             ) : (
-              <table ref={table} className="table findings-table" aria-label={`Findings by ${by}`}>
+              <Table ref={table} className="findings-table" aria-label={`Findings by ${by}`}>
                 <thead>
                   <tr>
                     <th className="findings-severity">
@@ -83,11 +84,17 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
                       </td>
                       <td>
                         <Link className="row-link truncate" to={link(latest)}>
-                          {by === "rule" ? latest.rule : <FilePath finding={latest} stored />}
+                          {by === "rule" ? <RuleName finding={latest} /> : <FilePath finding={latest} stored />}
                         </Link>
                         {by === "file" && (
                           <div className="muted small">
-                            <Text value={rules.join(", ") + (has_more_rules ? " and more" : "")} truncate />
+                            <Text
+                              value={
+                                rules.map((rule) => ruleTitle(rule, page.indicators)).join(", ") +
+                                (has_more_rules ? " and more" : "")
+                              }
+                              truncate
+                            />
                           </div>
                         )}
                       </td>
@@ -106,7 +113,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
                     </tr>
                   ))}
                 </tbody>
-              </table>
+              </Table>
             )}
           </div>
           <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />

@@ -11,7 +11,7 @@ import { outcomeLabel } from "../hunts/outcomes";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { FindingTable } from "../overview/RecentFindings";
-import { Badge, Card, describe, EmptyState, Link, LinkButton, Notice, Page, Query, Stat, Time } from "../ui";
+import { Badge, Card, describe, EmptyState, Link, LinkButton, Notice, Page, Query, Stat, Table, Time } from "../ui";
 import { NoPatterns, OtherCorpora } from "./HostsPage";
 import { useHost } from "./queries";
 import { StatusBadge, STATUSES } from "./Status";
@@ -119,7 +119,7 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
   );
   return (
     <Card title="Not fully scanned" actions={shown} flush>
-      <table className="table table-links" aria-label="Not fully scanned">
+      <Table className="table-links" aria-label="Not fully scanned">
         <thead>
           <tr>
             <th className="fill">File</th>
@@ -143,7 +143,7 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
     </Card>
   );
 }

@@ -24,6 +24,7 @@ import {
   Query,
   SearchInput,
   Severity,
+  Table,
   Text,
   Time,
 } from "../ui";
@@ -116,7 +117,7 @@ function HostTable({ hosts }: { hosts: Host[] }) {
   const { shown, more } = useSteps(hosts);
   return (
     <>
-      <table className="table table-links hosts-table" aria-label="Hosts">
+      <Table className="table-links hosts-table" aria-label="Hosts">
         <thead>
           <tr>
             <th className="fill">Host</th>
@@ -154,7 +155,7 @@ function HostTable({ hosts }: { hosts: Host[] }) {
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </>
   );

@@ -8,7 +8,7 @@ import { api, queryClient, type Schemas, unwrap } from "../api/client";
 import type { Hunt } from "../hunts/queries";
 import { formatBytes, formatCount } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, ConfirmDialog, IconButton, Link, LinkButton, Text, Time, toast } from "../ui";
+import { Badge, Card, ConfirmDialog, IconButton, Link, LinkButton, Table, Text, Time, toast } from "../ui";
 import { CorpusSettingsDialog } from "./CorpusSettingsDialog";
 
 type Corpus = Schemas["Corpus"];
@@ -29,7 +29,7 @@ export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt
       {corpora.length === 0 ? (
         <p className="card-body muted">There are no corpora.</p>
       ) : (
-        <table className="table overview-corpora" aria-label="Corpora">
+        <Table className="overview-corpora" aria-label="Corpora">
           <thead>
             <tr>
               <th>Name</th>
@@ -59,7 +59,7 @@ export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt
               />
             ))}
           </tbody>
-        </table>
+        </Table>
       )}
       {removing && <RemoveDialog name={removing} onClose={() => setRemoving(undefined)} />}
       {edited && <CorpusSettingsDialog corpus={edited} onClose={() => setEditing(undefined)} />}

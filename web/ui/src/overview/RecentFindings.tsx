@@ -9,9 +9,10 @@ import { FilePath } from "../findings/FilePath";
 import { inboxLink } from "../findings/filter";
 import { Presence } from "../findings/Presence";
 import { OPEN_STATES } from "../findings/TriageState";
+import { RuleName } from "../findings/RuleName";
 import { HostLink } from "../hosts/HostLink";
 import { useTenant } from "../session/tenant";
-import { Link, Loading, Query, Severity, Time } from "../ui";
+import { Link, Loading, Query, Severity, Table, Time } from "../ui";
 
 type Finding = Schemas["FindingSummary"];
 type Filter = { ruleset?: string[]; corpus?: string[]; host?: string[] };
@@ -47,7 +48,7 @@ export function FindingTable({ label, findings, filter }: { label: string; findi
   const showsHost = !filter?.host && findings.some(({ host }) => host);
   const showsCorpus = !filter?.corpus;
   return (
-    <table className="table table-links overview-findings" aria-label={label}>
+    <Table className="table-links overview-findings" aria-label={label}>
       <thead>
         <tr>
           <th>Severity</th>
@@ -69,7 +70,7 @@ export function FindingTable({ label, findings, filter }: { label: string; findi
                 className="row-link truncate"
                 to={inboxLink({ ...filter, finding: finding.id, closed: isOpen(finding) ? null : "true" })}
               >
-                {finding.rule}
+                <RuleName finding={finding} />
               </Link>
             </th>
             <td className="fill">
@@ -90,7 +91,7 @@ export function FindingTable({ label, findings, filter }: { label: string; findi
           </tr>
         ))}
       </tbody>
-    </table>
+    </Table>
   );
 }
 

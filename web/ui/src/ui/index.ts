@@ -16,6 +16,7 @@ export { Menu } from "./Menu";
 export { Card, Facts, Page, Stat } from "./Page";
 export { Severity, severityRank } from "./Severity";
 export { describe, EmptyState, ErrorNotice, ErrorState, Loading, Notice, Query } from "./States";
+export { Table } from "./Table";
 export { Text } from "./Text";
 export { Time } from "./Time";
 export { toast, Toasts } from "./Toasts";

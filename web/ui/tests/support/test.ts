@@ -3,7 +3,7 @@
 import { join } from "node:path";
 
 import { AxeBuilder } from "@axe-core/playwright";
-import { test as base, expect } from "@playwright/test";
+import { test as base, expect, type Page } from "@playwright/test";
 
 import { Cluster, type Login } from "./cluster";
 import { TestServer } from "./server";
@@ -95,6 +95,21 @@ export const test = base.extend<Fixtures>({
       expect(violations).toEqual([]);
     }),
 });
+
+/** Fails if the page, or a part of it, scrolls sideways in a window 420 px wide. */
+export async function checkNarrow(page: Page) {
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 420, height: 900 });
+  const scrolling = () =>
+    page.locator("html, div, section, dialog").evaluateAll((elements) =>
+      elements
+        .filter((it) => it.scrollWidth > it.clientWidth + 1)
+        .filter((it) => it === document.documentElement || getComputedStyle(it).overflowX === "auto")
+        .map((it) => `${it.tagName} ${it.className}`),
+    );
+  await expect.poll(scrolling).toEqual([]);
+  if (size) await page.setViewportSize(size);
+}
 
 /** Returns the name of a tenant that no test has used. */
 export function newTenant(): string {

@@ -2,7 +2,7 @@ import { join } from "node:path";
 
 import { compilerStatus } from "./support/editor";
 import { CONTENT, series, writeFiles } from "./support/samples";
-import { expect, newTenant, test } from "./support/test";
+import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 test("guides a new user from an empty tenant to a first finding", async ({ page, signIn, checkAccessibility }) => {
   await signIn({ tenant: newTenant() });
@@ -23,6 +23,54 @@ test("guides a new user from an empty tenant to a first finding", async ({ page,
   await expect(page.getByRole("row", { name: "first_marker" })).toContainText("sample.txt");
 });
 
+test("the empty overview offers feeds and a report, and adds nothing by itself", async ({ page, signIn }) => {
+  const tenant = newTenant();
+  // The feed must never reach the server, which would fetch it.
+  const sent: unknown[] = [];
+  await page.route("**/api/v1/tenants/*/feeds/*", (route) => {
+    sent.push(route.request().postDataJSON());
+    return route.abort();
+  });
+  await signIn({ tenant });
+  await expect(page.getByRole("list", { name: "Public feeds" }).getByRole("listitem")).toHaveText([
+    /Licence: Detection Rule/,
+    /Licence: MIT/,
+    /Licence: BSD/,
+  ]);
+  await checkNarrow(page);
+  await page.getByRole("button", { name: "Follow Signature-Base" }).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.getByLabel("URL", { exact: true })).toHaveValue("https://github.com/Neo23x0/signature-base.git");
+  await expect(dialog.getByLabel("Path", { exact: true })).toHaveValue("yara");
+  await expect(dialog.getByLabel("Skip rules that do not compile")).toBeChecked();
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await page.getByRole("link", { name: "Check a threat report" }).click();
+  await expect(page.getByText("No reports yet")).toBeVisible();
+  expect(sent).toEqual([]);
+});
+
+test("changes a corpus's limits and filters, and keeps its other settings", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", series(1, "notes-#.txt", CONTENT.clean), "--max-file-size", "1KiB");
+  await signIn({ role: "curator", tenant });
+  await page.getByRole("button", { name: "Settings of files" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByText("Scan only some of its files").click();
+  await dialog.getByLabel("Exclude").fill("tmp/**");
+  await dialog.getByText("Size limits and archives").click();
+  await dialog.getByLabel("Unpacked size per archive").fill("1.5");
+  await checkNarrow(page);
+  cluster.run("--tenant", tenant, "corpus", "set", "files", "--max-file-size", "2KiB");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog).toBeHidden();
+  const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/files`);
+  expect(await corpus.json()).toMatchObject({
+    exclude: ["tmp/**"],
+    max_file_bytes: 2048,
+    archives: { enabled: true, max_depth: 8, max_total_bytes: 1.5 * 2 ** 30 },
+  });
+});
+
 test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
   const tenant = newTenant();
   const directory = join(cluster.dir, tenant, "<b>Case Files");
@@ -37,11 +85,13 @@ test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
   await expect(dialog.getByLabel("Name")).toHaveValue("b-case-files");
   await dialog.getByText("Scan only some of its files").click();
   await dialog.getByLabel("Exclude").fill("notes-01.txt\n");
+  await dialog.getByText("Size limits and archives").click();
+  await dialog.getByLabel("Largest file").fill("1024");
   await dialog.getByRole("button", { name: "Add corpus" }).click();
   const row = page.getByRole("table", { name: "Corpora" }).getByRole("row", { name: "b-case-files" });
   await expect(row.getByRole("cell", { name: "2", exact: true })).toBeVisible();
   const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/b-case-files`);
-  expect(await corpus.json()).toMatchObject({ all_hashes: true });
+  expect(await corpus.json()).toMatchObject({ all_hashes: true, max_file_bytes: 2 ** 30 });
 
   await row.getByRole("button", { name: "Remove b-case-files" }).click();
   await dialog.getByRole("button", { name: "Remove corpus" }).click();
@@ -58,7 +108,7 @@ test("a curator sets gating rulesets, and sees why files are held", async ({ pag
   const field = dialog.getByLabel("Gating rulesets");
   const corpora = page.getByRole("table", { name: "Corpora" });
   const save = async () => {
-    const sent = page.waitForRequest((request) => request.method() === "PUT");
+    const sent = page.waitForRequest((request) => request.method() === "PATCH");
     await dialog.getByRole("button", { name: "Save" }).click();
     await expect(dialog).toBeHidden();
     return (await sent).postDataJSON();

@@ -19,10 +19,17 @@ interface FieldsProps {
   feed: Feed | undefined;
 }
 
-export function FeedDialog({ feed, onClose }: { feed?: Feed; onClose: () => void }) {
+interface FeedDialogProps {
+  feed?: Feed;
+  /** Initial values for a new feed. */
+  preset?: Partial<Values>;
+  onClose: () => void;
+}
+
+export function FeedDialog({ feed, preset, onClose }: FeedDialogProps) {
   const { tenant, can } = useTenant();
   const go = useGo();
-  const form = useForm(() => initialValues(feed));
+  const form = useForm(() => ({ ...initialValues(feed), ...preset }));
   const { ruleset } = form.values;
   const existing = useQuery(rulesetsQuery(tenant)).data?.find(({ name }) => name === ruleset);
   const replacesRules = existing && !feed;

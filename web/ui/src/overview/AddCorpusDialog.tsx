@@ -5,11 +5,12 @@ import { useState } from "react";
 
 import { api, queryClient, unwrap } from "../api/client";
 import { HostPatternField } from "../hosts/HostPatternField";
-import { lines, optional, words } from "../lib/form";
+import { optional, words } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
 import { useTenant } from "../session/tenant";
-import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
+import { Button, Checkbox, Dialog, ErrorNotice, Field, toast } from "../ui";
 import { GatingRulesetsField } from "./GatingRulesetsField";
+import { ScopeFields, useScope } from "./ScopeFields";
 
 export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
@@ -17,8 +18,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const [typedName, setTypedName] = useState<string>();
   const [hostPattern, setHostPattern] = useState("");
   const [gating, setGating] = useState("");
-  const [include, setInclude] = useState("");
-  const [exclude, setExclude] = useState("");
+  const scope = useScope();
   const [indexed, setIndexed] = useState(false);
   const [allHashes, setAllHashes] = useState(true);
   const name = typedName ?? suggestName(url.split("/").findLast(Boolean) ?? "");
@@ -30,8 +30,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         create_only: true,
         host_pattern: optional(hostPattern),
         gating_rulesets: words(gating).length > 0 ? words(gating) : undefined,
-        include: lines(include),
-        exclude: lines(exclude),
+        ...scope.changes,
         index_percent: indexed ? 4 : undefined,
         // Unlike `true`, the default also works while the cluster has members of older releases.
         all_hashes: allHashes ? undefined : false,
@@ -80,24 +79,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         checked={allHashes}
         onChange={setAllHashes}
       />
-      <FieldGroup title="Scan only some of its files">
-        <Field label="Include" hint="One pattern per line. Default: all files.">
-          <textarea
-            className="mono"
-            placeholder="**/*.exe"
-            value={include}
-            onChange={(event) => setInclude(event.target.value)}
-          />
-        </Field>
-        <Field label="Exclude">
-          <textarea
-            className="mono"
-            placeholder="tmp/**"
-            value={exclude}
-            onChange={(event) => setExclude(event.target.value)}
-          />
-        </Field>
-      </FieldGroup>
+      <ScopeFields form={scope.form} initial={scope.initial} />
       <ErrorNotice error={add.error} />
     </Dialog>
   );

@@ -1,4 +1,4 @@
-// Changes how a corpus is gated, indexed, hashed, discovered and compacted, and shows the state of each.
+// Changes how a corpus is filtered, gated, indexed, hashed, discovered and compacted, and shows the state of each.
 
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
@@ -10,6 +10,7 @@ import { formatCount, formatDuration, plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, describe, Dialog, ErrorNotice, Facts, Field, Notice, Text, Time, toast } from "../ui";
 import { GatingRulesetsField } from "./GatingRulesetsField";
+import { ScopeFields, useScope } from "./ScopeFields";
 
 type Corpus = Schemas["Corpus"];
 
@@ -17,10 +18,9 @@ const INDEX_PERCENTS = [2, 3, 4, 5, 6, 7, 8];
 
 export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onClose: () => void }) {
   const { tenant } = useTenant();
-  const { name, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = corpus;
+  const { name, url, listing_interval_ms } = corpus;
   // `corpus` is refreshed while the dialog is open. An untouched field must not undo another user's change.
-  const [initialGating] = useState(corpus.gating_rulesets.join(", "));
-  const { values, text, flag } = useForm(() => ({
+  const [initial] = useState(() => ({
     index: String(corpus.index_percent),
     source: corpus.events.source,
     queue: corpus.events.queue_url ?? "",
@@ -29,28 +29,30 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     allHashes: corpus.all_hashes,
     readBudget: corpus.read_budget ?? "",
     hostPattern: corpus.host_pattern ?? "",
-    gating: initialGating,
+    gating: corpus.gating_rulesets.join(", "),
   }));
+  const { values, text, flag } = useForm(() => initial);
+  const scope = useScope(corpus);
 
   const save = useMutation({
     mutationFn: () => {
-      const hostPattern = values.hostPattern.trim();
-      const gating = values.gating === initialGating ? undefined : words(values.gating);
+      const changed = (key: keyof typeof initial) => values[key] !== initial[key];
+      const gating = changed("gating") ? words(values.gating) : undefined;
+      const events = { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined };
       const body = {
-        // These settings would get their defaults if they were omitted.
-        ...{ url, max_file_bytes, listing_interval_ms, datasets, include, exclude },
-        index_percent: Number(values.index),
-        events: { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined },
-        adaptive_listing: values.adaptive,
-        compaction: values.compaction,
-        // A cluster that is being upgraded may refuse these settings.
-        all_hashes: values.allHashes === corpus.all_hashes ? undefined : values.allHashes,
-        host_pattern: hostPattern === (corpus.host_pattern ?? "") ? undefined : hostPattern,
-        read_budget: values.readBudget.trim() || "none",
+        ...scope.changes,
+        index_percent: changed("index") ? Number(values.index) : undefined,
+        events: changed("source") || changed("queue") ? events : undefined,
+        adaptive_listing: changed("adaptive") ? values.adaptive : undefined,
+        compaction: changed("compaction") ? values.compaction : undefined,
+        all_hashes: changed("allHashes") ? values.allHashes : undefined,
+        host_pattern: changed("hostPattern") ? values.hostPattern.trim() : undefined,
+        read_budget: changed("readBudget") ? values.readBudget.trim() || "none" : undefined,
         gating_rulesets: gating,
-        archives: gating?.length && !corpus.archives.enabled ? { enabled: true } : undefined,
+        archives:
+          scope.changes.archives ?? (gating?.length && !corpus.archives.enabled ? { enabled: true } : undefined),
       };
-      return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
+      return unwrap(api.PATCH("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
     onSuccess: async ({ warnings = [] }) => {
       await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
@@ -117,6 +119,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         label="Record MD5 and SHA-1 for every file, not only for those with findings (reads every file once)"
         {...flag("allHashes")}
       />
+      <ScopeFields form={scope.form} initial={scope.initial} />
       <Status corpus={corpus} />
       <ErrorNotice error={save.error} />
     </Dialog>

@@ -4,6 +4,7 @@ import { Check } from "lucide-react";
 import { type ReactNode, useState } from "react";
 
 import type { Schemas } from "../api/client";
+import { PublicFeeds } from "../feeds/PublicFeeds";
 import type { Hunt } from "../hunts/queries";
 import { plural } from "../lib/format";
 import { load, save } from "../lib/storage";
@@ -72,6 +73,19 @@ export function SetupGuide({ rulesets, corpora, hunts, findings }: SetupGuidePro
           <FindingsStep ruleset={current === 3 ? ruleset : undefined} hunts={hunts} findings={findings} />
         </Step>
       </ol>
+      {findings === 0 && can("Feeds/PutFeed") && (
+        <div className="setup-option">
+          <h3>Follow public rules</h3>
+          <p className="muted">Nothing is fetched until you add the feed.</p>
+          <PublicFeeds />
+        </div>
+      )}
+      {can("Reports/PutReport") && (
+        <div className="setup-option row wrap">
+          <LinkButton to="/reports">Check a threat report</LinkButton>
+          <p className="muted">Search your files for a report’s indicators. This needs no rules.</p>
+        </div>
+      )}
     </section>
   );
 }

@@ -1,0 +1,86 @@
+// The filters and limits of a corpus, for the dialogs that add and change one.
+
+import { useState } from "react";
+
+import type { Schemas } from "../api/client";
+import { type Form, lines, optionalNumber, useForm } from "../lib/form";
+import { Checkbox, Field, FieldGroup } from "../ui";
+
+const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+const MAX_FILE_BYTES = 2_000_000_000;
+
+type Values = ReturnType<typeof initialValues>;
+
+function initialValues(corpus: Schemas["Corpus"] | undefined) {
+  const text = (value: number | null | undefined, unit = 1) => (value ? String(value / unit) : "");
+  return {
+    include: corpus?.include.join("\n") ?? "",
+    exclude: corpus?.exclude.join("\n") ?? "",
+    fileMib: text(corpus?.max_file_bytes, MIB),
+    archives: corpus?.archives.enabled ?? true,
+    depth: text(corpus?.archives.max_depth),
+    members: text(corpus?.archives.max_members),
+    totalGib: text(corpus?.archives.max_total_bytes, GIB),
+  };
+}
+
+/** Returns the form, and the settings that the user has changed in it. An empty limit is no change. */
+export function useScope(corpus?: Schemas["Corpus"]) {
+  const [initial] = useState(() => initialValues(corpus));
+  const form = useForm(() => initial);
+  const { values } = form;
+  const patterns = (key: "include" | "exclude") => (values[key] === initial[key] ? undefined : lines(values[key]));
+  const limit = (key: "fileMib" | "depth" | "members" | "totalGib", unit = 1) => {
+    const value = values[key] === initial[key] ? undefined : optionalNumber(values[key]);
+    return value && Math.ceil(value * unit);
+  };
+  const limits = values.archives
+    ? { max_depth: limit("depth"), max_members: limit("members"), max_total_bytes: limit("totalGib", GIB) }
+    : {};
+  const changesArchives = values.archives !== initial.archives || Object.values(limits).some((it) => it !== undefined);
+  const changes = {
+    include: patterns("include"),
+    exclude: patterns("exclude"),
+    max_file_bytes: limit("fileMib", MIB),
+    archives: changesArchives ? { enabled: values.archives, ...limits } : undefined,
+  };
+  return { form, initial, changes };
+}
+
+export function ScopeFields({ form: { values, text, flag }, initial }: { form: Form<Values>; initial: Values }) {
+  const size = { type: "number", min: 0, step: "any" };
+  // An earlier release may have allowed more.
+  const maxFileMib = Math.max(Math.floor(MAX_FILE_BYTES / MIB), Number(initial.fileMib));
+  return (
+    <>
+      <FieldGroup title="Scan only some of its files" open={Boolean(initial.include || initial.exclude)}>
+        <Field label="Include" hint="One pattern per line. Default: all files.">
+          <textarea className="mono" placeholder="**/*.exe" {...text("include")} />
+        </Field>
+        <Field label="Exclude">
+          <textarea className="mono" placeholder="tmp/**" {...text("exclude")} />
+        </Field>
+      </FieldGroup>
+      <FieldGroup title="Size limits and archives">
+        <Field label="Largest file (MiB)" hint="Larger files, also archives, are counted as not scanned.">
+          <input {...size} max={maxFileMib} placeholder={initial.fileMib || "512"} {...text("fileMib")} />
+        </Field>
+        <Checkbox label="Scan inside archives (a change rescans the corpus)" {...flag("archives")} />
+        {values.archives && (
+          <>
+            <Field label="Nesting depth">
+              <input type="number" min={1} placeholder={initial.depth || "8"} {...text("depth")} />
+            </Field>
+            <Field label="Members per archive">
+              <input type="number" min={1} placeholder={initial.members || "100000"} {...text("members")} />
+            </Field>
+            <Field label="Unpacked size per archive (GiB)">
+              <input {...size} placeholder={initial.totalGib || "4"} {...text("totalGib")} />
+            </Field>
+          </>
+        )}
+      </FieldGroup>
+    </>
+  );
+}

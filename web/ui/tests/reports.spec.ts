@@ -6,7 +6,7 @@ import type { Page } from "@playwright/test";
 import { choose } from "./support/editor";
 import { program } from "./support/program";
 import { CONTENT, series, sha256, writeFiles } from "./support/samples";
-import { expect, newTenant, test } from "./support/test";
+import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 const DOMAIN = "sync.heron-updates.example.net";
 const PDB_PATH = 'C:\\build\\"heron" }\\x86\\loader.pdb';
@@ -97,12 +97,14 @@ test("from a PDF report to hosts, related files and an alert", async ({
     await button(page, "Check 3 indicators").click();
     await expect(answer(page)).toContainText("Affected: 2 of 3 indicators seen on 2 hosts");
     await expect(answer(page)).toContainText("The earliest modification time is Mar 5, 2024");
-    await expect(rows(page, "Affected hosts")).toHaveText([/^pc-01Loader/, /^pc-02Command server/]);
+    await expect(rows(page, "Affected hosts")).toHaveText([new RegExp(`^pc-01${sha256(LOADER)}`), /^pc-02sync\.heron/]);
     const indicator = (text: string) => rows(page, "Indicators").filter({ hasText: text });
-    await expect(indicator(sha256(LOADER))).toContainText(/Seenpc-01setup\.exe/);
-    await expect(indicator(DOMAIN)).toContainText(/Seenpc-02helper\.exe/);
+    await expect(indicator(sha256(LOADER))).toContainText(/Seenpc-01Hash ofsetup\.exe/);
+    await expect(indicator(DOMAIN)).toContainText(/Seenpc-02Whole value inhelper\.exe/);
     await expect(indicator("fallback.heron-mirror.example.org")).toContainText("Not seen");
-    const notes = page.getByRole("group", { name: "Notes" });
+    const notes = page.getByRole("group", { name: "Notes", exact: true });
+    await expect(notes).toBeHidden();
+    await page.getByText("Notes on this answer").click();
     await expect(notes).toContainText("Text search: 11 stored files");
     await expect(notes).toContainText("Excluded, deleted or replaced files were not searched for text");
     await checkAccessibility();
@@ -134,6 +136,8 @@ test("from a PDF report to hosts, related files and an alert", async ({
   await test.step("an active report alerts on a new file, with its label", async () => {
     await page.goto(address);
     await button(page, "Keep active").click();
+    await expect(page.getByLabel("Also alert on possible matches")).not.toBeChecked();
+    await button(page, "Activate").click();
     await expect(button(page, "Deactivate")).toBeVisible();
     writeFiles(directory, { "pc-06/Temp/config.ini": `server=${DOMAIN}\n` });
     const alerts = () => server.requests.map(({ body }) => body).join("");
@@ -142,6 +146,18 @@ test("from a PDF report to hosts, related files and an alert", async ({
     expect(alerts()).not.toContain("helper.exe");
     await expect(answer(page)).toContainText("on 3 hosts");
     cluster.run("--tenant", tenant, "alerts", "remove", "siem");
+  });
+
+  await test.step("the inbox names the indicator and its label", async () => {
+    await page.getByRole("link", { name: "Show findings" }).click();
+    await expect(page.getByRole("row", { name: "config.ini" })).toContainText(`${DOMAIN}Command server`);
+    await expect(page.getByRole("region", { name: "Filters" })).toContainText(DOMAIN);
+    await checkNarrow(page);
+    const inbox = page.url();
+    for (const group of ["rule", "file"]) {
+      await page.goto(`${inbox}&group=${group}`);
+      await expect(page.getByRole("table", { name: `Findings by ${group}` })).toContainText(DOMAIN);
+    }
   });
 });
 
@@ -155,7 +171,9 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   const title = "<img src=x onerror=alert('title')>";
   cluster.addCorpus(tenant, "files", { "config.ini": `server=${DOMAIN}\n`, "start.bat": "cmd.exe /c ver\n" });
   await signIn({ role: "analyst", tenant, path: "/find" });
-  await page.getByLabel("Hashes, a report").fill(`${sha256(LOADER)}\n${DOMAIN}\nother.example.net\ncmd.exe`);
+  await page
+    .getByLabel("Hashes, a report")
+    .fill(`${sha256(LOADER)}\n${DOMAIN}\nother.example.net\nThe loader starts cmd.exe, and then contacts its server.`);
   await button(page, "Find").click();
   await button(page, "Check as a report").click();
 
@@ -164,6 +182,7 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   await page.getByLabel("Include other.example.net").uncheck();
   await button(page, "Left out by default (1)").click();
   await page.getByLabel("Include cmd.exe").check();
+  await page.getByLabel("Evidence of cmd.exe").selectOption("strong");
   await page.reload();
   await expect(page.getByLabel("Include other.example.net")).not.toBeChecked();
   await button(page, "Check 3 indicators").click();
@@ -175,7 +194,7 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   await page.getByRole("navigation", { name: "Breadcrumbs" }).getByRole("link").click();
   await page.getByRole("link", { name: title }).click();
   await rows(page, "Indicators").filter({ hasText: DOMAIN }).getByRole("button", { name: "1 file" }).click();
-  await expect(rows(page, "Files")).toHaveText([/config\.ini.*Content/]);
+  await expect(page.getByRole("dialog").getByRole("listitem")).toHaveText([/Whole value inconfig\.ini.*server=sync/]);
   await checkAccessibility();
   await page.keyboard.press("Escape");
 
@@ -195,6 +214,66 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   await expect(page.getByRole("alert")).toContainText("Not found");
 });
 
+test("values are corrected, added and graded, and their matches dismissed", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  const files = {
+    "pc-01/process.log": `started SHA256=${sha256(LOADER)} as admin\n`,
+    "pc-02/tasks.txt": "run heronsvc.exe daily\n",
+  };
+  cluster.addCorpus(tenant, "files", files, "--host-pattern", "{host}/");
+  await signIn({ role: "analyst", tenant, path: "/reports" });
+  await paste(page, "heronsv.exe\nother.example.net");
+  await page.getByLabel("Include other.example.net").uncheck();
+  await button(page, "Correct heronsv.exe").click();
+  await page.getByLabel("Value", { exact: true }).fill("heronsvc.exe");
+  await button(page, "Save").click();
+  await page.getByLabel("Evidence of heronsvc.exe").selectOption("possible");
+  await page.getByLabel("Add values").fill(sha256(LOADER));
+  await button(page, "Add").click();
+  await expect(page.getByLabel(`Include ${sha256(LOADER)}`)).toBeChecked();
+  await expect(page.getByLabel("Include other.example.net")).not.toBeChecked();
+  await checkNarrow(page);
+  await button(page, "Check 2 indicators").click();
+
+  await expect(answer(page)).toContainText("1 more indicator has possible matches");
+  await expect(answer(page)).toContainText("Affected: 1 of 2 indicators seen on 1 host");
+  await expect(rows(page, "Affected hosts")).toHaveText([/^pc-01/]);
+  await page.getByText("Hosts with possible matches (1)").click();
+  await expect(rows(page, "Hosts with possible matches")).toHaveText([/^pc-02heronsvc\.exe/]);
+
+  const indicator = (text: string) => rows(page, "Indicators").filter({ hasText: text });
+  const dialog = page.getByRole("dialog");
+  await indicator("Hash recorded in").getByRole("button", { name: "1 file" }).click();
+  await expect(dialog).toContainText(`started SHA256=${sha256(LOADER)} as admin`);
+  await checkNarrow(page);
+  await dialog.getByRole("button", { name: "Dismiss", exact: true }).click();
+  await expect(dialog.getByRole("button", { name: "Undo" })).toBeVisible();
+  await button(page, "Close").click();
+  await expect(answer(page)).toContainText("Possible matches: 1 of 2 indicators seen on 1 host");
+  await expect(rows(page, "Affected hosts")).toHaveCount(0);
+  await checkAccessibility();
+
+  await indicator("heronsvc.exe").getByRole("button", { name: "Dismiss" }).click();
+  await expect(answer(page)).toContainText("All matches dismissed: 2 of 2 indicators seen");
+  await indicator("heronsvc.exe").getByRole("button", { name: "Undo" }).click();
+  await expect(answer(page)).toContainText("Possible matches");
+
+  await button(page, "Keep active").click();
+  await page.getByLabel("Also alert on possible matches").check();
+  await button(page, "Activate").click();
+  await expect(page.getByText("all matches send alerts")).toBeVisible();
+  for (const name of ["Reports", "Hosts"]) {
+    await page.goto(`/${name.toLowerCase()}`);
+    await expect(page.getByRole("table", { name })).toBeVisible();
+    await checkNarrow(page);
+  }
+});
+
 test("a dropped list of thousands of hashes is shown in steps and can be filtered", async ({ page, signIn }) => {
   const hashes = Array.from({ length: 5000 }, (_, index) => sha256(String(index)));
   await signIn({ role: "analyst", tenant: "research", path: "/reports" });
@@ -203,7 +282,7 @@ test("a dropped list of thousands of hashes is shown in steps and can be filtere
   await page.getByLabel("Filter indicators").fill(sha256("4999").toUpperCase());
   await page.getByLabel("Include the 1 matching indicator").click();
   await button(page, "Check 4,999 indicators").click();
-  await expect(answer(page)).toContainText("Not seen: 0 of 4,999 indicators found");
+  await expect(answer(page)).toContainText("Not seen: 0 of 4,999 indicators found", { timeout: 60_000 });
   await expect(answer(page)).toContainText("Checked 1 corpus with 3 stored files");
   await button(page, "Show more (4,899 left)").click();
   await expect(rows(page, "Indicators")).toHaveCount(200);

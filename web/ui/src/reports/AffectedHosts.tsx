@@ -1,20 +1,49 @@
-// Lists the hosts on which a report's indicators were seen.
+// Lists the hosts on which a report's indicators were seen, by the grade of their best evidence.
 
 import { useSteps } from "../find/steps";
 import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
-import { Card, Text, Time } from "../ui";
-import { indicatorName } from "./Indicator";
+import { Card, Table, Text, Time } from "../ui";
+import { Fold, WEAK_GRADES } from "./grades";
 import type { Answer } from "./queries";
 
 const FIRST_HOSTS = 10;
-const INDICATORS_PER_ROW = 4;
 
-export function AffectedHosts({ answer: { hosts, indicators } }: { answer: Answer }) {
+export function AffectedHosts({ answer: { hosts } }: { answer: Answer }) {
+  const affected = hosts.filter(({ grade }) => grade === "strong");
+  return (
+    <>
+      {affected.length > 0 && (
+        <Card
+          title="Affected hosts"
+          actions={<span className="muted num">{plural(affected.length, "host")}</span>}
+          flush
+        >
+          <HostTable label="Affected hosts" hosts={affected} />
+        </Card>
+      )}
+      {WEAK_GRADES.map((grade) => {
+        const graded = hosts.filter((host) => host.grade === grade);
+        const title = `Hosts with ${grade} matches`;
+        return (
+          graded.length > 0 && (
+            <Fold key={grade} title={title} count={graded.length}>
+              <div className="card card-flush">
+                <HostTable label={title} hosts={graded} />
+              </div>
+            </Fold>
+          )
+        );
+      })}
+    </>
+  );
+}
+
+function HostTable({ label, hosts }: { label: string; hosts: Answer["hosts"] }) {
   const { shown, more } = useSteps(hosts, FIRST_HOSTS);
   return (
-    <Card title="Affected hosts" actions={<span className="muted num">{plural(hosts.length, "host")}</span>} flush>
-      <table className="table report-hosts" aria-label="Affected hosts">
+    <>
+      <Table className="report-hosts" aria-label={label}>
         <thead>
           <tr>
             <th>Host</th>
@@ -25,18 +54,13 @@ export function AffectedHosts({ answer: { hosts, indicators } }: { answer: Answe
           </tr>
         </thead>
         <tbody>
-          {shown.map(({ name, indicators: count, places, first_seen, first_modified }) => (
+          {shown.map(({ name, values, indicators, places, first_seen, first_modified }) => (
             <tr key={name}>
               <th scope="row">
                 <HostLink host={name} />
               </th>
               <td className="fill">
-                <Text
-                  value={summarize(
-                    indicators.filter((it) => it.hosts.includes(name)),
-                    count,
-                  )}
-                />
+                <Text value={summarize(values, indicators)} />
               </td>
               <td className="num">{formatCount(places)}</td>
               <td className="num muted">
@@ -48,15 +72,14 @@ export function AffectedHosts({ answer: { hosts, indicators } }: { answer: Answe
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
-    </Card>
+    </>
   );
 }
 
-/** Names some of a host's `count` indicators. `listed` may lack a few, because an indicator lists only 100 hosts. */
-function summarize(listed: Answer["indicators"], count: number): string {
-  const names = listed.slice(0, INDICATORS_PER_ROW).map((it) => it.label || indicatorName(it));
+/** Names some of a host's `count` indicators. */
+function summarize(names: string[], count: number): string {
   if (names.length === 0) return plural(count, "indicator");
   return names.join(", ") + (count > names.length ? ` and ${formatCount(count - names.length)} more` : "");
 }

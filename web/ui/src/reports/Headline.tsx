@@ -1,7 +1,7 @@
 // The answer of a report in a few lines.
 
 import { useQuery } from "@tanstack/react-query";
-import { CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
+import { CircleCheck, CircleHelp, CircleMinus, TriangleAlert } from "lucide-react";
 
 import { formatCount, plural } from "../lib/format";
 import { corporaQuery } from "../overview/queries";
@@ -11,19 +11,26 @@ import type { Answer } from "./queries";
 
 const LOOKS = {
   seen: { Icon: TriangleAlert, tone: "danger" },
+  possible: { Icon: CircleHelp, tone: "warning" },
+  dismissed: { Icon: CircleMinus, tone: "neutral" },
   unknown: { Icon: CircleHelp, tone: "warning" },
   not_seen: { Icon: CircleCheck, tone: "success" },
 };
 
+function outcome({ verdict, grade }: Answer): keyof typeof LOOKS {
+  return grade && grade !== "strong" ? grade : verdict;
+}
+
 export function Headline({ answer }: { answer: Answer }) {
-  const { Icon, tone } = LOOKS[answer.verdict];
+  const { Icon, tone } = LOOKS[outcome(answer)];
   const { unknown, excluded } = answer.counts;
   return (
     <section className={`report-headline tone-${tone}`} aria-label="Answer">
       <Icon />
       <div aria-live="polite">
         <h2>{title(answer)}</h2>
-        {answer.verdict === "seen" && <Since answer={answer} />}
+        {answer.verdict === "seen" && answer.grade !== "dismissed" && <Since answer={answer} />}
+        <WeakMatches answer={answer} />
         {answer.verdict === "seen" && <WithoutHost answer={answer} />}
         {unknown > 0 && (
           <p>
@@ -40,11 +47,29 @@ export function Headline({ answer }: { answer: Answer }) {
   );
 }
 
-function title({ verdict, counts: { seen, not_seen, unknown }, hosts }: Answer): string {
+function title({ verdict, grade, counts, hosts }: Answer): string {
+  const { seen, not_seen, unknown, possible, dismissed } = counts;
   const total = plural(seen + not_seen + unknown, "indicator");
   if (verdict === "not_seen") return `Not seen: 0 of ${total} found`;
   if (verdict === "unknown") return `Unknown: 0 of ${total} found so far`;
-  return `Affected: ${formatCount(seen)} of ${total} seen${hosts.length > 0 ? ` on ${plural(hosts.length, "host")}` : ""}`;
+  if (grade === "dismissed") return `All matches dismissed: ${formatCount(dismissed)} of ${total} seen`;
+  const hostCount = hosts.filter((host) => host.grade === grade).length;
+  const extent = `of ${total} seen${hostCount > 0 ? ` on ${plural(hostCount, "host")}` : ""}`;
+  if (grade === "possible") return `Possible matches: ${formatCount(possible)} ${extent}`;
+  return `Affected: ${formatCount(seen - possible - dismissed)} ${extent}`;
+}
+
+function WeakMatches({ answer: { grade, counts } }: { answer: Answer }) {
+  const more = (count: number) => plural(count, "more indicator has", "more indicators have");
+  return (
+    <>
+      {grade === "possible" && (
+        <p>Such matches also occur on clean machines. Open their files to read the text around them.</p>
+      )}
+      {grade === "strong" && counts.possible > 0 && <p>{more(counts.possible)} possible matches.</p>}
+      {grade !== "dismissed" && counts.dismissed > 0 && <p>{more(counts.dismissed)} only dismissed matches.</p>}
+    </>
+  );
 }
 
 function Scope({ answer: { report, gaps } }: { answer: Answer }) {
@@ -54,13 +79,14 @@ function Scope({ answer: { report, gaps } }: { answer: Answer }) {
   return (
     <p>
       {corpora && `Checked ${plural(corpora.length, "corpus", "corpora")} with ${plural(files, "stored file")}.`}
-      {gaps.length > 0 && " Some files are not covered, as listed below."}
+      {gaps.length > 0 && " Some files are not covered, as the notes below explain."}
     </p>
   );
 }
 
-function Since({ answer: { first_seen, indicators } }: { answer: Answer }) {
+function Since({ answer: { grade, first_seen, indicators } }: { answer: Answer }) {
   const [modified] = indicators
+    .filter((result) => result.grade === grade)
     .flatMap(({ first_modified }) => first_modified ?? [])
     .toSorted((a, b) => Date.parse(a) - Date.parse(b));
   return (

@@ -67,7 +67,7 @@ export function IndicatorName({ indicator }: { indicator: Indicator }) {
 export function Notes({ notes }: { notes: string[] }) {
   if (notes.length === 0) return null;
   return (
-    <div className="report-notes muted small" role="group" aria-label="Notes">
+    <div className="report-notes muted small" role="group" aria-label="Notes" tabIndex={0}>
       {notes.map((note, index) => (
         <p key={index}>
           <Text value={note} />

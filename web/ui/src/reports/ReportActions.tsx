@@ -8,7 +8,18 @@ import { api, queryClient, type Schemas, tenantUrl, unwrap } from "../api/client
 import { useWorkerDownload } from "../files/workerDownload";
 import { useGo } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Button, ConfirmDialog, describe, IconButton, LinkButton, Menu, toast } from "../ui";
+import {
+  Button,
+  Checkbox,
+  ConfirmDialog,
+  describe,
+  Dialog,
+  ErrorNotice,
+  IconButton,
+  LinkButton,
+  Menu,
+  toast,
+} from "../ui";
 import { type Answer, useReportAction } from "./queries";
 
 type Report = Schemas["ReportSummary"];
@@ -24,7 +35,7 @@ export function ReportActions({ answer: { report, can_refresh, progress } }: { a
       )}
       {canChange && can_refresh && !progress.searching && <RefreshButton report={report} />}
       <ExportMenu report={report} />
-      {canChange && <ActiveButton report={report} />}
+      {canChange && (report.active ? <DeactivateButton report={report} /> : <ActivateButton report={report} />)}
       {canChange && <DeleteButton report={report} />}
     </>
   );
@@ -50,23 +61,49 @@ function RefreshButton({ report }: { report: Report }) {
   );
 }
 
-function ActiveButton({ report: { name, active } }: { report: Report }) {
-  const change = useReportAction(name, (params) =>
-    active
-      ? unwrap(api.POST("/tenants/{tenant}/reports/{report}/deactivate", { params }))
-      : unwrap(api.POST("/tenants/{tenant}/reports/{report}/activate", { params })),
+function ActivateButton({ report }: { report: Report }) {
+  const [asking, setAsking] = useState(false);
+  const [possible, setPossible] = useState(false);
+  const activate = useReportAction(report.name, async ({ path }) => {
+    const params = { path, query: { possible } };
+    await unwrap(api.POST("/tenants/{tenant}/reports/{report}/activate", { params }));
+    toast("The report is active");
+  });
+  const close = () => setAsking(false);
+  const submit = () => activate.isPending || activate.mutate(undefined, { onSuccess: close });
+  const footer = (
+    <>
+      <Button onClick={close}>Cancel</Button>
+      <Button type="submit" variant="primary" busy={activate.isPending}>
+        Activate
+      </Button>
+    </>
   );
-  const done = active
-    ? "New files are no longer checked"
-    : "The report is active. Its findings are in the inbox, and new files send alerts";
   return (
-    <Button
-      variant={active ? "secondary" : "primary"}
-      icon={active ? BellOff : Bell}
-      busy={change.isPending}
-      onClick={() => change.mutate(undefined, announce(done))}
-    >
-      {active ? "Deactivate" : "Keep active"}
+    <>
+      <Button variant="primary" icon={Bell} onClick={() => setAsking(true)}>
+        Keep active
+      </Button>
+      {asking && (
+        <Dialog title="Keep this report active?" onClose={close} onSubmit={submit} footer={footer}>
+          <p>Its findings appear in the inbox. New files are checked, and strong matches send alerts.</p>
+          <Checkbox label="Also alert on possible matches" checked={possible} onChange={setPossible} />
+          <ErrorNotice error={activate.error} />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function DeactivateButton({ report }: { report: Report }) {
+  const deactivate = useReportAction(report.name, async (params) => {
+    await unwrap(api.POST("/tenants/{tenant}/reports/{report}/deactivate", { params }));
+    toast("New files are no longer checked");
+  });
+  const onError = (error: unknown) => toast(describe(error));
+  return (
+    <Button icon={BellOff} busy={deactivate.isPending} onClick={() => deactivate.mutate(undefined, { onError })}>
+      Deactivate
     </Button>
   );
 }

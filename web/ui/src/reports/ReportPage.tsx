@@ -5,6 +5,7 @@ import "./reports.css";
 import { Gaps } from "../find/Verdict";
 import { Page, Query, Text, Time } from "../ui";
 import { AffectedHosts } from "./AffectedHosts";
+import { Fold } from "./grades";
 import { Headline } from "./Headline";
 import { Notes } from "./Indicator";
 import { type Answer, useAnswer } from "./queries";
@@ -30,15 +31,34 @@ export function ReportPage({ name }: { name: string }) {
           <>
             <Headline answer={answer} />
             <SearchProgress name={name} progress={progress ?? answer.progress} />
-            <Gaps gaps={gapsToShow(answer)} />
-            <Notes notes={[...describeSearch(progress ?? answer.progress), ...answer.notes]} />
-            {answer.hosts.length > 0 && <AffectedHosts answer={answer} />}
+            <Caveats
+              gaps={gapsToShow(answer)}
+              notes={[...describeSearch(progress ?? answer.progress), ...answer.notes]}
+            />
+            <AffectedHosts answer={answer} />
             <ResultTable answer={answer} />
             <Origin answer={answer} />
           </>
         )}
       </Query>
     </Page>
+  );
+}
+
+/** Shows the open gaps, and folds the permanent ones and the notes into one line. */
+function Caveats({ gaps, notes }: Pick<Answer, "gaps" | "notes">) {
+  const permanent = gaps.filter((gap) => gap.permanent);
+  const count = permanent.length + notes.length;
+  return (
+    <>
+      <Gaps gaps={gaps.filter((gap) => !gap.permanent)} />
+      {count > 0 && (
+        <Fold title="Notes on this answer" count={count}>
+          <Gaps gaps={permanent} />
+          <Notes notes={notes} />
+        </Fold>
+      )}
+    </>
   );
 }
 
@@ -51,13 +71,13 @@ function gapsToShow({ gaps, progress }: Answer): Answer["gaps"] {
     .map((gap) => (gap.kind === "later_files" ? { ...gap, action: REFRESH_ACTION } : gap));
 }
 
-function Origin({ answer: { report } }: { answer: Answer }) {
+function Origin({ answer: { report, alerts_on_possible } }: { answer: Answer }) {
   return (
     <p className="muted small">
       Added by <Text value={report.created_by} /> on <Time value={report.created_at} exact />, for{" "}
       {report.corpora.length > 0 ? report.corpora.join(", ") : "all corpora"}.{" "}
       {report.active
-        ? "New files are checked, and their matches send alerts."
+        ? `New files are checked, and ${alerts_on_possible ? "all" : "strong"} matches send alerts.`
         : "It sends no alerts unless it is kept active."}
     </p>
   );

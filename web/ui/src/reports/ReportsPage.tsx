@@ -11,7 +11,7 @@ import { useSteps } from "../find/steps";
 import { formatCount } from "../lib/format";
 import { useFileDrop } from "../rules/drop";
 import { useTenant } from "../session/tenant";
-import { Badge, Button, Card, EmptyState, ErrorNotice, Field, Link, Page, Query, Text, Time } from "../ui";
+import { Badge, Button, Card, EmptyState, ErrorNotice, Field, Link, Page, Query, Table, Text, Time } from "../ui";
 import { reportPage, reportsQuery } from "./queries";
 import { useExtraction, usePastedText } from "./review";
 
@@ -112,7 +112,7 @@ function ReportTable({ reports }: { reports: Schemas["ReportSummary"][] }) {
   }
   return (
     <>
-      <table className="table table-links" aria-label="Reports">
+      <Table className="table-links" aria-label="Reports">
         <thead>
           <tr>
             <th className="fill">Title</th>
@@ -143,7 +143,7 @@ function ReportTable({ reports }: { reports: Schemas["ReportSummary"][] }) {
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </>
   );

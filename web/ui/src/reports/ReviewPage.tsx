@@ -12,9 +12,10 @@ import { useGo } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page, Stat } from "../ui";
-import { isHash, Notes } from "./Indicator";
+import { AddValues } from "./AddValues";
+import { isHash } from "./Indicator";
 import { reportPage } from "./queries";
-import { MAX_TITLE_CHARS, type Review, reviewedIndicators, usePastedText, useReview } from "./review";
+import { MAX_TITLE_CHARS, type Review, reviewedIndicators, usePastedText, useReview, withAdded } from "./review";
 import { ReviewTable } from "./ReviewTable";
 
 const CRUMBS = [{ label: "Reports", to: "/reports" }];
@@ -95,21 +96,19 @@ function ReviewForm({ review, setReview }: { review: Review; setReview: (review:
       </form>
       <div className="stats">
         <Stat label="Extracted" value={formatCount(indicators.length)} hint={`Format: ${draft.format}`} />
-        <Stat label="Hashes" value={formatCount(hashes)} hint="Answered at once" />
+        <Stat label="Hashes" value={formatCount(hashes)} hint="Looked up, and searched for" />
         <Stat label="Other indicators" value={formatCount(included.length - hashes)} hint="Searched for in one pass" />
         <Stat label="Left out" value={formatCount(indicators.length - included.length)} hint="Not checked" />
       </div>
-      {corpora && (
-        <Estimate corpora={corpora.filter(({ name }) => !corpus || name === corpus)} reads={included.length > hashes} />
-      )}
-      <Notes notes={draft.notes} />
+      {corpora && <Estimate corpora={corpora.filter(({ name }) => !corpus || name === corpus)} />}
+      <AddValues notes={draft.notes} onAdd={(added) => setReview(withAdded(review, added))} />
       <ReviewTable review={review} setReview={setReview} indicators={indicators} />
     </Page>
   );
 }
 
 /** Gives an upper bound for the reads. The exact estimate needs the report's rules, so it comes with the result. */
-function Estimate({ corpora, reads }: { corpora: Schemas["Corpus"][]; reads: boolean }) {
+function Estimate({ corpora }: { corpora: Schemas["Corpus"][] }) {
   if (corpora.length === 0) {
     return (
       <Notice tone="warning" action={<LinkButton to="/">Go to the overview</LinkButton>}>
@@ -121,10 +120,8 @@ function Estimate({ corpora, reads }: { corpora: Schemas["Corpus"][]; reads: boo
   const files = plural(total("files"), "file");
   return (
     <Notice>
-      {reads
-        ? `One pass reads at most ${files} (${formatBytes(total("bytes"))}), and fewer with a content index. It waits for approval if it exceeds a read budget.`
-        : `The hashes are compared with those of ${files}.`}{" "}
-      No alerts are sent.
+      One pass reads at most {files} ({formatBytes(total("bytes"))}), and fewer with a content index. It waits for
+      approval if it exceeds a read budget. No alerts are sent.
     </Notice>
   );
 }

@@ -1,15 +1,16 @@
-// Lists the indicators of a review, each with a checkbox that includes it.
+// Lists the indicators of a review, and lets the user include, grade and correct each.
 
-import { SearchX } from "lucide-react";
+import { Pencil, SearchX } from "lucide-react";
 import { useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { useSteps } from "../find/steps";
 import { formatCount, plural } from "../lib/format";
 import { visible } from "../lib/text";
-import { Card, describe, EmptyState, SearchInput, Segmented, Text } from "../ui";
-import { hasText, IndicatorName, indicatorName, type Kind, KIND_NAMES } from "./Indicator";
-import { type Review, withIncluded } from "./review";
+import { Card, describe, EmptyState, IconButton, SearchInput, Segmented, Table, Text } from "../ui";
+import { hasText, IndicatorName, indicatorName, isHash, type Kind, KIND_NAMES } from "./Indicator";
+import { type Review, withChanged, withCorrected, withIncluded } from "./review";
+import { ValueEditor } from "./ValueEditor";
 
 type Indicator = Schemas["ReportIndicator"];
 
@@ -58,23 +59,22 @@ export function ReviewTable({ review, setReview, indicators }: ReviewTableProps)
         </select>
         <SearchInput label="Filter indicators" value={text} onChange={setText} />
       </div>
-      <Rows
-        key={`${view} ${kind} ${text}`}
-        rows={rows}
-        include={(positions, included) => setReview(withIncluded(review, positions, included))}
-      />
+      <Rows key={`${view} ${kind} ${text}`} rows={rows} review={review} setReview={setReview} />
     </Card>
   );
 }
 
-function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], included: boolean) => void }) {
+function Rows({ rows, review, setReview }: { rows: Row[] } & Omit<ReviewTableProps, "indicators">) {
+  // Positions shift when values are added, so the draft's object identifies the row.
+  const [edited, setEdited] = useState<Indicator>();
+  const include = (positions: number[], included: boolean) => setReview(withIncluded(review, positions, included));
   const { shown, more } = useSteps(rows);
   if (rows.length === 0) return <EmptyState icon={SearchX} title="No indicator matches these filters" />;
   const included = rows.filter(({ indicator }) => !indicator.excluded).length;
   const positions = rows.map(({ position }) => position);
   return (
     <>
-      <table className="table report-review" aria-label="Indicators">
+      <Table className="report-review" aria-label="Indicators">
         <thead>
           <tr>
             <td>
@@ -91,7 +91,11 @@ function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], i
             </td>
             <th>Type</th>
             <th className="fill">Indicator</th>
+            <th>Evidence</th>
             <th>Reason for leaving out</th>
+            <th>
+              <span className="sr-only">Actions</span>
+            </th>
           </tr>
         </thead>
         <tbody>
@@ -107,8 +111,22 @@ function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], i
               </td>
               <td className="muted">{KIND_NAMES[indicator.kind]}</td>
               <th scope="row" className="fill">
-                <IndicatorName indicator={indicator} />
+                {edited === review.draft.indicators[position] ? (
+                  <ValueEditor
+                    indicator={indicator}
+                    onSave={(changes) => setReview(withCorrected(review, position, changes))}
+                    onClose={() => setEdited(undefined)}
+                  />
+                ) : (
+                  <IndicatorName indicator={indicator} />
+                )}
               </th>
+              <td>
+                <GradeSelect
+                  indicator={indicator}
+                  onChange={(possible) => setReview(withChanged(review, position, { possible }))}
+                />
+              </td>
               <td className="report-reason muted">
                 {indicator.excluded ? (
                   <Text value={describe(indicator.excluded)} />
@@ -116,11 +134,34 @@ function Rows({ rows, include }: { rows: Row[]; include: (positions: number[], i
                   defaultReason && <Text value={`Put back (${defaultReason})`} />
                 )}
               </td>
+              <td>
+                <IconButton
+                  icon={Pencil}
+                  label={`Correct ${visible(indicatorName(indicator))}`}
+                  onClick={() => setEdited(review.draft.indicators[position])}
+                />
+              </td>
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </>
+  );
+}
+
+function GradeSelect({ indicator, onChange }: { indicator: Indicator; onChange: (possible: boolean) => void }) {
+  if (indicator.excluded) return null;
+  if (isHash(indicator) || indicator.kind === "yara_rule") return <span className="muted">Strong</span>;
+  return (
+    <select
+      aria-label={`Evidence of ${visible(indicator.value)}`}
+      title="Only strong evidence makes a host affected"
+      value={indicator.possible ? "possible" : "strong"}
+      onChange={({ target }) => onChange(target.value === "possible")}
+    >
+      <option value="strong">Strong</option>
+      <option value="possible">Possible</option>
+    </select>
   );
 }

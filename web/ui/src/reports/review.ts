@@ -13,7 +13,10 @@ import { useTenant } from "../session/tenant";
 export const REVIEW_PAGE = "/reports/new";
 export const MAX_TITLE_CHARS = 200;
 
+type Indicator = Schemas["ReportIndicator"];
+
 export interface Review {
+  /** The server's draft, with the values that the user has added, corrected or graded. */
   draft: Schemas["ReportDraft"];
   title: string;
   /** Empty for all corpora. */
@@ -26,7 +29,7 @@ export const useReview = () => useDraft<Review>("report");
 export const usePastedText = () => useDraft<string>("report-text");
 
 /** Returns the indicators with the user's changes. */
-export function reviewedIndicators({ draft, toggled }: Review): Schemas["ReportIndicator"][] {
+export function reviewedIndicators({ draft, toggled }: Review): Indicator[] {
   const positions = new Set(toggled);
   return draft.indicators.map((indicator, position) =>
     positions.has(position)
@@ -44,6 +47,32 @@ export function withIncluded(review: Review, positions: readonly number[], inclu
     else toggled.add(position);
   }
   return { ...review, toggled: [...toggled] };
+}
+
+/** Changes the indicator at `position`. */
+export function withChanged(review: Review, position: number, changes: Partial<Indicator>): Review {
+  const indicators = review.draft.indicators.map((it, index) => (index === position ? { ...it, ...changes } : it));
+  return { ...review, draft: { ...review.draft, indicators } };
+}
+
+/** Corrects an indicator, which includes it and makes it strong. */
+export function withCorrected(review: Review, position: number, changes: Partial<Indicator>): Review {
+  const corrected = { ...changes, excluded: null, possible: false, alias_of: undefined };
+  return withIncluded(withChanged(review, position, corrected), [position], true);
+}
+
+/** Puts indicators first, as strong ones. Each replaces an equal one, unless the server has left the new one out. */
+export function withAdded(review: Review, found: Indicator[]): Review {
+  const keyOf = ({ kind, value }: Indicator) => `${kind} ${value}`;
+  const known = new Map(review.draft.indicators.map((it) => [keyOf(it), it]));
+  const added = found
+    .filter((it) => !it.excluded || !known.has(keyOf(it)))
+    .map((it) => ({ ...(known.get(keyOf(it)) ?? it), excluded: it.excluded, possible: false }));
+  const replaced = new Set(added.map(keyOf));
+  const indicators = [...added, ...review.draft.indicators.filter((it) => !replaced.has(keyOf(it)))];
+  const wasToggled = new Set(review.toggled.map((position) => review.draft.indicators[position]));
+  const toggled = indicators.flatMap((it, position) => (wasToggled.has(it) ? [position] : []));
+  return { ...review, draft: { ...review.draft, indicators }, toggled };
 }
 
 /** Returns a function that reads a text or a file and then opens its review, and the state of that request. */
@@ -75,7 +104,7 @@ function oneFile([file, ...others]: File[]): File {
   throw new Error("A report is one file. To check several together, put them in a ZIP archive.");
 }
 
-async function extract(tenant: string, source: string | File) {
+export async function extract(tenant: string, source: string | File) {
   const file = typeof source === "string" ? new File([source], "") : source;
   // The browser would report an unreadable file as a network error.
   await readBytes(new File([file.slice(0, 1)], file.name));

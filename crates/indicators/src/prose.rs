@@ -44,7 +44,8 @@ fn is_sentence(before: &str, after: &str) -> bool {
     let after = after.trim_start_matches(['"', '”', '`', '*']);
     let is_set_off = after.is_empty()
         || after.starts_with("  ")
-        || (count_words(before) == 0 && after.trim_start().starts_with(char::is_uppercase))
+        || (count_words(before) == 0
+            && (after.trim_start().starts_with(char::is_uppercase) || hashes::has_any(before)))
         || (after.starts_with([',', ';']) && !after[1..].starts_with(' '))
         || after.trim_start_matches(' ').starts_with(['\t', '\n', '|', '-', '–', '—', ':', '(', '#']);
     !is_set_off && (after.ends_with(['.', '。']) || count_words(before) + count_words(after) >= SENTENCE_WORDS)

@@ -1,8 +1,8 @@
 //! Undoes the substitutions of word processors and web pages in a line or a cell. `yara` does so for rules.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, net::Ipv4Addr};
 
-use crate::{IndicatorKind, collector::Item, decode::INVISIBLE, hashes::MIN_DIGITS};
+use crate::{IndicatorKind, collector::Item, decode::INVISIBLE, hashes::MIN_DIGITS, refang};
 
 /// The characters that replace a hyphen. An em dash separates words instead.
 pub(crate) const DASHES: [char; 6] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2212}', '\u{ff0d}'];
@@ -94,10 +94,17 @@ fn is_dot(character: char) -> bool {
     character == '.' || DOTS.contains(&character)
 }
 
-/// Returns whether the character between two texts may be inside a value. One beside a hash only sets off its label.
+/// Returns whether the character between two texts may be inside a value. One beside a hash or an address is not.
 fn joins(before: &str, after: &str) -> bool {
     let is_in_value = |it: char| it.is_alphanumeric() || matches!(it, '[' | ']') || DASHES.contains(&it);
     let digits_before = before.bytes().rev().take_while(u8::is_ascii_hexdigit).count();
     let digits_after = after.bytes().take_while(u8::is_ascii_hexdigit).count();
-    before.ends_with(is_in_value) && after.starts_with(is_in_value) && digits_before.max(digits_after) < MIN_DIGITS
+    let ends_address = |it: char| !matches!(it, '0'..='9' | '.' | '[' | ']');
+    let neighbours = [before.rsplit(ends_address).next(), after.split(ends_address).next()];
+    let has_address =
+        neighbours.into_iter().flatten().any(|it| refang(it).trim_matches('.').parse::<Ipv4Addr>().is_ok());
+    !has_address
+        && before.ends_with(is_in_value)
+        && after.starts_with(is_in_value)
+        && digits_before.max(digits_after) < MIN_DIGITS
 }

@@ -59,6 +59,8 @@ pub(crate) fn complete(source: &Refanged, hint: Hint, found: Vec<Found>) -> Vec<
         {
             continue;
         }
+        // Several spaces rather separate columns.
+        let shorter = if name.contains("  ") { Shorter::Kept } else { shorter };
         match shorter {
             Shorter::Dropped => all.truncate(first),
             Shorter::Doubted => all[first..].iter_mut().for_each(|it| it.item.mark_as_prose()),
@@ -85,9 +87,9 @@ fn path(field: &str) -> Option<(&str, Shorter)> {
     let is_unix = path.starts_with(['/', '~', '$']) && path[1..].contains('/');
     let is_path = (is_unix || path.contains('\\')) && !path.contains(" /") && prose::count_words(label) < 3;
     let name = path.rsplit(['/', '\\']).next()?;
-    // Programs on Unix have no extension, so the last word may be an argument.
-    let is_command = path.contains("bin/") || name.contains(" -");
-    let is_ambiguous = is_command || name.split(' ').any(|word| CONNECTIVES.contains(&word));
+    // A program needs no extension, so the last word may be an argument. After a registry key, it is the data.
+    let is_command = path.contains("bin/") || path.to_ascii_lowercase().contains("system32") || name.contains(" -");
+    let is_ambiguous = is_command || path.starts_with("HK") || name.split(' ').any(|word| CONNECTIVES.contains(&word));
     is_path.then_some((path, if is_ambiguous { Shorter::Doubted } else { Shorter::Dropped }))
 }
 

@@ -26,6 +26,7 @@ fn rows_are_explicit_only_near_the_start_or_a_heading() {
             [Prose, Declared],
         ),
         ("IOCs\na.exe - injects itself into b.exe".to_owned(), [Declared, Prose]),
+        (format!("IOCs\n{MD5} a.exe first stage of the loader"), [Declared, Declared]),
         ("File names\nDropper a.exe".to_owned(), [Declared, Prose]),
         ("type,value,note\nfilename,a.exe,b[.]exe".to_owned(), [Declared, Prose]),
         (r#"[{"type": "filename", "value": "a.exe"}, "b.exe"]"#.to_owned(), [Declared, List]),

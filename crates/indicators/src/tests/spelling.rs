@@ -11,6 +11,9 @@ fn names_keep_their_spaces_and_east_asian_letters() {
         ("File names\n1. pay slip.doc", "file_name pay slip.doc, file_name slip.doc"),
         ("Dropper a.exe", "file_name a.exe, file_name Dropper a.exe"),
         (r"C:\Windows\rundll32.exe a.dll", "file_name rundll32.exe, file_name a.dll"),
+        (r"C:\Temp  a.exe", "file_name a.exe, file_name Temp  a.exe"),
+        (r"C:\Windows\System32\rundll32 a.dll", "file_name rundll32 a.dll, file_name a.dll"),
+        (r"HKCU\Software\Run a.exe", "file_name Run a.exe, file_name a.exe"),
         ("File name\tSize\na.exe\t1\nPath:\t2", "file_name a.exe"),
     ]);
 }
@@ -20,6 +23,7 @@ fn typographic_characters_in_values_are_replaced() {
     assert_finds(&[
         ("oﬃce\u{2011}mail[.]example and b\u{ff0e}example", "domain office-mail.example, domain b.example"),
         ("a.example–the server", "domain a.example"),
+        ("C2–192.0.2[.]1 192.0.2.2–a.example", "ipv4 192.0.2.1, ipv4 192.0.2.2, domain a.example"),
         ("{md5}–a.exe", "{md5}, file_name a.exe"),
         ("pay–ﬁle.exe", "file_name pay-file.exe, file_name pay–ﬁle.exe"),
     ]);

@@ -16,11 +16,13 @@ use crate::{
     Error, Grade, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, actions,
     definition::{Definition, Entry},
     evidence::{Evidence, Query, open_gap},
-    hosts,
+    generate, hosts,
     places::Places,
     suppressions::Suppressions,
 };
 
+const NO_FRAGMENTS_NOTE: &str =
+    "Text was searched for only as whole tokens, which misses some in event logs; add the report under another title.";
 /// Maximum number of gaps that the reason for an unknown verdict names.
 const MAX_REASONS: usize = 3;
 /// Maximum number of hosts that are listed for an indicator, unless all places are.
@@ -41,7 +43,9 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let mut status = cluster.report(name).await?;
     let report = actions::summary(status.report.clone())?;
     let progress = actions::progress_of(cluster, name, &status).await?;
-    let (_, definition) = Definition::read(cluster, name).await?;
+    let (artifact, definition) = Definition::read(cluster, name).await?;
+    let lacks_fragments = generate::lacks_fragments(&definition, &artifact.sources);
+    drop(artifact);
     let entries: Vec<_> = definition.hunted().collect();
     let policy = cluster.policy().await?;
     let suppressions = Suppressions::new(name, &policy.matcher);
@@ -63,6 +67,7 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     };
     let places = std::mem::take(&mut evidence.places);
     let mut notes = notes(&entries, &report.corpora, &status.corpora, evidence.lacks_times);
+    notes.extend(lacks_fragments.then(|| NO_FRAGMENTS_NOTE.to_owned()));
     notes.extend(definition.notes.iter().cloned());
     let gaps = Gaps::new(name, &entries, evidence, &mut status);
     let (hosts, places_without_host) = hosts::summarize(&entries, &places);

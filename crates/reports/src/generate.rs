@@ -84,6 +84,12 @@ pub(crate) fn text_rules(definition: &Definition, title: &str) -> Option<Ruleset
     (!text.is_empty()).then(|| RulesetSource { namespace: TEXT_NAMESPACE.to_owned(), text })
 }
 
+/// Returns whether stored text rules match only whole tokens, as those of release 0.5 do.
+pub(crate) fn lacks_fragments(definition: &Definition, sources: &[RulesetSource]) -> bool {
+    definition.hunted().any(|entry| entry.indicator.is_text())
+        && !sources.iter().any(|source| source.namespace == TEXT_NAMESPACE && source.text.contains(FRAGMENT_PREFIX))
+}
+
 fn text_body(indicator: &ReportIndicator) -> String {
     let (kind, value) = (indicator.kind, indicator.value.as_str());
     if kind.is_hash() {

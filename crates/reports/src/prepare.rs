@@ -163,6 +163,19 @@ mod tests {
     }
 
     #[test]
+    fn only_text_rules_of_release_0_5_lack_fragments() {
+        for domain in ["mo.com", "moth.example.com"] {
+            let (_, mut artifact, _) = built(report(vec![indicator(IndicatorKind::Domain, domain)]));
+            let definition = Definition::parse(&artifact).unwrap();
+            assert!(!generate::lacks_fragments(&definition, &artifact.sources));
+            for source in &mut artifact.sources {
+                source.text = token::patterns(IndicatorKind::Domain, domain).concat();
+            }
+            assert!(generate::lacks_fragments(&definition, &artifact.sources));
+        }
+    }
+
+    #[test]
     fn yara_rule_cannot_take_the_prefix_of_possible_hits() {
         let rule = indicator(IndicatorKind::YaraRule, "rule possible_hit_a { condition: true }");
         let error = prepare(report(vec![rule])).unwrap_err().to_string();

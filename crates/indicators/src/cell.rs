@@ -30,10 +30,14 @@ pub(crate) fn read(text: &str, hint: Hint) -> Vec<Item> {
     match hint {
         Hint::Identifier => items.retain(|item| !item.is_wrong_length()),
         Hint::OtherDigest => items.iter_mut().for_each(Item::skip_as_other_digest),
-        Hint::FileName if items.iter().all(|item| item.listed_hash().is_none()) => items.extend(file_names(text)),
-        _ => items.extend(text_values(text, hint)),
+        _ => {
+            let is_name = hint == Hint::FileName && items.iter().all(|item| item.listed_hash().is_none());
+            let read_values = |text: &str| if is_name { file_names(text) } else { text_values(text, hint) };
+            items.extend(read_values(text));
+            typed.add_written_names(&mut items);
+            typed.add_split_values(&mut items, read_values);
+        }
     }
-    typed.add_written_names(&mut items);
     items
 }
 

@@ -96,6 +96,7 @@ pub(crate) fn read(line: &str, section: &Section) -> (Record, Content) {
     let (values, value_label, content) = read_values(line, section, has_hash);
     items.extend(values);
     typed.add_written_names(&mut items);
+    typed.add_split_values(&mut items, |line| read_values(line, section, has_hash).0);
     let label = hash_span.map_or(value_label, |span| {
         let (before, after) = (without_algorithm(&line[..span.start]), &line[span.end..]);
         [trim(before), trim(clamav_name(after).unwrap_or(after))].join(" ")

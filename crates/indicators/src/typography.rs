@@ -59,6 +59,23 @@ impl<'a> Typed<'a> {
         items.extend(names);
     }
 
+    /// Adds the values that `read` finds if en dashes separate words. They count as prose, because they may be cut.
+    pub(crate) fn add_split_values(&self, items: &mut Vec<Item>, read: impl FnOnce(&str) -> Vec<Item>) {
+        let (mut text, mut done) = (String::new(), 0);
+        for &(end, _) in self.ends.iter().filter(|(_, written)| self.written[..*written].ends_with('–')) {
+            text.extend([&self.text[done..end - 1], "–"]);
+            done = end;
+        }
+        if done == 0 {
+            return;
+        }
+        text.push_str(&self.text[done..]);
+        for mut item in read(&text).into_iter().filter(|item| matches!(item, Item::Value { .. })) {
+            item.mark_as_prose();
+            items.push(item);
+        }
+    }
+
     fn written_name(&self, item: &Item) -> Option<Item> {
         let mut item = item.clone();
         let Item::Value { kind: IndicatorKind::FileName, value, .. } = &mut item else { return None };

@@ -16,8 +16,6 @@ use crate::{
 const QUOTES: [char; 6] = ['"', '“', '”', '`', '「', '」'];
 /// Characters that separate a name from other text.
 const PUNCTUATION: [char; 12] = [':', '*', '?', '<', '>', '=', ',', ';', '：', '，', '、', '。'];
-/// Words that may stand between a directory and a file's name.
-const CONNECTIVES: [&str; 11] = ["-", "–", "and", "as", "called", "directory", "folder", "named", "or", "to", "with"];
 
 /// The treatment of the end of a name, which was found as a name by itself.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,11 +84,8 @@ fn path(field: &str) -> Option<(&str, Shorter)> {
     let (label, path) = field.split_at(field[..slash].rfind(' ').map_or(0, |space| space + 1));
     let is_unix = path.starts_with(['/', '~', '$']) && path[1..].contains('/');
     let is_path = (is_unix || path.contains('\\')) && !path.contains(" /") && prose::count_words(label) < 3;
-    let name = path.rsplit(['/', '\\']).next()?;
-    // A program needs no extension, so the last word may be an argument. After a registry key, it is the data.
-    let is_command = path.contains("bin/") || path.to_ascii_lowercase().contains("system32") || name.contains(" -");
-    let is_ambiguous = is_command || path.starts_with("HK") || name.split(' ').any(|word| CONNECTIVES.contains(&word));
-    is_path.then_some((path, if is_ambiguous { Shorter::Doubted } else { Shorter::Dropped }))
+    // The path may end at a space, as a directory, a program or a registry key.
+    is_path.then_some((path, Shorter::Doubted))
 }
 
 /// Returns the name in a field without a directory. `tail` is the name that was found at its end, or empty.

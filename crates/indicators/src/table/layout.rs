@@ -37,9 +37,10 @@ impl Column {
 /// Returns the relation between the hashes of a row. A spreadsheet may have one column for each kind of indicator.
 fn rows_of(columns: &[Column]) -> Rows {
     let has_names = columns.iter().any(|it| it.hint == Hint::FileName || matches!(it.name.as_str(), "file" | "name"));
-    if columns.iter().any(|it| FILE_PROPERTIES.contains(&it.name.as_str())) {
+    let has_network = columns.iter().any(|it| it.hint == Hint::Network);
+    if (has_names && !has_network) || columns.iter().any(|it| FILE_PROPERTIES.contains(&it.name.as_str())) {
         Rows::Files
-    } else if !has_names && columns.iter().any(|it| it.hint == Hint::Network) {
+    } else if !has_names && has_network {
         Rows::Unrelated
     } else {
         Rows::Unknown

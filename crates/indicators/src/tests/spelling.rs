@@ -5,8 +5,8 @@ use super::{SHA256, assert_finds, describe, reading};
 #[test]
 fn names_keep_their_spaces_and_east_asian_letters() {
     assert_finds(&[
-        (r"C:\Users\Public\Pay Review 2026.pdf.lnk", "file_name Pay Review 2026.pdf.lnk"),
-        (r#"It opens "%TEMP%\my notes.doc" first."#, "file_name my notes.doc"),
+        (r"C:\Users\Public\Pay Review 2026.pdf.lnk", "file_name Pay Review 2026.pdf.lnk, file_name 2026.pdf.lnk"),
+        (r#"It opens "%TEMP%\my notes.doc" first."#, "file_name my notes.doc, file_name notes.doc"),
         ("会議資料2026.docx\n- 資料.docx", "file_name 会議資料2026.docx, file_name 資料.docx"),
         ("File names\n1. pay slip.doc", "file_name pay slip.doc, file_name slip.doc"),
         ("Dropper a.exe", "file_name a.exe, file_name Dropper a.exe"),
@@ -25,9 +25,19 @@ fn typographic_characters_in_values_are_replaced() {
         ("a.example–the server", "domain a.example"),
         ("C2–192.0.2[.]1 192.0.2.2–a.example", "ipv4 192.0.2.1, ipv4 192.0.2.2, domain a.example"),
         ("{md5}–a.exe", "{md5}, file_name a.exe"),
-        ("pay–ﬁle.exe", "file_name pay-file.exe, file_name pay–ﬁle.exe"),
+        ("pay–ﬁle.exe", "file_name pay-file.exe, file_name pay–ﬁle.exe, file_name file.exe"),
     ]);
     assert_eq!(describe(&reading(&SHA256.replace("ff", "ﬀ"))), "{sha256}");
+}
+
+#[test]
+fn ambiguous_space_or_en_dash_keeps_both_readings() {
+    assert_finds(&[
+        (r"C:\Temp a.exe", "file_name Temp a.exe, file_name a.exe"),
+        ("Loader–a.exe", "file_name Loader-a.exe, file_name Loader–a.exe, file_name a.exe"),
+        ("a.example–b.example", "domain a.example-b.example, domain a.example, domain b.example"),
+        ("type,value\ndomain,a.example–b.example", "domain a.example-b.example, domain a.example, domain b.example"),
+    ]);
 }
 
 #[test]

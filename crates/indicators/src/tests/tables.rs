@@ -90,3 +90,8 @@ fn hashes_are_aliases_only_if_a_row_is_one_file() {
     let sheet = from_rows(&[&["MD5", "SHA256"], &["{md5}", "{sha256}"], &["{other}"]]);
     assert_eq!(describe(&sheet), "{md5}, {sha256}, {other}");
 }
+
+#[test]
+fn named_rows_keep_their_aliases_if_the_last_lacks_a_hash() {
+    assert_finds(&[("md5,sha256,name\n{md5},{sha256},one\n{other},,two", "{md5} (Alias), {sha256}, {other}")]);
+}

@@ -172,7 +172,7 @@ pub struct ReportPlace {
     pub matched: ReportMatch,
     pub evidence: HitKind,
     pub grade: Grade,
-    /// Whether this hit has a dismissal of its own. A dismissal of the whole indicator changes only `grade`.
+    /// Whether this hit or its stored archive is dismissed. A dismissal of the whole indicator changes only `grade`.
     pub dismissed: bool,
     /// The first of the best matches in the contents. Null if there is none, or if the file is gone.
     #[schema(required)]

@@ -34,6 +34,8 @@ pub struct ReportDismissal {
 }
 
 /// Dismisses an indicator or a hit, or undoes that. A dismissed hit stays in the answer, and causes no alert.
+///
+/// The dismissal of a stored archive covers its members, so an undo for a member also removes that of its archive.
 pub async fn dismiss(cluster: &Cluster, report: &Name, request: &ReportDismissal) -> Result<(), Error> {
     let ReportDismissal { indicator, path, member, undo } = request;
     if path.is_none() && !member.is_empty() {
@@ -47,6 +49,9 @@ pub async fn dismiss(cluster: &Cluster, report: &Name, request: &ReportDismissal
     let target =
         target.ok_or_else(|| Error::Invalid(format!("the report does not search for indicator {indicator}")))?;
     if *undo {
+        if let Some(archive) = entry.zip(place).and_then(|(entry, place)| archive_dismissal(report, entry, place)) {
+            remove(cluster, &archive).await?;
+        }
         return remove(cluster, &target).await;
     }
     cluster.put_suppression(&target, "Dismissed in the report", None).await?;
@@ -102,13 +107,18 @@ impl<'a> Suppressions<'a> {
         self.has_dismissal(entry, None)
     }
 
-    /// Regrades a hit if it or its indicator is dismissed.
+    /// Regrades a hit if it, its stored archive or its indicator is dismissed.
     pub(crate) fn apply(&self, entry: &Entry, mut place: ReportPlace) -> ReportPlace {
-        place.dismissed = self.has_dismissal(entry, Some((place.path.as_str(), place.member.as_slice())));
+        place.dismissed = self.dismisses_hit(entry, (place.path.as_str(), place.member.as_slice()));
         if place.dismissed || self.dismisses(entry) {
             place.grade = Grade::Dismissed;
         }
         place
+    }
+
+    fn dismisses_hit(&self, entry: &Entry, place: (&str, &[String])) -> bool {
+        self.has_dismissal(entry, Some(place))
+            || archive_dismissal(self.report, entry, place).is_some_and(|it| self.ids.contains(&it.id()))
     }
 
     fn has_dismissal(&self, entry: &Entry, place: Option<(&str, &[String])>) -> bool {
@@ -130,6 +140,13 @@ fn dismissal(report: &Name, entry: &Entry, place: Option<(&str, &[String])>) -> 
     Some(SuppressionTarget::Rule { ruleset: Some(report.clone()), rule: generate::rule_pattern(entry)?, path })
 }
 
+/// Returns the target that dismisses a member's stored archive, or `None` if the place is not a member.
+///
+/// [`Matcher`] extends a suppression to the members of a stored archive, but not to those of a nested one.
+fn archive_dismissal(report: &Name, entry: &Entry, (path, member): (&str, &[String])) -> Option<SuppressionTarget> {
+    if member.is_empty() { None } else { dismissal(report, entry, Some((path, &[]))) }
+}
+
 /// Returns the narrowest pattern for a place. Patterns have no escapes, and surrounding spaces are trimmed.
 fn literal_pattern(path: &str, member: &[String]) -> String {
     let whole = member.iter().fold(path.to_owned(), |path, name| path + MEMBER_SEPARATOR + name);
@@ -139,7 +156,34 @@ fn literal_pattern(path: &str, member: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use findings::Location;
+    use indicators::IndicatorKind;
+
     use super::*;
+    use crate::indicator::tests::indicator;
+
+    #[test]
+    fn report_and_alerts_agree_on_members_of_a_dismissed_archive() {
+        let report: Name = "report-a".parse().unwrap();
+        let indicator = indicator(IndicatorKind::YaraRule, "moth");
+        let entry = Entry { indicator, rule: Some("moth".to_owned()), possible_rule: None, problem: None };
+        let names = ["b.zip".to_owned(), "c".to_owned()];
+        let hits =
+            [("/a.zip", 0), ("/a.zip", 1), ("/a.zip", 2), ("/a.zip2", 1)].map(|(path, depth)| (path, &names[..depth]));
+        for (dismissed, expected) in [(hits[0], [true, true, true, false]), (hits[1], [false, true, false, false])] {
+            let matcher = Matcher::of_target(dismissal(&report, &entry, Some(dismissed)).unwrap());
+            let suppressions = Suppressions::new(&report, &matcher);
+            assert_eq!(hits.map(|hit| suppressions.dismisses_hit(&entry, hit)), expected);
+            let policy = matcher.for_rule(report.as_str(), "default", "moth");
+            let silenced = hits.map(|(path, member)| {
+                let whole = literal_pattern(path, member);
+                let location =
+                    Location { sha256: &[0; 32], member_sha256: None, full_path: whole.as_bytes(), key: 1..path.len() };
+                policy.verdict(&location).suppression.is_some()
+            });
+            assert_eq!(silenced, expected);
+        }
+    }
 
     #[test]
     fn file_name_cannot_widen_a_dismissal() {

@@ -3,6 +3,7 @@
 //! Unencoded inline text is not extracted as a member, because scanning the message itself already covers that text.
 //! Messages that are quoted in such text, or whose headers are not recognized, are left to the `text` module.
 
+mod bare_cr;
 mod boundary;
 mod cms;
 mod detect;
@@ -11,7 +12,10 @@ pub(crate) mod transfer;
 
 use memchr::memmem;
 
-use self::transfer::{Encoding, decode};
+use self::{
+    bare_cr::Input,
+    transfer::{Encoding, decode},
+};
 pub(crate) use self::{detect::starts_with_field, headers::Headers};
 use crate::{
     content::Content,
@@ -24,7 +28,8 @@ const MAX_NESTING: usize = 32;
 const MBOX_SEPARATOR: &[u8] = b"From ";
 
 /// The state of unpacking one message.
-struct Message {
+struct Message<'a> {
+    input: Input<'a>,
     /// The prefix of each member's name.
     prefix: String,
     /// The number of parts so far. Used to name parts that have no file name.
@@ -32,23 +37,38 @@ struct Message {
 }
 
 pub(crate) fn detect(bytes: &[u8]) -> bool {
-    cms::detect(bytes) || detect::is_mail(bytes)
+    cms::detect(bytes) || detect::is_mail(bytes) || bare_cr::is_mail(bytes)
 }
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     if cms::detect(bytes) {
         return cms::unpack(bytes, walker);
     }
-    let mut rest = detect::skip_preamble(bytes);
+    // A file can be e-mail with either line ending, and neither reading may hide the parts of the other.
+    if detect::is_mail(bytes) {
+        unpack_messages(Input { file: bytes, text: bytes }, walker)?;
+    }
+    if bare_cr::is_mail(bytes) {
+        let mut text = decode(bare_cr::convert, bytes, walker)?;
+        if let Some(fault) = text.fault.take() {
+            return Err(fault.into());
+        }
+        unpack_messages(Input { file: bytes, text: text.bytes() }, walker)?;
+    }
+    Ok(())
+}
+
+fn unpack_messages(input: Input<'_>, walker: &mut Walker<'_>) -> Result {
+    let mut rest = detect::skip_preamble(input.text);
     if !rest.starts_with(MBOX_SEPARATOR) {
-        return Message { prefix: String::new(), parts: 0 }.unpack(rest, "text/plain", 0, walker);
+        return Message { input, prefix: String::new(), parts: 0 }.unpack(rest, "text/plain", 0, walker);
     }
     let mut number = 0_u64;
     while !rest.is_empty() {
         let message;
         (message, rest) = split_mbox(split_line(rest).1);
         number += 1;
-        Message { prefix: format!("message {number}/"), parts: 0 }.unpack(message, "text/plain", 0, walker)?;
+        Message { input, prefix: format!("message {number}/"), parts: 0 }.unpack(message, "text/plain", 0, walker)?;
     }
     Ok(())
 }
@@ -96,7 +116,7 @@ fn is_only_a_message(message: &[u8]) -> bool {
         && (detect::is_mail(message) || !crate::is_archive(headers, ""))
 }
 
-impl Message {
+impl Message<'_> {
     /// Scans a whole message or one MIME part. Both consist of headers and a body.
     fn unpack(&mut self, entity: &[u8], default_type: &str, nesting: usize, walker: &mut Walker<'_>) -> Result {
         walker.check_deadline()?;
@@ -137,8 +157,8 @@ impl Message {
             let part = part.strip_suffix(b"\r\n").or_else(|| part.strip_suffix(b"\n")).unwrap_or(part);
             if is_in_part {
                 self.unpack(part, default_type, nesting + 1, walker)?;
-            } else if crate::is_archive(part, "") {
-                walker.member(&format!("{}preamble", self.prefix), part)?;
+            } else if crate::is_archive(self.input.original(part), "") {
+                walker.member(&format!("{}preamble", self.prefix), self.input.original(part))?;
             }
             (start, is_in_part) = (end, !is_closing);
             if is_closing {
@@ -146,7 +166,7 @@ impl Message {
             }
         }
         if start > 0 && !is_in_part {
-            let epilogue = body[start..].trim_ascii_start();
+            let epilogue = self.input.original(&body[start..]).trim_ascii_start();
             return if crate::is_archive(epilogue, "") { walker.trailing(epilogue) } else { Ok(()) };
         }
         if is_in_part {
@@ -187,20 +207,28 @@ impl Message {
         // The parts of a usual message are `a.eml!/part`, and those of any other are `a.eml/part`. These paths identify
         // findings, so they must not depend on what else the walker can open.
         if headers.is_message() && !detect::is_usual_mail(content) {
-            Self { prefix: format!("{name}/"), parts: 0 }.unpack(content, "text/plain", nesting + 1, walker)?;
+            Self { input: self.input, prefix: format!("{name}/"), parts: 0 }.unpack(
+                content,
+                "text/plain",
+                nesting + 1,
+                walker,
+            )?;
             if is_only_a_message(content) {
                 return match decoded {
                     Some(decoded) => walker.emit_split(&name, decoded, &[]),
-                    None => walker.unopened_member(&name, body),
+                    None => walker.unopened_member(&name, self.input.original(body)),
                 };
             }
         }
-        let is_covered = headers.is_inline_text() && content == body && !crate::is_archive(body, "");
+        // Payloads in inline text are found only with converted line endings.
+        let original = self.input.original(body);
+        let is_text = headers.is_inline_text() && content == body && !crate::is_archive(original, "");
+        let is_covered = is_text && (original == body || !crate::is_archive(body, ""));
         match decoded {
             Some(decoded) if is_covered => walker.recycle(decoded),
             Some(decoded) => walker.emit(&name, decoded)?,
             None if is_covered => {}
-            None => walker.member(&name, body)?,
+            None => walker.member(&name, if is_text { body } else { original })?,
         }
         Ok(())
     }

@@ -42,6 +42,26 @@ pathlib.Path('../out.eml').write_bytes(m.as_bytes(policy=email.policy.{policy}))
 }
 
 #[test]
+fn lines_may_end_in_cr_alone() {
+    for text in ["text\r".to_owned(), "text\r".repeat(8000)] {
+        let message = format!(
+            "From: a@example.com\rContent-Type: multipart/mixed;\r boundary=b\r\r--b\r\r{text}\
+             --b\rContent-Transfer-Encoding: base64\r\rYWJj\rZGVm\r\
+             --b\rContent-Transfer-Encoding: quoted-printable\r\ra=\rb\r\
+             --b\rContent-Type: application/x; name=raw\r\ra\rb\nc\r\nd\r--b--\r"
+        );
+        let expected = members(&[("part 2.txt", "abcdef"), ("part 3.txt", "ab"), ("raw", "a\rb\nc\r\nd")]);
+        unpack(message.as_bytes()).assert_complete(&expected);
+    }
+}
+
+#[test]
+fn cr_in_ordinary_mail_is_preserved() {
+    let message = single_part("Subject: a\r\rb\nContent-Type: application/x; name=raw", "a\r\rb");
+    unpack(&message).assert_complete(&members(&[("raw", "a\r\rb")]));
+}
+
+#[test]
 fn only_encoded_bodies_and_attachments_are_members() {
     let message = mail(
         r"

@@ -1216,7 +1216,7 @@ export interface paths {
         post?: never;
         /**
          * Delete a report
-         * @description Also deletes its findings, except those on which work has started.
+         * @description Also deletes its suppressions and its findings, except those on which work has started.
          */
         delete: operations["delete_report"];
         options?: never;
@@ -1236,9 +1236,29 @@ export interface paths {
         /**
          * Keep a report active
          * @description The report then checks new files for all of its indicators and sends alerts, whose description is the indicator's
-         *     label. Its findings are listed with all others from now on.
+         *     label. Its findings are listed with all others from now on. By default, a suppression covers its possible hits.
          */
         post: operations["activate_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/context": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Get the text around a hit
+         * @description A worker reads the file, and the read is recorded in the audit log.
+         */
+        post: operations["get_report_hit_context"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1259,6 +1279,26 @@ export interface paths {
          * @description The report checks no more new files. Its findings stay.
          */
         post: operations["deactivate_report"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/reports/{report}/dismiss": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Dismiss an indicator or a hit
+         * @description The hits stay in the answer with the grade `dismissed`, and cause no alerts. The request is safe to repeat.
+         */
+        post: operations["dismiss_report_hits"];
         delete?: never;
         options?: never;
         head?: never;
@@ -2830,6 +2870,10 @@ export interface components {
             coverage: components["schemas"]["FindingsCoverage"];
             /** @description The empty value counts the findings without a host. There are no values unless a corpus has a host pattern. */
             host: components["schemas"]["Facet"];
+            /** @description The indicators of the listed rules that a report generated, by rule name. */
+            indicators: {
+                [key: string]: string;
+            };
             rule: components["schemas"]["Facet"];
             ruleset: components["schemas"]["Facet"];
             /** @description The counts by severity level, with `none` for rules without a level. */
@@ -2971,6 +3015,10 @@ export interface components {
         /** @description One page of groups. */
         FindingGroupPage: {
             coverage: components["schemas"]["FindingsCoverage"];
+            /** @description The indicators of the listed rules that a report generated, by rule name. */
+            indicators: {
+                [key: string]: string;
+            };
             items: components["schemas"]["FindingGroup"][];
             next_cursor: string | null;
             /**
@@ -3059,6 +3107,10 @@ export interface components {
             host: string | null;
             /** @description 32 hex digits. The ID stays the same across ruleset versions and rescans. */
             id: string;
+            /** @description The value that the rule searches for. Null unless a report generated the rule. */
+            indicator: string | null;
+            /** @description The report's description of `indicator`, or else the report's title. */
+            indicator_label: string | null;
             /** @description The ID of the first version, which the findings of one rule at one place share as their file changes. */
             item_id: string;
             /**
@@ -3173,6 +3225,11 @@ export interface components {
          * @enum {string}
          */
         GoneReason: "touched" | "replaced" | "deleted" | "excluded";
+        /**
+         * @description The strength of a hit, best first. Only `strong` means that a host is affected.
+         * @enum {string}
+         */
+        Grade: "strong" | "possible" | "dismissed";
         /** @description A count for each kind of hash. */
         HashCounts: {
             /** Format: int64 */
@@ -3317,6 +3374,45 @@ export interface components {
             /** @description The current text of the files that the update edits or removes. */
             before: components["schemas"]["RuleSource"][];
             revision: string;
+        };
+        /** @description A hit with the text around it. Characters that cannot be printed are replaced with `·`. */
+        HitContext: {
+            after: string;
+            before: string;
+            text: string;
+        };
+        /** @description The hit whose surrounding text to read. The fields are those of a place and of its `context`. */
+        HitContextRequest: {
+            corpus: string;
+            file_sha256: string;
+            /** Format: int64 */
+            length: number;
+            /** @description The place's `sha256`, if it is an archive member. */
+            member_sha256?: string | null;
+            /** Format: int64 */
+            offset: number;
+            path: string;
+            /** Format: int32 */
+            segment: number;
+        };
+        /**
+         * @description The way in which a file has an indicator, from the most to the least conclusive.
+         * @enum {string}
+         */
+        HitKind: "file_hash" | "rule" | "recorded_hash" | "file_name" | "token" | "fragment";
+        /** @description The position of a match, for reading the text around it. */
+        HitLocation: {
+            /** @description SHA-256 of the stored file. */
+            file_sha256: string;
+            /** Format: int64 */
+            length: number;
+            /**
+             * Format: int64
+             * @description Offset in the file or member, in bytes.
+             */
+            offset: number;
+            /** Format: int32 */
+            segment: number;
         };
         /** @description A host with its findings and its coverage. */
         Host: {
@@ -3671,6 +3767,8 @@ export interface components {
         IndicatorKind: "md5" | "sha1" | "sha256" | "domain" | "ipv4" | "ipv6" | "url" | "file_name" | "yara_rule";
         /** @description The answer for one indicator. */
         IndicatorResult: {
+            /** @description Whether the whole indicator is dismissed. */
+            dismissed: boolean;
             /**
              * Format: date-time
              * @description The earliest modification time of those files.
@@ -3678,9 +3776,10 @@ export interface components {
             first_modified: string | null;
             /**
              * Format: date-time
-             * @description The earliest time at which a file with the indicator was first seen.
+             * @description The earliest time at which a file with a hit of the best grade was first seen.
              */
             first_seen: string | null;
+            grade: components["schemas"]["Grade"] | null;
             /**
              * Format: int64
              * @description Number of hosts, including those that are not listed.
@@ -3688,6 +3787,8 @@ export interface components {
             host_count: number;
             /** @description The names of the hosts, sorted. */
             hosts: string[];
+            /** @description The position among all of the report's indicators. It never changes. */
+            id: number;
             kind: components["schemas"]["IndicatorKind"];
             label: string;
             /**
@@ -3697,7 +3798,7 @@ export interface components {
             place_count: number;
             /** @description Whether there are so many places that the counts and times cover only some of them. */
             place_count_capped: boolean;
-            /** @description Existing files come before gone ones. */
+            /** @description Sorted by grade. Within a grade, existing files come before gone ones. */
             places: components["schemas"]["ReportPlace"][];
             /** @description The reason why the verdict is `unknown`. Null for other verdicts. */
             reason: string | null;
@@ -4530,6 +4631,8 @@ export interface components {
         };
         /** @description The verdict for each indicator of a report, and the affected hosts. */
         ReportAnswer: {
+            /** @description Whether the report is active, and possible hits cause alerts too. */
+            alerts_on_possible: boolean;
             /** @description Whether a refresh would search files that lack a result. */
             can_refresh: boolean;
             counts: components["schemas"]["ReportCounts"];
@@ -4537,14 +4640,15 @@ export interface components {
             excluded: components["schemas"]["ReportIndicator"][];
             /**
              * Format: date-time
-             * @description The earliest time at which a file with an indicator was first seen.
+             * @description The earliest time at which a file with a hit of that grade was first seen.
              */
             first_seen: string | null;
             /** @description The files that the look-ups or the pass do not account for. Permanent gaps come last. */
             gaps: components["schemas"]["Gap"][];
-            /** @description The affected hosts, earliest first. */
+            grade: components["schemas"]["Grade"] | null;
+            /** @description The hosts with hits, best grade first, and then earliest first. */
             hosts: components["schemas"]["ReportHost"][];
-            /** @description The indicators that are seen, then those that are unknown, then the others. */
+            /** @description The indicators that are seen, by grade, then those that are unknown, then the others. */
             indicators: components["schemas"]["IndicatorResult"][];
             /** @description Sentences about the limits of the answer. */
             notes: string[];
@@ -4560,14 +4664,35 @@ export interface components {
         };
         /** @description The number of indicators with each verdict. */
         ReportCounts: {
+            /**
+             * Format: int64
+             * @description The part of `seen` with the grade `dismissed`.
+             */
+            dismissed: number;
             /** Format: int64 */
             excluded: number;
             /** Format: int64 */
             not_seen: number;
+            /**
+             * Format: int64
+             * @description The part of `seen` with the grade `possible`.
+             */
+            possible: number;
             /** Format: int64 */
             seen: number;
             /** Format: int64 */
             unknown: number;
+        };
+        /** @description A request to dismiss an indicator or one of its hits. */
+        ReportDismissal: {
+            /** @description The indicator's `id`. */
+            indicator: number;
+            /** @description The `member` of that place. */
+            member?: string[];
+            /** @description The `path` of one of its places. Default: all places, including future ones. */
+            path?: string | null;
+            /** @description Whether to remove the dismissal instead. */
+            undo?: boolean;
         };
         /** @description The indicators of a document, before a user's review. */
         ReportDraft: {
@@ -4589,9 +4714,11 @@ export interface components {
             first_modified: string | null;
             /**
              * Format: date-time
-             * @description The earliest time at which one of those files was first seen.
+             * @description The earliest time at which a file with a hit of the host's grade was first seen.
              */
             first_seen: string | null;
+            /** @description The grade of the host's best hit. */
+            grade: components["schemas"]["Grade"];
             /**
              * Format: int64
              * @description Number of indicators that were seen on the host.
@@ -4603,16 +4730,20 @@ export interface components {
              * @description Number of files and archive members with any of them.
              */
             places: number;
+            /** @description Up to 4 indicators with a hit of that grade: their values, or the names of YARA rules. */
+            values: string[];
         };
         /** @description An indicator of a report. */
         ReportIndicator: {
-            /** @description A stronger hash of the same file. While that is hunted, this hash causes no alert of its own. */
+            /** @description A stronger hash of the same file. While that is hunted, a file with this hash causes no second alert. */
             alias_of?: string | null;
             /** @description The reason why the indicator is left out, or null if it is hunted. */
             excluded: string | null;
             kind: components["schemas"]["IndicatorKind"];
             /** @description The report's description of the indicator, or the name of a YARA rule. It may be empty. */
             label: string;
+            /** @description Whether every hit is only possible, as for a file name in the report's prose. Ignored for hashes and YARA rules. */
+            possible?: boolean;
             /** @description The refanged value, or the source of a YARA rule. */
             value: string;
         };
@@ -4627,12 +4758,16 @@ export interface components {
         ReportMatch: "hash" | "name" | "content";
         /** @description A stored file or an archive member that has an indicator. Paths and member names are escaped for display. */
         ReportPlace: {
+            context: components["schemas"]["HitLocation"] | null;
             corpus: string;
             /**
              * Format: date-time
              * @description The time at which the stored file was found to be deleted or changed.
              */
             deleted_at: string | null;
+            /** @description Whether this hit or its stored archive is dismissed. A dismissal of the whole indicator changes only `grade`. */
+            dismissed: boolean;
+            evidence: components["schemas"]["HitKind"];
             /**
              * Format: date-time
              * @description The time of the scan that first hashed the stored file.
@@ -4642,6 +4777,7 @@ export interface components {
             gone: boolean;
             /** @description Why the stored file is gone: `touched`, `replaced`, `deleted` or `excluded`. Null if no reason is recorded. */
             gone_reason: string | null;
+            grade: components["schemas"]["Grade"];
             host: string | null;
             matched: components["schemas"]["ReportMatch"];
             /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */
@@ -13489,7 +13625,10 @@ export interface operations {
     };
     activate_report: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Whether possible hits cause alerts too. Default: false. */
+                possible?: boolean;
+            };
             header?: never;
             path: {
                 /**
@@ -13542,6 +13681,155 @@ export interface operations {
             };
             /** @description There is no such report */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There are too many suppressions */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_report_hit_context: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HitContextRequest"];
+            };
+        };
+        responses: {
+            /** @description The hit and the text around it */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HitContext"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The file is gone, or the role may not read these bytes */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -13642,6 +13930,144 @@ export interface operations {
             };
             /** @description There is no such report */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    dismiss_report_hits: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ReportDismissal"];
+            };
+        };
+        responses: {
+            /** @description The dismissal was added or removed */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There are too many suppressions */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
                 headers: {
                     [name: string]: unknown;
                 };

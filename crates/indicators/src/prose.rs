@@ -33,7 +33,9 @@ pub(crate) fn mark(text: &str, found: &mut [Found]) {
         let starts_cell = gap.ends_with([',', ';']) || gap.trim_end_matches([' ', '`']).ends_with(['\t', '|', '\n']);
         words = if starts_cell { 0 } else { words + count_words(gap) };
         done = done.max(range.end);
-        if is_sentence || words >= WORDS_BEFORE {
+        // Debuggers write a library's function as `module!function`.
+        let is_module = text[done..].strip_prefix('!').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
+        if is_sentence || is_module || words >= WORDS_BEFORE {
             item.mark_as_prose();
         }
     }

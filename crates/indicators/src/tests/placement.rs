@@ -36,6 +36,27 @@ fn rows_are_explicit_only_near_the_start_or_a_heading() {
 }
 
 #[test]
+fn gap_suspends_a_scope_outside_a_section_of_indicators() {
+    let (chapter, code) = (SENTENCE.repeat(5), "push eax\n".repeat(20));
+    for (text, expected) in [
+        (format!("{SENTENCE}a.exe\n{code}b.exe"), [List, Prose]),
+        (format!("a.exe\n{code}b.exe"), [List, List]),
+        (format!("{chapter}File name: a.exe\nStrings\nout of memory\nb.exe"), [Declared, Prose]),
+        (format!("{chapter}File name: a.exe\nSize: 12\nPacker: none\nb.exe"), [Declared, Declared]),
+        (format!("{chapter}File name: a.exe\n{code}Dropped files\nb.exe"), [Declared, Declared]),
+        (format!("{chapter}File name\n{code}{MD5} b.exe"), [Declared, Declared]),
+        (format!("{chapter}Indicators\nFile name: a.exe\n{code}b.exe"), [Declared, Declared]),
+    ] {
+        assert_eq!(placements(&reading(&text)), expected, "{text}");
+    }
+}
+
+#[test]
+fn module_of_a_symbol_is_not_listed() {
+    assert_eq!(placements(&reading("Indicators\na.dll!Start\nb.dll")), [Prose, Declared]);
+}
+
+#[test]
 fn scope_reaches_the_next_table_but_not_the_next_file() {
     let mut reader = Reader::new(Limits::DEFAULT);
     for (text, name) in [("Indicators".to_owned(), "a.exe"), (SENTENCE.repeat(5), "b.exe")] {

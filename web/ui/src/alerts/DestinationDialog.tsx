@@ -68,6 +68,7 @@ export function DestinationDialog({ destination, onClose }: { destination?: Dest
 }
 
 function ReceiverFields({ form, destination }: { form: Form<Values>; destination: Destination | undefined }) {
+  const { tenant } = useTenant();
   const { format } = form.values;
   const { description, exampleUrl, secret } = FORMATS[format];
   const hasSecret = destination && FORMATS[destination.format].secret === secret && !destination.role_arn;
@@ -109,7 +110,10 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
           </Field>
         )}
         {secret === "access-key" && (
-          <Field label="Access key" hint={keepHint || "ACCESS_KEY_ID:SECRET_ACCESS_KEY"}>
+          <Field
+            label="Access key"
+            hint={hasRole ? "Not used with a role." : keepHint || "ACCESS_KEY_ID:SECRET_ACCESS_KEY"}
+          >
             <input {...SECRET_INPUT} required={!hasSecret} disabled={hasRole} {...form.text("secret")} />
           </Field>
         )}
@@ -120,7 +124,7 @@ function ReceiverFields({ form, destination }: { form: Form<Values>; destination
         )}
       </div>
       {secret === "access-key" && (
-        <Field label="IAM role" hint="The cluster assumes it instead of using a key. External ID: dragnet-TENANT.">
+        <Field label="IAM role" hint={`The cluster assumes it instead of using a key. External ID: dragnet-${tenant}`}>
           <input spellCheck={false} placeholder="arn:aws:iam::123456789012:role/tagger" {...form.text("roleArn")} />
         </Field>
       )}

@@ -10,7 +10,7 @@ export function RuleName({ finding: { rule, indicator, indicator_label } }: { fi
   return (
     <>
       <Text value={indicator} truncate />
-      {indicator_label && (
+      {indicator_label && indicator_label !== indicator && (
         <div className="muted small">
           <Text value={indicator_label} truncate />
         </div>

@@ -8,6 +8,8 @@ import { Fold, WEAK_GRADES } from "./grades";
 import type { Answer } from "./queries";
 
 const FIRST_HOSTS = 10;
+/** The most indicators that the server names per host. */
+const MAX_NAMES = 4;
 
 export function AffectedHosts({ answer: { hosts } }: { answer: Answer }) {
   const affected = hosts.filter(({ grade }) => grade === "strong");
@@ -78,8 +80,9 @@ function HostTable({ label, hosts }: { label: string; hosts: Answer["hosts"] }) 
   );
 }
 
-/** Names some of a host's `count` indicators. */
+/** Names some of a host's `count` indicators. The names have the host's grade, and the count covers all grades. */
 function summarize(names: string[], count: number): string {
   if (names.length === 0) return plural(count, "indicator");
-  return names.join(", ") + (count > names.length ? ` and ${formatCount(count - names.length)} more` : "");
+  const others = names.length < MAX_NAMES ? "possible or dismissed" : "more";
+  return names.join(", ") + (count > names.length ? ` and ${formatCount(count - names.length)} ${others}` : "");
 }

@@ -64,7 +64,7 @@ function WeakMatches({ answer: { grade, counts } }: { answer: Answer }) {
   return (
     <>
       {grade === "possible" && (
-        <p>Such matches also occur on clean machines. Open their files to read the text around them.</p>
+        <p>Such matches also occur on clean machines. Select an indicator’s file count to review them.</p>
       )}
       {grade === "strong" && counts.possible > 0 && <p>{more(counts.possible)} possible matches.</p>}
       {grade !== "dismissed" && counts.dismissed > 0 && <p>{more(counts.dismissed)} only dismissed matches.</p>}

@@ -58,6 +58,7 @@ export function ReviewTable({ review, setReview, indicators }: ReviewTableProps)
           ))}
         </select>
         <SearchInput label="Filter indicators" value={text} onChange={setText} />
+        <span className="muted small">Only strong evidence marks a host as affected.</span>
       </div>
       <Rows key={`${view} ${kind} ${text}`} rows={rows} review={review} setReview={setReview} />
     </Card>
@@ -156,7 +157,6 @@ function GradeSelect({ indicator, onChange }: { indicator: Indicator; onChange: 
   return (
     <select
       aria-label={`Evidence of ${visible(indicator.value)}`}
-      title="Only strong evidence makes a host affected"
       value={indicator.possible ? "possible" : "strong"}
       onChange={({ target }) => onChange(target.value === "possible")}
     >

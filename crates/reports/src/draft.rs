@@ -9,7 +9,9 @@ use utoipa::ToSchema;
 
 use crate::{
     Error, MAX_INDICATORS, ReportIndicator,
-    exclusions::{WELL_KNOWN, commonness, host_of, is_common_name, is_shared, is_trusted, is_within},
+    exclusions::{
+        WELL_KNOWN, commonness, host_of, is_common_name, is_partial_domain, is_shared, is_trusted, is_within,
+    },
     indicator::{MAX_TITLE_CHARS, one_line},
     yara,
 };
@@ -142,8 +144,11 @@ impl<'a> Context<'a> {
         context
     }
 
-    /// Returns whether an indicator is a name that harmless files may have too, so that its hits prove little.
+    /// Returns whether an indicator is a name that harmless files or sites may have too, so its hits prove little.
     fn is_possible(&self, indicator: &Indicator) -> bool {
+        if let Some((host, has_path)) = host_of(indicator) {
+            return !has_path && is_partial_domain(host) && !is_in_data(indicator, self.has_prose);
+        }
         // The columns of a document's tables are unreliable, so a word among file names may be any other cell.
         let is_word =
             self.has_prose && !indicator.value.rsplit_once('.').is_some_and(|(_, it)| it.contains(char::is_alphabetic));
@@ -297,6 +302,15 @@ mod tests {
         assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
         let possible: Vec<_> = draft.indicators.iter().filter(|it| it.possible).map(ReportIndicator::name).collect();
         assert_eq!((possible, draft.indicators.len()), (vec!["ctfmon.exe", "update.exe", "Count"], 5));
+    }
+
+    #[test]
+    fn parts_of_domains_are_only_possible() {
+        let text = "co.uk\nwww.google\nmoth.co.uk\nwww.moth.example\n203.0.113.7\n";
+        let draft = ReportDraft::new(&document(text), None).unwrap();
+        assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
+        let possible: Vec<_> = draft.indicators.iter().map(|it| it.possible).collect();
+        assert_eq!(possible, [true, true, false, false, false]);
     }
 
     #[test]

@@ -25,6 +25,8 @@ const SHARED_HOSTS: &str = "amazon.com amazonaws.com s3.amazonaws.com api.ipify.
     medium.com mega.nz login.microsoftonline.com ngrok.io office.com outlook.com pages.dev pastebin.com proton.me \
     protonmail.com reddit.com sharepoint.com slack.com t.me telegram.org tinyurl.com trycloudflare.com twitter.com \
     windows.net wordpress.com workers.dev x.com yahoo.com youtube.com";
+/// Second-level labels under which countries register domains.
+const REGISTRY_LABELS: &str = "ac co com edu go gob gov mil ne net or org";
 const PUBLIC_RESOLVERS: &str = "1.0.0.1 1.1.1.1 4.2.2.2 8.8.4.4 8.8.8.8 9.9.9.9 114.114.114.114 149.112.112.112 \
     208.67.220.220 208.67.222.222 2001:4860:4860::8844 2001:4860:4860::8888 2606:4700:4700::1001 2606:4700:4700::1111";
 /// Programs of Windows and of common software, without `.exe`.
@@ -102,6 +104,15 @@ pub(crate) fn is_shared(host: &str) -> bool {
 /// Returns whether `host` belongs to a site that reports cite, or that most software contacts.
 pub(crate) fn is_trusted(host: &str) -> bool {
     TRUSTED_SITES.split_whitespace().any(|site| is_within(host, site))
+}
+
+/// Returns whether `host` lacks a registered name or its ending, as `co.uk` and `www.google` do.
+///
+/// A line break in a domain leaves such a part, which occurs in unrelated domains.
+pub(crate) fn is_partial_domain(host: &str) -> bool {
+    host.split_once('.').is_some_and(|(first, rest)| {
+        (first == "www" && !rest.contains('.')) || (rest.len() == 2 && contains(REGISTRY_LABELS, first))
+    })
 }
 
 /// Returns whether most hosts have a file with this name.

@@ -7,7 +7,7 @@ import { useState } from "react";
 import type { Schemas } from "../api/client";
 import { plural } from "../lib/format";
 import { visible } from "../lib/text";
-import { Badge, Hash, Text, Time } from "../ui";
+import { Badge, Hash, Table, Text, Time } from "../ui";
 import { CALLS } from "./calls";
 
 const MAX_CHANGE_CHARS = 300;
@@ -15,7 +15,7 @@ const MAX_CHANGE_CHARS = 300;
 /** With `brief`, each record takes one line and has a relative time. */
 export function AuditTable({ records, brief }: { records: Schemas["AuditRecord"][]; brief?: boolean }) {
   return (
-    <table className={brief ? "table audit-table audit-brief" : "table audit-table"} aria-label="Audit records">
+    <Table className={brief ? "audit-table audit-brief" : "audit-table"} aria-label="Audit records">
       <thead>
         <tr>
           <th className="audit-time">Time</th>
@@ -48,7 +48,7 @@ export function AuditTable({ records, brief }: { records: Schemas["AuditRecord"]
           </tr>
         ))}
       </tbody>
-    </table>
+    </Table>
   );
 }
 

@@ -22,9 +22,11 @@ fn check_audit_log(web: &Web) {
     eventually("the denial is recorded", || !items(&admin, "refused=true&user=curator").is_empty());
 
     let all = items(&admin, "");
-    let (logins, calls): (Vec<_>, Vec<_>) =
+    let (logins, mut calls): (Vec<_>, Vec<_>) =
         all.iter().map(|record| record["call"].as_str().unwrap()).partition(|call| *call == "Users/StartLogin");
     assert!(!logins.is_empty(), "{all:?}");
+    // A router may repeat its claim of a new tenant.
+    calls.retain(|call| *call != "Tenancies/ClaimTenant");
     assert!(calls.starts_with(&["Scan/ListAudit", "Scan/PutRuleset", "Scan/PutCorpus"]), "{calls:?}");
     assert_eq!(items(&web.admin(), ""), all, "an admin of all tenants sees the same records");
     let [added] = &items(&admin, "call=Scan/PutCorpus&q=SAMPLES&refused=false")[..] else { panic!("{all:?}") };

@@ -111,6 +111,8 @@ pub(crate) struct Collector {
     pub(crate) scope: Scope,
     limits: Limits,
     indicators: IndexMap<(IndicatorKind, String), Details, RandomState>,
+    /// The first spelling of each file name, by its ASCII lower case. Other letters match only in some spellings.
+    spellings: IndexMap<String, String, RandomState>,
     listed_hashes: usize,
     skipped: BTreeMap<SkippedReason, SkippedValues>,
     /// The other fields of the result.
@@ -120,7 +122,15 @@ pub(crate) struct Collector {
 impl Collector {
     pub(crate) fn new(limits: Limits) -> Self {
         let (indicators, skipped) = (IndexMap::default(), BTreeMap::new());
-        Self { scope: Scope::default(), limits, indicators, listed_hashes: 0, skipped, reading: Reading::default() }
+        Self {
+            scope: Scope::default(),
+            limits,
+            indicators,
+            spellings: IndexMap::default(),
+            listed_hashes: 0,
+            skipped,
+            reading: Reading::default(),
+        }
     }
 
     /// Adds a record, and counts it.
@@ -216,7 +226,10 @@ impl Collector {
     }
 
     /// Adds an indicator. A repeated one keeps its strongest role, and the first label that it had in that role.
-    fn insert(&mut self, kind: IndicatorKind, value: String, new: Details) -> Result<(), ReadError> {
+    fn insert(&mut self, kind: IndicatorKind, mut value: String, new: Details) -> Result<(), ReadError> {
+        if kind == IndicatorKind::FileName {
+            value = self.spellings.entry(value.to_ascii_lowercase()).or_insert(value).clone();
+        }
         let mut is_newly_listed = new.role.is_listed();
         match self.indicators.entry((kind, value)) {
             Entry::Vacant(entry) => _ = entry.insert(new),

@@ -78,3 +78,9 @@ fn lines_that_look_like_indicators_are_named() {
     let lines: Vec<_> = report.unread.iter().map(|it| it.line).collect();
     assert_eq!((lines, report.indicators.len()), (vec![2, 3, 4, 5, 6], 0));
 }
+
+#[test]
+fn names_that_differ_only_in_case_are_one_indicator() {
+    let report = reading("It then starts Moth.exe as a service.\nIndicators\nMOTH.EXE\nmoth.exe");
+    assert_eq!((report.indicators[0].value.as_str(), placements(&report)), ("Moth.exe", vec![Declared]));
+}

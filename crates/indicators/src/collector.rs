@@ -1,13 +1,13 @@
 //! Collects what the parsers find, with each indicator once.
 
-use std::{collections::BTreeMap, iter, ops::Range};
+use std::{collections::BTreeMap, iter, mem, ops::Range};
 
 use foldhash::fast::RandomState;
 use indexmap::{IndexMap, map::Entry};
 
 use crate::{
     Indicator, IndicatorKind, IndicatorRole, Limits, Placement, ReadError, Reading, SkippedExample, SkippedReason,
-    SkippedValues, reading::MAX_EXAMPLES, scope::Scope, unread,
+    SkippedValues, reading::MAX_EXAMPLES, samples::Samples, scope::Scope, unread,
 };
 
 const MAX_LABEL_BYTES: usize = 200;
@@ -109,6 +109,7 @@ struct Details {
 
 pub(crate) struct Collector {
     pub(crate) scope: Scope,
+    samples: Samples,
     limits: Limits,
     indicators: IndexMap<(IndicatorKind, String), Details, RandomState>,
     /// The first spelling of each file name, by its ASCII lower case. Other letters match only in some spellings.
@@ -124,6 +125,7 @@ impl Collector {
         let (indicators, skipped) = (IndexMap::default(), BTreeMap::new());
         Self {
             scope: Scope::default(),
+            samples: Samples::default(),
             limits,
             indicators,
             spellings: IndexMap::default(),
@@ -142,11 +144,26 @@ impl Collector {
     /// Adds the items of a comment.
     pub(crate) fn add_uncounted(&mut self, line: u64, record: Record, placement: Placement) -> Result<(), ReadError> {
         let label = one_line(&record.label);
+        if mem::take(&mut self.scope.starts_file_list) {
+            self.samples.start_list();
+        }
+        let is_in_report = self.scope.is_in_report();
+        let is_sample = is_in_report && record.items.iter().any(|item| item.listed_hash().is_some());
+        if is_sample {
+            self.samples.add_hash(line);
+        }
         for item in record.items {
             match item {
                 Item::Value { kind, value, role, defanged, is_in_prose } => {
                     let role = role.within(record.role);
-                    let placement = if is_in_prose { Placement::Prose } else { placement };
+                    let mut placement = if is_in_prose { Placement::Prose } else { placement };
+                    if is_in_report && kind == IndicatorKind::FileName && placement > Placement::Sample {
+                        // A hash may still follow, so `end_part` restores the placement of the listed names.
+                        if !is_sample {
+                            self.samples.add_name(line, value.to_ascii_lowercase(), placement);
+                        }
+                        placement = Placement::Sample;
+                    }
                     self.insert(kind, value, Details { label: label.clone(), line, role, defanged, placement })?;
                 }
                 Item::Rule { name, source, is_repaired } => {
@@ -192,8 +209,15 @@ impl Collector {
         }
     }
 
-    /// Records the format of a part, if it is the first.
+    /// Settles the placement of a part's file names, and records its format if it is the first.
     pub(crate) fn end_part(&mut self, format: &str, is_prose: bool) {
+        for (name, placement) in mem::take(&mut self.samples).finish() {
+            if let Some(spelling) = self.spellings.get(&name)
+                && let Some(known) = self.indicators.get_mut(&(IndicatorKind::FileName, spelling.clone()))
+            {
+                known.placement = known.placement.max(placement);
+            }
+        }
         if self.reading.format.is_empty() {
             (self.reading.format, self.reading.is_prose) = (format.to_owned(), is_prose);
         }

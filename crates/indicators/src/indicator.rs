@@ -30,6 +30,8 @@ pub enum Placement {
     /// In a sentence or a description, or in a list among prose.
     #[default]
     Prose,
+    /// In a report's row that names a sample beside its hash. Only file names have this placement.
+    Sample,
     /// In a list without a heading for indicators. A cover page looks the same.
     List,
     /// In a typed row or field, in a column of indicators, or in a row under a heading for them.

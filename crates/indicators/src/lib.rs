@@ -29,6 +29,7 @@ mod reader;
 mod reading;
 mod refang;
 mod rule_string;
+mod samples;
 mod scope;
 mod table;
 #[cfg(test)]

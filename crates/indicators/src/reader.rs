@@ -64,7 +64,7 @@ impl Reader {
 
     /// Starts another file or sheet, to which the earlier headings and prose do not apply.
     pub fn start_file(&mut self) {
-        self.collector.scope.begin(false);
+        self.collector.scope.start_file();
     }
 
     /// Adds decoded text, which may be a table or JSON.

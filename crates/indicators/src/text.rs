@@ -88,7 +88,7 @@ impl<'a> Parser<'a, '_> {
         let number = self.number;
         if let Some((header_line, table)) = self.first_table.take_if(|(header_line, _)| *header_line <= number) {
             self.set_table(Some(table))?;
-            self.out.scope.begin(true);
+            self.out.scope.begin();
             if header_line == number {
                 return Ok(rest);
             }

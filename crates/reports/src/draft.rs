@@ -21,6 +21,8 @@ pub const LIMITS: Limits = Limits { bytes: 16 << 20, indicators: MAX_INDICATORS,
 /// Words beside a domain that name it as the report's source.
 const PUBLISHER_MARKS: [&str; 5] = ["©", "copyright", "published by", "all rights reserved", "contact us"];
 const MAX_PUBLISHERS: usize = 32;
+/// Minimum length of a distinctive file name without its extension. Unrelated programs share names such as `sh.exe`.
+const MIN_STEM_BYTES: usize = 4;
 
 /// The indicators of a document, before a user's review.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -152,8 +154,10 @@ impl<'a> Context<'a> {
         // The columns of a document's tables are unreliable, so a word among file names may be any other cell.
         let is_word =
             self.has_prose && !indicator.value.rsplit_once('.').is_some_and(|(_, it)| it.contains(char::is_alphabetic));
+        let is_short =
+            self.has_prose && indicator.value.rfind('.').is_some_and(|dot| (1..MIN_STEM_BYTES).contains(&dot));
         indicator.kind == IndicatorKind::FileName
-            && (indicator.placement == Placement::Prose || is_word || is_common_name(&indicator.value))
+            && (indicator.placement <= Placement::Sample || is_word || is_short || is_common_name(&indicator.value))
     }
 
     /// Returns the reason to leave an indicator out.
@@ -302,6 +306,16 @@ mod tests {
         assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
         let possible: Vec<_> = draft.indicators.iter().filter(|it| it.possible).map(ReportIndicator::name).collect();
         assert_eq!((possible, draft.indicators.len()), (vec!["ctfmon.exe", "update.exe", "Count"], 5));
+    }
+
+    #[test]
+    fn labels_of_samples_and_short_names_are_only_possible() {
+        let (prose, hash) = ("The group has been active in the region for many years.\n".repeat(5), "1a".repeat(16));
+        let text = format!("{prose}Indicators\n{hash} lamp.exe\n{hash} cmd.exe\nFile names\nsh.exe\nmoth.dll\n");
+        let draft = ReportDraft::new(&document(&text), None).unwrap();
+        assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
+        let possible: Vec<_> = draft.indicators.iter().filter(|it| it.possible).map(ReportIndicator::name).collect();
+        assert_eq!((possible, draft.indicators.len()), (vec!["lamp.exe", "cmd.exe", "sh.exe"], 5));
     }
 
     #[test]

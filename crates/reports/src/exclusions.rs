@@ -81,7 +81,7 @@ pub(crate) fn commonness(indicator: &Indicator) -> Option<&'static str> {
         return Some("a placeholder for a hash");
     }
     if indicator.kind == IndicatorKind::FileName {
-        let is_declared = indicator.placement == Placement::Declared;
+        let is_declared = matches!(indicator.placement, Placement::Declared | Placement::Sample);
         return (!is_declared && is_common_name(&indicator.value)).then_some("a common file name");
     }
     let (host, has_path) = host_of(indicator)?;

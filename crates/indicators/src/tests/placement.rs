@@ -2,8 +2,8 @@
 
 use super::{MD5, reading};
 use crate::{
-    Limits,
-    Placement::{self, Declared, List, Prose},
+    IndicatorKind, Limits,
+    Placement::{self, Declared, List, Prose, Sample},
     Reader, Reading,
 };
 
@@ -44,7 +44,7 @@ fn gap_suspends_a_scope_outside_a_section_of_indicators() {
         (format!("{chapter}File name: a.exe\nStrings\nout of memory\nb.exe"), [Declared, Prose]),
         (format!("{chapter}File name: a.exe\nSize: 12\nPacker: none\nb.exe"), [Declared, Declared]),
         (format!("{chapter}File name: a.exe\n{code}Dropped files\nb.exe"), [Declared, Declared]),
-        (format!("{chapter}File name\n{code}{MD5} b.exe"), [Declared, Declared]),
+        (format!("{chapter}File name\n{code}{MD5} b.exe"), [Declared, Sample]),
         (format!("{chapter}Indicators\nFile name: a.exe\n{code}b.exe"), [Declared, Declared]),
     ] {
         assert_eq!(placements(&reading(&text)), expected, "{text}");
@@ -83,4 +83,24 @@ fn lines_that_look_like_indicators_are_named() {
 fn names_that_differ_only_in_case_are_one_indicator() {
     let report = reading("It then starts Moth.exe as a service.\nIndicators\nMOTH.EXE\nmoth.exe");
     assert_eq!((report.indicators[0].value.as_str(), placements(&report)), ("Moth.exe", vec![Declared]));
+}
+
+#[test]
+fn name_beside_a_hash_only_labels_a_sample_of_a_report() {
+    let names = |sentences: usize, rows: &str| {
+        let mut report = reading(&format!("{}Indicators\n{rows}", SENTENCE.repeat(sentences)));
+        report.indicators.retain(|it| it.kind == IndicatorKind::FileName);
+        placements(&report)
+    };
+    for (rows, expected) in [
+        ("{md5} a.exe\nb.exe {other}", [Sample, Sample]),
+        ("File name: a.exe\nSize: 12\nMD5: {md5}\nFile name: b.exe\nMD5: {other}", [Sample, Sample]),
+        ("{md5}\na.exe\n{other}\nb.exe", [Sample, Sample]),
+        ("{md5}\na.exe\nb.exe\n{other}", [Declared, Declared]),
+        ("{md5} a.exe\n{other} B.exe\nFile names\nb.exe", [Sample, Declared]),
+        ("{md5} a.exe\n\n\n\n\nb.exe", [Sample, Declared]),
+    ] {
+        assert_eq!(names(5, rows), expected, "{rows}");
+        assert_eq!(names(1, rows), [Declared, Declared], "{rows}");
+    }
 }

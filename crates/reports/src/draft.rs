@@ -57,8 +57,8 @@ impl ReportDraft {
         };
         let indicators: Vec<_> = reading.indicators.iter().enumerate().map(review).collect();
         let stem = file_name.map(|name| name.rsplit_once('.').map_or(name, |(stem, _)| stem));
-        let first = indicators.iter().find(|it| it.is_hunted()).map(ReportIndicator::name);
-        let titles = [document.title.as_deref(), stem, first].into_iter().flatten();
+        let summary = summary(&indicators);
+        let titles = [document.title.as_deref(), stem, summary.as_deref()].into_iter().flatten();
         let title = titles.map(|title| one_line(title, MAX_TITLE_CHARS)).find(|title| !title.is_empty());
         Ok(Self {
             title: title.unwrap_or_else(|| "Report".to_owned()),
@@ -67,6 +67,17 @@ impl ReportDraft {
             notes,
         })
     }
+}
+
+/// Returns a title for a text that has none. A title describes every indicator without a label, so it quotes a value only
+/// if that is the only one.
+fn summary(indicators: &[ReportIndicator]) -> Option<String> {
+    let mut hunted = indicators.iter().filter(|it| it.is_hunted());
+    let first = hunted.next()?;
+    Some(match hunted.count() {
+        0 => first.name().to_owned(),
+        others => format!("List of {} indicators", others + 1),
+    })
 }
 
 /// Returns sentences about everything that the reader skipped or changed.
@@ -316,6 +327,13 @@ mod tests {
         assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
         let possible: Vec<_> = draft.indicators.iter().filter(|it| it.possible).map(ReportIndicator::name).collect();
         assert_eq!((possible, draft.indicators.len()), (vec!["lamp.exe", "cmd.exe", "sh.exe"], 5));
+    }
+
+    #[test]
+    fn list_is_not_titled_after_one_of_its_values() {
+        let title = |text: &str| ReportDraft::new(&document(text), None).unwrap().title;
+        assert_eq!(title("moth.example\n203.0.113.7\n8.8.8.8"), "List of 2 indicators");
+        assert_eq!(title("8.8.8.8\nmoth.example"), "moth.example");
     }
 
     #[test]

@@ -95,11 +95,11 @@ fn read_members(collector: &mut Collector, Archive { members, problems }: &Archi
 }
 
 fn read_ole(collector: &mut Collector, bytes: &[u8], archive: &Archive) -> Result<&'static str> {
-    let has = |stream: &str| archive.names().any(|name| name.eq_ignore_ascii_case(stream));
-    if has("EncryptedPackage") || has("Workbook [decrypted]") {
+    let find = |stream: &str| archive.members.iter().find(|member| member.name.eq_ignore_ascii_case(stream));
+    if find("EncryptedPackage").is_some() || find("Workbook [decrypted]").is_some() {
         Err(Error::encrypted())
-    } else if has("Workbook") || has("Book") {
-        sheets::read(collector, bytes, false)?.then_some("XLS").ok_or_else(Error::no_text)
+    } else if let Some(stream) = find("Workbook").or_else(|| find("Book")) {
+        sheets::read_xls(collector, bytes, &stream.bytes)?.then_some("XLS").ok_or_else(Error::no_text)
     } else if archive.names().any(outlook::is_property) {
         outlook::read(collector, &archive.members).map(|()| "e-mail")
     } else {

@@ -45,9 +45,13 @@ pub fn is_office_package<'a>(names: impl Iterator<Item = &'a str>) -> bool {
 pub(crate) fn read(collector: &mut Collector, bytes: &[u8], mut archive: Archive) -> Result<&'static str> {
     let format = format(&archive);
     let mut has_text = false;
-    if matches!(format, "XLSX" | "ODS") {
+    if format == "ODS"
+        && let Some(position) = archive.members.iter().position(|it| it.name == OPEN_DOCUMENT)
+    {
+        has_text = sheets::read_ods(collector, &archive.members.remove(position).bytes)?;
+    } else if format == "XLSX" {
         let has_formulas = archive.members.iter().any(|it| memchr::memmem::find(&it.bytes, b"</f>").is_some());
-        archive.members.retain(|member| !member.name.starts_with("xl/worksheets/") && member.name != OPEN_DOCUMENT);
+        archive.members.retain(|member| !member.name.starts_with("xl/worksheets/"));
         has_text = sheets::read(collector, bytes, has_formulas)?;
     }
     // The order of the prefixes puts the body first, and the length puts slide 2 before slide 10.

@@ -1,4 +1,10 @@
 //! Reads each sheet of an XLSX, XLSB, XLS or ODS workbook as a table, including hidden sheets.
+//!
+//! XLS and ODS have readers of their own, because calamine allocates the rectangle around each sheet's cells when it
+//! opens them. It still reads the XLS files of Excel 95, whose sheets are smaller.
+
+mod ods;
+mod xls;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,17 +25,37 @@ const MAX_ROWS: usize = 1 << 20;
 #[derive(Default)]
 struct Cells(BTreeMap<(usize, usize), String>);
 
-/// Reads all sheets, and returns whether any has a value.
+/// The name of a sheet, and its cells or the reason why they cannot be read.
+type Sheet = (String, Result<Cells>);
+
+/// Reads all sheets with calamine, and returns whether any has a value.
 ///
 /// With `has_formulas`, a formula stands in for its missing result. Libraries that write `=HYPERLINK(..)` store none.
 pub(crate) fn read(collector: &mut Collector, bytes: &[u8], has_formulas: bool) -> Result<bool> {
-    let workbook = calamine::open_workbook_auto_from_rs(Cursor::new(bytes));
-    let mut workbook = workbook.map_err(|_| Error::damaged("not a valid workbook"))?;
+    let mut workbook = calamine::open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(|_| invalid())?;
+    let names = workbook.sheet_names();
+    let sheets = names.into_iter().map(|name| {
+        let cells = read_cells(&mut workbook, &name, has_formulas);
+        (name, cells.map_err(|error| Error::damaged(one_line(&error.to_string()))))
+    });
+    add(collector, sheets)
+}
+
+/// Like [`read`], for an XLS file and its workbook stream.
+pub(crate) fn read_xls(collector: &mut Collector, bytes: &[u8], stream: &[u8]) -> Result<bool> {
+    if xls::is_biff8(stream) { add(collector, xls::sheets(stream)?) } else { read(collector, bytes, false) }
+}
+
+/// Like [`read`], for the main part of an ODS file.
+pub(crate) fn read_ods(collector: &mut Collector, content: &[u8]) -> Result<bool> {
+    add(collector, ods::sheets(content).ok_or_else(invalid)?)
+}
+
+fn add(collector: &mut Collector, sheets: impl IntoIterator<Item = Sheet>) -> Result<bool> {
     let (mut has_values, mut has_failed) = (false, false);
-    for name in workbook.sheet_names() {
+    for (name, cells) in sheets {
         let is_read = collector.try_part(&format!("sheet {name}"), |collector| {
-            let cells = read_cells(&mut workbook, &name, has_formulas);
-            let rows = cells.map_err(|error| Error::damaged(one_line(&error.to_string())))?.into_rows()?;
+            let rows = cells?.into_rows()?;
             collector.start_file();
             has_values |= !rows.is_empty();
             collector.add_table(rows)
@@ -37,6 +63,10 @@ pub(crate) fn read(collector: &mut Collector, bytes: &[u8], has_formulas: bool) 
         has_failed |= !is_read;
     }
     if has_failed && !has_values { Err(collector.nothing_read()) } else { Ok(has_values) }
+}
+
+fn invalid() -> Error {
+    Error::damaged("not a valid workbook")
 }
 
 /// Reads a sheet cell by cell where calamine can, because its ranges allocate the whole rectangle around the cells.

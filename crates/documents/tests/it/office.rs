@@ -105,3 +105,22 @@ fn distant_cell_is_read_without_the_cells_before_it() {
     assert_eq!(hashes(&document)[..2], ["A", "XFD"].map(md5));
     assert_eq!(document.reading.indicators[1].line, 500_000);
 }
+
+#[test]
+fn distant_cell_of_an_open_document_is_read() {
+    let cell = |text: &str| format!("<table:table-cell><text:p>{text}</text:p></table:table-cell>");
+    let content = format!(
+        "<table:table table:name='S'><table:table-row>{}</table:table-row><table:table-row>{}</table:table-row>\
+         <table:table-row table:number-rows-repeated='49997'/>\
+         <table:table-row><table:table-cell table:number-columns-repeated='16383'/>{}</table:table-row></table:table>",
+        cell("MD5") + &cell("Description"),
+        cell(&md5("a")) + &cell("Drop &amp;<text:s/><text:span>run</text:span>"),
+        cell(&md5("b")),
+    );
+    let kind = b"application/vnd.oasis.opendocument.spreadsheet";
+    let file = |content: &str| zip(&[("mimetype", &kind[..]), ("content.xml", content.as_bytes())]);
+    let document = read("a.ods", file(&content));
+    assert_eq!(hashes(&document), ["a", "b"].map(md5));
+    assert_eq!((label(&document, &md5("a")), document.reading.indicators[1].line), ("Drop & run", 50_000));
+    assert!(refusal("a.ods", file(content.trim_end_matches("</table:table>"))).starts_with("it is damaged"));
+}

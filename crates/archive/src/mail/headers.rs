@@ -15,7 +15,7 @@ pub(crate) struct Headers {
     /// The MIME type, in lower case.
     pub(super) mime_type: String,
     /// Every boundary that a mail program may use for this body.
-    pub(super) boundaries: Vec<Vec<u8>>,
+    boundaries: Vec<Vec<u8>>,
     pub(crate) file_name: Option<String>,
     pub(crate) encoding: Encoding,
     smime_type: Option<String>,
@@ -65,6 +65,15 @@ impl Headers {
             mime_type: content_type.mimetype,
         };
         (headers, split_line(fields.rest).1)
+    }
+
+    /// Returns the boundaries, or an empty one if none is declared.
+    pub(super) fn boundaries(&self) -> Vec<&[u8]> {
+        if self.boundaries.is_empty() {
+            vec![b"".as_slice()]
+        } else {
+            self.boundaries.iter().map(Vec::as_slice).collect()
+        }
     }
 
     pub(super) fn is_multipart(&self) -> bool {

@@ -3,7 +3,7 @@
 //! Unencoded inline text is not extracted as a member, because scanning the message itself already covers that text.
 //! Messages that are quoted in such text, or whose headers are not recognized, are left to the `text` module.
 
-mod bare_cr;
+pub(crate) mod bare_cr;
 mod boundary;
 mod cms;
 mod detect;
@@ -13,7 +13,7 @@ pub(crate) mod transfer;
 use memchr::memmem;
 
 use self::{
-    bare_cr::Input,
+    bare_cr::{Endings, Input},
     transfer::{Encoding, decode},
 };
 pub(crate) use self::{detect::starts_with_field, headers::Headers};
@@ -34,6 +34,8 @@ struct Message<'a> {
     prefix: String,
     /// The number of parts so far. Used to name parts that have no file name.
     parts: u64,
+    /// Whether parts with bare CRs are converted. It is false if a converted copy of them is read anyway.
+    converts: bool,
 }
 
 pub(crate) fn detect(bytes: &[u8]) -> bool {
@@ -45,30 +47,33 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         return cms::unpack(bytes, walker);
     }
     // A file can be e-mail with either line ending, and neither reading may hide the parts of the other.
+    let is_cr_mail = bare_cr::is_mail(bytes);
     if detect::is_mail(bytes) {
-        unpack_messages(Input { file: bytes, text: bytes }, walker)?;
+        unpack_messages(Input { file: bytes, text: bytes }, !is_cr_mail, walker)?;
     }
-    if bare_cr::is_mail(bytes) {
-        let mut text = decode(bare_cr::convert, bytes, walker)?;
-        if let Some(fault) = text.fault.take() {
-            return Err(fault.into());
-        }
-        unpack_messages(Input { file: bytes, text: text.bytes() }, walker)?;
+    if is_cr_mail {
+        let text = bare_cr::copy(bytes, walker)?;
+        unpack_messages(Input { file: bytes, text: text.bytes() }, true, walker)?;
     }
     Ok(())
 }
 
-fn unpack_messages(input: Input<'_>, walker: &mut Walker<'_>) -> Result {
+fn unpack_messages(input: Input<'_>, converts: bool, walker: &mut Walker<'_>) -> Result {
     let mut rest = detect::skip_preamble(input.text);
     if !rest.starts_with(MBOX_SEPARATOR) {
-        return Message { input, prefix: String::new(), parts: 0 }.unpack(rest, "text/plain", 0, walker);
+        return Message { input, prefix: String::new(), parts: 0, converts }.unpack(rest, "text/plain", 0, walker);
     }
     let mut number = 0_u64;
     while !rest.is_empty() {
         let message;
         (message, rest) = split_mbox(split_line(rest).1);
         number += 1;
-        Message { input, prefix: format!("message {number}/"), parts: 0 }.unpack(message, "text/plain", 0, walker)?;
+        Message { input, prefix: format!("message {number}/"), parts: 0, converts }.unpack(
+            message,
+            "text/plain",
+            0,
+            walker,
+        )?;
     }
     Ok(())
 }
@@ -125,17 +130,44 @@ impl Message<'_> {
             return Ok(());
         }
         let (headers, body) = Headers::parse(entity, default_type);
+        if self.converts && body.trim_ascii().is_empty() && bare_cr::has_any(entity) {
+            return self
+                .convert(entity, walker, |message, text, walker| message.unpack(text, default_type, nesting, walker));
+        }
         if headers.is_encrypted() {
             walker.problem(Fault::encrypted());
         }
         if headers.is_fragment() {
             walker.problem(Fault::unsupported("a message that is split into fragments"));
         }
-        if headers.is_multipart() {
-            self.unpack_multipart(&headers, body, nesting, walker)
-        } else {
-            self.unpack_body(&headers, body, nesting, walker)
+        let endings = if self.converts { Endings::of(&headers, body) } else { Endings::Lf };
+        let unpack = |message: &mut Message<'_>, body: &[u8], walker: &mut Walker<'_>| {
+            if headers.is_multipart() {
+                message.unpack_multipart(&headers, body, nesting, walker)
+            } else {
+                message.unpack_body(&headers, body, nesting, walker)
+            }
+        };
+        if endings != Endings::Cr {
+            unpack(self, body, walker)?;
         }
+        if endings == Endings::Lf { Ok(()) } else { self.convert(body, walker, unpack) }
+    }
+
+    /// Calls `unpack` with a copy of `part` whose bare CRs are converted.
+    fn convert(
+        &mut self,
+        part: &[u8],
+        walker: &mut Walker<'_>,
+        unpack: impl FnOnce(&mut Message<'_>, &[u8], &mut Walker<'_>) -> Result,
+    ) -> Result {
+        let text = bare_cr::copy(part, walker)?;
+        let input = Input { file: part, text: text.bytes() };
+        let mut message = Message { input, prefix: self.prefix.clone(), parts: self.parts, converts: true };
+        unpack(&mut message, input.text, walker)?;
+        self.parts = message.parts;
+        walker.recycle(text);
+        Ok(())
     }
 
     fn unpack_multipart(&mut self, headers: &Headers, body: &[u8], nesting: usize, walker: &mut Walker<'_>) -> Result {
@@ -143,10 +175,7 @@ impl Message<'_> {
             return Ok(());
         }
         let default_type = if headers.mime_type == "multipart/digest" { "message/rfc822" } else { "text/plain" };
-        let mut boundaries: Vec<&[u8]> = headers.boundaries.iter().map(Vec::as_slice).collect();
-        if boundaries.is_empty() {
-            boundaries.push(b"");
-        }
+        let mut boundaries = headers.boundaries();
         // `start` is the end of the last delimiter.
         let (mut start, mut end, mut is_in_part) = (0, 0, false);
         for line in lines(body) {
@@ -207,7 +236,7 @@ impl Message<'_> {
         // The parts of a usual message are `a.eml!/part`, and those of any other are `a.eml/part`. These paths identify
         // findings, so they must not depend on what else the walker can open.
         if headers.is_message() && !detect::is_usual_mail(content) {
-            Self { input: self.input, prefix: format!("{name}/"), parts: 0 }.unpack(
+            Self { input: self.input, prefix: format!("{name}/"), parts: 0, converts: self.converts }.unpack(
                 content,
                 "text/plain",
                 nesting + 1,
@@ -220,15 +249,13 @@ impl Message<'_> {
                 };
             }
         }
-        // Payloads in inline text are found only with converted line endings.
         let original = self.input.original(body);
-        let is_text = headers.is_inline_text() && content == body && !crate::is_archive(original, "");
-        let is_covered = is_text && (original == body || !crate::is_archive(body, ""));
+        let is_covered = headers.is_inline_text() && content == body && !crate::is_archive(original, "");
         match decoded {
             Some(decoded) if is_covered => walker.recycle(decoded),
             Some(decoded) => walker.emit(&name, decoded)?,
             None if is_covered => {}
-            None => walker.member(&name, if is_text { body } else { original })?,
+            None => walker.member(&name, original)?,
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::mail::{
     transfer::{self, Encoding},
 };
 
-const ENCODING_FIELD: &str = "content-transfer-encoding";
+pub(super) const ENCODING_FIELD: &str = "content-transfer-encoding";
 
 /// Returns whether the text names a transfer encoding in one of the usual spellings.
 pub(super) fn has_encoding_field(text: &[u8]) -> bool {

@@ -10,11 +10,14 @@ mod mime;
 mod runs;
 mod uuencode;
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, collections::BTreeSet, ops::Range};
 
 use crate::{
     error::{Fault, Result},
-    mail::transfer::{self, Decoder},
+    mail::{
+        bare_cr,
+        transfer::{self, Decoder},
+    },
     walker::Walker,
 };
 
@@ -32,8 +35,14 @@ struct Payload {
     is_truncated: bool,
 }
 
+/// The offsets and lengths of payloads in a text.
+type Spans = BTreeSet<(usize, usize)>;
+
 /// A function that returns the first payload of one kind.
 type Find = fn(&[u8]) -> Option<Payload>;
+
+/// The searches that depend on line endings.
+const LINE_FINDERS: [Find; 2] = [mime::find, uuencode::find];
 
 impl Payload {
     fn new(range: Range<usize>, decoder: Decoder) -> Self {
@@ -46,30 +55,57 @@ pub(crate) fn detect(bytes: &[u8]) -> bool {
     as_text(bytes).is_some_and(|text| {
         let (parts, urls) = finders(&text);
         parts.into_iter().chain([urls]).flatten().any(|find| find(&text).is_some())
+            || with_line_feeds(&text).is_some_and(|text| LINE_FINDERS.iter().any(|find| find(&text).is_some()))
     })
 }
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let text = as_text(bytes).unwrap_or_default();
     let (parts, urls) = finders(&text);
-    unpack_numbered(&text, &parts, "part", walker)?;
+    let known = unpack_numbered(&text, &parts, "part", &Spans::new(), walker)?;
     // A URL can contain Base64, so it needs a search of its own. Its own numbers keep those of the parts stable, which
     // the IDs of stored findings depend on.
-    unpack_numbered(&text, &[urls], "url", walker)
+    unpack_numbered(&text, &[urls], "url", &Spans::new(), walker)?;
+    if let Some(text) = with_line_feeds(&text) {
+        unpack_numbered(&text, &LINE_FINDERS.map(Some), "block", &known, walker)?;
+    }
+    Ok(())
+}
+
+/// Returns a copy with LF in place of each bare CR, if that may reveal a payload.
+fn with_line_feeds(text: &[u8]) -> Option<Vec<u8>> {
+    let starts_payload =
+        |line: &[u8]| uuencode::parse_header(line).is_some() || starts_with_ignore_case(line, mime::ENCODING_FIELD);
+    (bare_cr::has_any(text) && text.split(|byte| matches!(byte, b'\r' | b'\n')).any(starts_payload))
+        .then(|| bare_cr::converted(text).collect())
 }
 
 /// Emits the payloads that `finders` find. Those without a name are called `prefix` and their number.
-fn unpack_numbered(text: &[u8], finders: &[Option<Find>], prefix: &str, walker: &mut Walker<'_>) -> Result {
+///
+/// Skips the `known` payloads, and returns the others that have no bare CR, because conversion does not change those.
+fn unpack_numbered(
+    text: &[u8],
+    finders: &[Option<Find>],
+    prefix: &str,
+    known: &Spans,
+    walker: &mut Walker<'_>,
+) -> Result<Spans> {
     let finders: Vec<Find> = finders.iter().copied().flatten().collect();
-    let mut number = 0_u64;
+    let (mut number, mut spans) = (0_u64, Spans::new());
     for_each_payload(text, &finders, &mut |payload, encoded| {
+        let span = (encoded.as_ptr().addr() - text.as_ptr().addr(), encoded.len());
+        if known.contains(&span) {
+            return Ok(());
+        }
+        spans.extend((!bare_cr::has_any(encoded)).then_some(span));
         number += 1;
         let mut content = transfer::decode(payload.decoder, encoded, walker)?;
         if payload.is_truncated && content.fault.is_none() {
             walker.fail(&mut content, Fault::truncated());
         }
         walker.emit(&payload.name.unwrap_or_else(|| format!("{prefix} {number}{}", payload.extension)), content)
-    })
+    })?;
+    Ok(spans)
 }
 
 /// Returns the searches that apply to a text: those for parts in order of precedence, and the one for URLs.

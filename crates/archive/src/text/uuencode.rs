@@ -43,7 +43,7 @@ fn block(text: &[u8], start: usize) -> Option<Payload> {
 }
 
 /// Parses `begin MODE NAME` or `begin-base64 MODE NAME`. Returns whether it is the latter, and the name.
-fn parse_header(line: &[u8]) -> Option<(bool, &[u8])> {
+pub(super) fn parse_header(line: &[u8]) -> Option<(bool, &[u8])> {
     let rest = line.strip_prefix(BEGIN)?;
     let base64 = rest.strip_prefix(b"-base64");
     let mode = base64.unwrap_or(rest).strip_prefix(b" ")?.trim_ascii();

@@ -56,6 +56,27 @@ fn lines_may_end_in_cr_alone() {
 }
 
 #[test]
+fn body_may_end_its_lines_in_cr_alone() {
+    let multipart = "Content-Type: multipart/mixed; boundary=b";
+    let encoded = "Content-Transfer-Encoding: base64\r\rYWJj\rZGVm";
+    let body = format!("--b\r{encoded}\r--b\rContent-Type: application/x; name=raw\r\ra\rb\r--b--\r");
+    for empty_line in ["\n\n", "\r\n\r\n", "\n\r"] {
+        let message = format!("From: a@example.com\n{multipart}{empty_line}{body}");
+        unpack(message.as_bytes()).assert_complete(&members(&[("part 1.txt", "abcdef"), ("raw", "a\rb")]));
+    }
+    let uuencoded = "begin 644 a\r&86)C9&5F\r`\rend\r";
+    for (headers, body, name) in [
+        (multipart, format!("--b\n{encoded}\n--b--\n").as_str(), "part 1.txt"),
+        ("Content-Transfer-Encoding: quoted-printable", "abc=\rdef", "part 1.txt"),
+        ("Content-Transfer-Encoding: x-uuencode", uuencoded, "part 1.txt"),
+        ("Subject: plain", uuencoded, "a"),
+        ("Subject: plain", "one\rtwo\nbegin 644 a\n&86)C9&5F\n`\nend\n", "a"),
+    ] {
+        unpack(&single_part(headers, body)).assert_complete(&members(&[(name, "abcdef")]));
+    }
+}
+
+#[test]
 fn cr_in_ordinary_mail_is_preserved() {
     let message = single_part("Subject: a\r\rb\nContent-Type: application/x; name=raw", "a\r\rb");
     unpack(&message).assert_complete(&members(&[("raw", "a\r\rb")]));

@@ -180,7 +180,11 @@ fn distinct(all: Vec<ReportIndicator>) -> Vec<ReportIndicator> {
     let (mut kept, mut positions) = (Vec::<ReportIndicator>::new(), HashMap::new());
     for mut indicator in all {
         indicator.normalize();
-        match positions.entry((indicator.kind, indicator.value.clone())) {
+        let mut key = indicator.value.clone();
+        if indicator.kind == IndicatorKind::FileName {
+            key.make_ascii_lowercase();
+        }
+        match positions.entry((indicator.kind, key)) {
             Entry::Vacant(new) => {
                 new.insert(kept.len());
                 kept.push(indicator);
@@ -221,6 +225,8 @@ pub(crate) mod tests {
         let excluded = ReportIndicator { excluded: Some("no".to_owned()), possible: true, ..domain.clone() };
         let validated = report(vec![excluded, indicator(IndicatorKind::Domain, " A.Example\n")]).validated();
         assert_eq!(validated.unwrap().indicators, [domain]);
+        let names = ["Moth.exe", "MOTH.EXE"].map(|name| indicator(IndicatorKind::FileName, name));
+        assert_eq!(report(names.to_vec()).validated().unwrap().indicators, names[..1]);
     }
 
     #[test]

@@ -18,6 +18,8 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
         };
         Ok(Self {
             max_file_bytes: request.max_file_bytes,
+            max_container_bytes: request.max_container_bytes,
+            default_containers: false,
             listing_interval_ms: request.listing_interval_ms,
             datasets: request.datasets.map(|list| names("datasets", list.values)).transpose()?,
             include: request.include.map(|list| list.values),
@@ -41,6 +43,7 @@ impl From<CorpusPatch> for v1::UpdateCorpusRequest {
         Self {
             key: None,
             max_file_bytes: patch.max_file_bytes,
+            max_container_bytes: patch.max_container_bytes,
             listing_interval_ms: patch.listing_interval_ms,
             datasets: patch.datasets.map(v1::StringList::from_iter),
             include: patch.include.map(v1::StringList::from_iter),
@@ -67,6 +70,7 @@ macro_rules! with_common_fields {
         v1::$request {
             $($field: $value,)*
             key: $other.key,
+            max_container_bytes: $other.max_container_bytes,
             events: $other.events,
             index_percent: $other.index_percent,
             no_compaction: $other.no_compaction,
@@ -81,11 +85,13 @@ macro_rules! with_common_fields {
 impl v1::PutCorpusRequest {
     /// Returns a request without a key. It [resets](Self::into_patch) some of the settings that `patch` omits.
     pub fn new(location: String, patch: CorpusPatch) -> Self {
+        let wants_default = patch.default_containers;
         let update = v1::UpdateCorpusRequest::from(patch);
         with_common_fields!(
             update,
             PutCorpusRequest {
                 url: location,
+                default_containers: wants_default,
                 max_file_bytes: update.max_file_bytes.unwrap_or_default(),
                 listing_interval_ms: update.listing_interval_ms.unwrap_or_default(),
                 datasets: update.datasets.unwrap_or_default().values,
@@ -108,14 +114,18 @@ impl v1::PutCorpusRequest {
     /// Converts the settings to a patch. `before` holds the corpus's current settings, and is `None` for a new corpus.
     ///
     /// This request cannot tell an omitted size limit, interval, list or archive limit from an empty one, so the patch
-    /// resets those.
+    /// resets those. It asks for the default container size only if the corpus is new and the request limits no size.
     pub fn into_patch(self, before: Option<&CorpusSpec>) -> Result<CorpusPatch, ConvertError> {
         // An unchanged interval must not turn adaptive listing off, because older clients resend the current interval
         // whenever they change another setting.
         let interval_ms = CorpusSpec::effective_interval_ms(self.listing_interval_ms);
         let is_new_interval = before.is_none_or(|before| before.listing_interval_ms != interval_ms);
         let archives = self.archives.map(v1::ArchiveSetting::to_limits).transpose()?;
-        CorpusPatch::try_from(with_common_fields!(
+        let limits = self.archives.and_then(|setting| setting.limits).unwrap_or_default();
+        let has_limit = self.max_container_bytes.is_some()
+            || [self.max_file_bytes, limits.max_members, limits.max_total_bytes] != [0; 3];
+        let default_containers = self.default_containers && before.is_none() && !has_limit;
+        let patch = CorpusPatch::try_from(with_common_fields!(
             self,
             UpdateCorpusRequest {
                 max_file_bytes: Some(self.max_file_bytes),
@@ -126,7 +136,8 @@ impl v1::PutCorpusRequest {
                 archives: archives.map(Into::into),
                 adaptive_listing: self.adaptive_listing.or(is_new_interval.then_some(self.listing_interval_ms == 0)),
             }
-        ))
+        ))?;
+        Ok(CorpusPatch { default_containers, ..patch })
     }
 }
 
@@ -178,8 +189,9 @@ fn with_features(spec: CorpusSpec, features: Option<v1::CorpusFeatures>) -> Corp
     }
 }
 
-fn unchecked_limits(v1::ArchiveLimits { max_depth, max_members, max_total_bytes }: v1::ArchiveLimits) -> ArchiveLimits {
-    ArchiveLimits { max_depth, max_members, max_total_bytes }
+fn unchecked_limits(limits: v1::ArchiveLimits) -> ArchiveLimits {
+    let v1::ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes } = limits;
+    ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes }
 }
 
 /// Parses a pattern that a request may omit. `Some(None)` means no pattern.
@@ -208,6 +220,8 @@ mod tests {
     fn full_patch() -> CorpusPatch {
         CorpusPatch {
             max_file_bytes: Some(1),
+            max_container_bytes: Some(2),
+            default_containers: false,
             listing_interval_ms: Some(100),
             datasets: Some(vec!["packages".parse().unwrap()]),
             include: Some(vec!["*.exe".to_owned()]),
@@ -241,7 +255,8 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(corpus.spec(), spec);
-        let fields = format!("{:#?}", CorpusSpec::default()).matches(": ").count();
+        // The container size is a field of `archives`.
+        let fields = format!("{:#?}", CorpusSpec::default()).matches(": ").count() + 1;
         assert_eq!((values(&spec).len(), changes(&default, &spec).len()), (fields, fields - 1));
     }
 
@@ -252,7 +267,8 @@ mod tests {
         let spec = put(request.clone(), None);
         let (archives, features) = (Some(spec.archives.into()), Some((&spec).into()));
         assert!(names(v1::PutCorpusResponse { archives, features, ..Default::default() }).is_empty());
-        let expected = ["archives", "events", "index", "read_budget", "gating_rulesets", "host_pattern"];
+        let expected =
+            ["max_container_bytes", "archives", "events", "index", "read_budget", "gating_rulesets", "host_pattern"];
         assert_eq!(names(v1::PutCorpusResponse::default()), expected);
     }
 
@@ -280,7 +296,29 @@ mod tests {
         assert_eq!(put(v1::PutCorpusRequest::default(), Some(before)), kept);
         let archives = Some(v1::ArchiveSetting { enabled: true, limits: None });
         let after = put(v1::PutCorpusRequest { archives, ..Default::default() }, Some(kept));
-        assert_eq!(after.archives, Some(ArchiveLimits::DEFAULT));
+        assert_eq!(after.archives, Some(ArchiveLimits { max_container_bytes: 1 << 40, ..ArchiveLimits::DEFAULT }));
+    }
+
+    #[test]
+    fn default_container_size_is_for_a_new_corpus_without_size_limits() {
+        let asking = || CorpusPatch { default_containers: true, ..CorpusPatch::default() };
+        let limited = |max_depth, max_members, max_total_bytes| {
+            let limits = ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes: 0 };
+            CorpusPatch { archives: Some(ArchivePatch::On(limits)), ..asking() }
+        };
+        for (patch, before, expected) in [
+            (asking(), None, true),
+            (limited(2, 0, 0), None, true),
+            (CorpusPatch::default(), None, false),
+            (asking(), Some(CorpusSpec::default()), false),
+            (limited(0, 7, 0), None, false),
+            (limited(0, 0, 7), None, false),
+            (CorpusPatch { max_file_bytes: Some(512 << 20), ..asking() }, None, false),
+            (CorpusPatch { max_container_bytes: Some(0), ..asking() }, None, false),
+        ] {
+            let received = v1::PutCorpusRequest::new(String::new(), patch.clone()).into_patch(before.as_ref());
+            assert_eq!(received.unwrap().default_containers, expected, "{patch:?}");
+        }
     }
 
     #[test]

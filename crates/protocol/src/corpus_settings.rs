@@ -1,18 +1,19 @@
 //! Names and compares the settings of a corpus, for users and for the audit log.
 
-use std::fmt::Display;
+use std::{fmt::Display, num::NonZeroU64};
 
 use types::{ArchiveLimits, CorpusPatch, CorpusSpec};
 
 /// Returns the name and value of each setting.
 pub fn values(spec: &CorpusSpec) -> Vec<(&'static str, String)> {
     let flag = |is_on: bool| or_off(is_on.then_some("on"));
-    let limits = |ArchiveLimits { max_depth, max_members, max_total_bytes }| {
+    let limits = |ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes: _ }| {
         format!("[max_depth {max_depth}, max_members {max_members}, max_total_bytes {max_total_bytes}]")
     };
     vec![
         ("url", spec.url.clone()),
         ("max_file_bytes", spec.max_file_bytes.to_string()),
+        ("max_container_bytes", or_off(NonZeroU64::new(spec.max_container_bytes()))),
         ("listing_interval_ms", spec.listing_interval_ms.to_string()),
         ("datasets", list(&spec.datasets)),
         ("include", list(&spec.include)),

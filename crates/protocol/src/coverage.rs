@@ -41,6 +41,7 @@ impl Kind {
             | Self::Held
             | Self::Unscanned
             | Self::RuleFailed
+            | Self::UnopenedHosts
             | Self::RuleDisabled => false,
             Self::IncompleteArchives
             | Self::UnopenedArchives
@@ -49,6 +50,7 @@ impl Kind {
             | Self::ScanFailed
             | Self::DeletedFiles
             | Self::DeletedContents
+            | Self::ContainerBytes
             | Self::LostRecords
             | Self::Excluded
             | Self::Symlinks

@@ -20,6 +20,9 @@ pub const MEMBER_SEPARATOR: &str = "!/";
 /// two releases would diverge.
 pub const ARCHIVE_FORMATS_VERSION: u32 = 2;
 
+/// The container size limit of a new corpus that asks for the default.
+pub const DEFAULT_CONTAINER_BYTES: u64 = 32 << 30;
+
 /// A file inside an archive.
 ///
 /// Comparisons ignore `inner_archives`, so a member equals the same member as an earlier release recorded it.
@@ -98,12 +101,51 @@ pub struct ArchiveLimits {
     pub max_members: u64,
     /// Maximum total number of unpacked bytes.
     pub max_total_bytes: u64,
+    /// Maximum size of an archive or disk image that exceeds the size limit for files, and is scanned only member by
+    /// member. 0 turns that off. Added in log format 14.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub max_container_bytes: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl ArchiveLimits {
-    pub const DEFAULT: Self = Self { max_depth: 8, max_members: 100_000, max_total_bytes: 4 << 30 };
+    pub const DEFAULT: Self =
+        Self { max_depth: 8, max_members: 100_000, max_total_bytes: 4 << 30, max_container_bytes: 0 };
     /// The highest limits that can be configured.
-    pub const MAX: Self = Self { max_depth: 64, max_members: 10_000_000, max_total_bytes: 1 << 40 };
+    pub const MAX: Self =
+        Self { max_depth: 64, max_members: 10_000_000, max_total_bytes: 1 << 40, max_container_bytes: 1 << 40 };
+
+    /// Returns the size of the largest stored file that may be read.
+    pub fn max_stored_bytes(&self, max_file_bytes: u64) -> u64 {
+        max_file_bytes.max(self.max_container_bytes)
+    }
+
+    /// Returns the limits without the container size, which users see as a separate setting.
+    #[must_use]
+    pub const fn without_containers(self) -> Self {
+        Self { max_container_bytes: 0, ..self }
+    }
+
+    /// Returns the limits that apply once `bytes` of a stored file have been consumed.
+    ///
+    /// The total grows to 64 times the input, up to 16 times the container size limit. The members grow to one for every
+    /// 64 bytes of input, up to one for every 32 KiB of that limit. A limit below its default never grows, and none
+    /// shrinks.
+    #[must_use]
+    pub fn grown(self, bytes: u64) -> Self {
+        let grow = |limit: u64, default: u64, wanted: u64| if limit < default { limit } else { limit.max(wanted) };
+        let total = bytes.saturating_mul(64).min(self.max_container_bytes.saturating_mul(16));
+        let members = (bytes / 64).min(self.max_container_bytes / (32 << 10));
+        let (default, max) = (Self::DEFAULT, Self::MAX);
+        Self {
+            max_members: grow(self.max_members, default.max_members, members.min(max.max_members)),
+            max_total_bytes: grow(self.max_total_bytes, default.max_total_bytes, total.min(max.max_total_bytes)),
+            ..self
+        }
+    }
 }
 
 impl Default for ArchiveLimits {
@@ -138,10 +180,15 @@ pub enum ArchiveProblem {
     FindingsLimit,
     /// The engine failed on a member.
     ScanFailed,
+    /// A large container inside the file does not fit in the temporary directory. Added in log format 14.
+    TemporarySpace,
+    /// A container exceeds the size limit for files, so its members were scanned but its own bytes were not. Added in
+    /// log format 14.
+    ContainerBytes,
 }
 
 impl ArchiveProblem {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Encrypted,
         Self::Unsupported,
         Self::Damaged,
@@ -153,6 +200,8 @@ impl ArchiveProblem {
         Self::TimeLimit,
         Self::FindingsLimit,
         Self::ScanFailed,
+        Self::TemporarySpace,
+        Self::ContainerBytes,
     ];
 
     /// Returns the name used in JSON, SQL and metrics.
@@ -169,7 +218,14 @@ impl ArchiveProblem {
             Self::TimeLimit => "time_limit",
             Self::FindingsLimit => "findings_limit",
             Self::ScanFailed => "scan_failed",
+            Self::TemporarySpace => "temporary_space",
+            Self::ContainerBytes => "container_bytes",
         }
+    }
+
+    /// Returns whether the problem occurs only with a container size limit.
+    pub const fn is_of_containers(self) -> bool {
+        matches!(self, Self::TemporarySpace | Self::ContainerBytes)
     }
 
     /// Returns the outcome to record for an archive that has this problem and no findings.
@@ -216,6 +272,11 @@ impl ArchiveReport {
         }
     }
 
+    /// Returns whether every member was scanned, even if a container's own bytes were not.
+    pub fn has_all_members(&self) -> bool {
+        self.problems.iter().all(|part| part.problem == ArchiveProblem::ContainerBytes)
+    }
+
     /// Returns the cause of each problem.
     pub fn causes(&self) -> impl Iterator<Item = Cause> {
         self.problems.iter().map(|part| part.problem.into())
@@ -237,5 +298,35 @@ impl fmt::Display for Unopened {
         }
         write!(f, "{}", self.problem)?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, " ({})", self.detail) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_grow_with_the_input_only_if_containers_are_on() {
+        let on = ArchiveLimits { max_container_bytes: DEFAULT_CONTAINER_BYTES, ..ArchiveLimits::DEFAULT };
+        for (limits, bytes, expected) in [
+            (ArchiveLimits::DEFAULT, u64::MAX, (100_000, 4 << 30)),
+            (on, 1_000_000, (100_000, 4 << 30)),
+            (on, 32_000_000, (500_000, 4 << 30)),
+            (on, 1 << 30, (1 << 20, 64 << 30)),
+            (on, 20_000_000_000, (1 << 20, 512 << 30)),
+            (ArchiveLimits { max_members: 7, max_total_bytes: 9, ..on }, u64::MAX, (7, 9)),
+            (ArchiveLimits { max_members: 5_000_000, ..on }, 1 << 30, (5_000_000, 64 << 30)),
+            (ArchiveLimits { max_container_bytes: 1 << 40, ..on }, u64::MAX, (10_000_000, 1 << 40)),
+        ] {
+            let grown = limits.grown(bytes);
+            assert_eq!((grown.max_members, grown.max_total_bytes), expected, "{limits:?} {bytes}");
+        }
+    }
+
+    #[test]
+    fn limits_without_containers_keep_their_encoding() {
+        let before = r#"{"max_depth":8,"max_members":100000,"max_total_bytes":4294967296}"#;
+        assert_eq!(serde_json::to_string(&ArchiveLimits::DEFAULT).unwrap(), before);
+        assert_eq!(serde_json::from_str::<ArchiveLimits>(before).unwrap(), ArchiveLimits::DEFAULT);
     }
 }

@@ -17,6 +17,10 @@ const MAX_PATTERN_BYTES: usize = 256;
 pub struct CorpusPatch {
     /// 0 selects the default, 512 MiB.
     pub max_file_bytes: Option<u64>,
+    /// See [`ArchiveLimits::max_container_bytes`]. 0 turns it off.
+    pub max_container_bytes: Option<u64>,
+    /// Asks the leader to give a new corpus the default container size limit. [`Self::apply`] ignores it.
+    pub default_containers: bool,
     /// See [`CorpusSpec::effective_interval_ms`].
     pub listing_interval_ms: Option<u64>,
     pub datasets: Option<Vec<Name>>,
@@ -42,6 +46,8 @@ pub struct CorpusPatch {
 pub enum ArchivePatch {
     Off,
     /// Opens archives. A limit of 0 keeps the current limit, or selects the default if archives were off.
+    ///
+    /// The container size is ignored; see [`CorpusPatch::max_container_bytes`].
     On(ArchiveLimits),
 }
 
@@ -77,6 +83,7 @@ impl CorpusPatch {
         if let Some(Some(source)) = &self.events {
             source.check(&spec.url)?;
         }
+        let archives = self.archives.map_or(Ok(spec.archives), |patch| patch.apply(spec.archives))?;
         Ok(CorpusSpec {
             url: spec.url,
             max_file_bytes: self.max_file_bytes.map_or(Ok(spec.max_file_bytes), file_limit)?,
@@ -86,7 +93,7 @@ impl CorpusPatch {
             datasets: self.datasets.map_or(Ok(spec.datasets), datasets)?,
             include: self.include.map_or(Ok(spec.include), |new| patterns("include", new))?,
             exclude: self.exclude.map_or(Ok(spec.exclude), |new| patterns("exclude", new))?,
-            archives: self.archives.map_or(Ok(spec.archives), |patch| patch.apply(spec.archives))?,
+            archives: self.max_container_bytes.map_or(Ok(archives), |bytes| with_container_limit(archives, bytes))?,
             adaptive_listing: self.adaptive_listing.unwrap_or(spec.adaptive_listing),
             events: self.events.unwrap_or(spec.events),
             index: self.index_percent.map_or(Ok(spec.index), index)?,
@@ -114,8 +121,20 @@ impl ArchivePatch {
             max_depth: limit("max_depth", new.max_depth, old.max_depth, max.max_depth)?,
             max_members: limit("max_members", new.max_members, old.max_members, max.max_members)?,
             max_total_bytes: limit("max_total_bytes", new.max_total_bytes, old.max_total_bytes, max.max_total_bytes)?,
+            max_container_bytes: old.max_container_bytes,
         }))
     }
+}
+
+fn with_container_limit(archives: Option<ArchiveLimits>, bytes: u64) -> Result<Option<ArchiveLimits>, String> {
+    const MAX: u64 = ArchiveLimits::MAX.max_container_bytes;
+    if bytes > MAX {
+        return Err(format!("max_container_bytes must be at most {MAX}"));
+    }
+    if bytes > 0 && archives.is_none() {
+        return Err("a container size limit requires archives; turn them on too".to_owned());
+    }
+    Ok(archives.map(|limits| ArchiveLimits { max_container_bytes: bytes, ..limits }))
 }
 
 fn file_limit(bytes: u64) -> Result<u64, String> {
@@ -158,12 +177,12 @@ mod tests {
     use super::*;
 
     fn depth(max_depth: u32) -> Option<ArchivePatch> {
-        Some(ArchivePatch::On(ArchiveLimits { max_depth, max_members: 0, max_total_bytes: 0 }))
+        Some(ArchivePatch::On(ArchiveLimits { max_depth, max_members: 0, max_total_bytes: 0, max_container_bytes: 0 }))
     }
 
     #[test]
     fn omitted_settings_are_kept_without_validation() {
-        let limits = ArchiveLimits { max_members: 7, ..ArchiveLimits::DEFAULT };
+        let limits = ArchiveLimits { max_members: 7, max_container_bytes: 9, ..ArchiveLimits::DEFAULT };
         let spec = CorpusSpec { max_file_bytes: u64::MAX, archives: Some(limits), ..CorpusSpec::default() };
         let deeper = CorpusPatch { archives: depth(64), ..CorpusPatch::default() }.apply(spec.clone());
         assert_eq!(deeper, Ok(CorpusSpec { archives: Some(ArchiveLimits { max_depth: 64, ..limits }), ..spec }));
@@ -196,6 +215,11 @@ mod tests {
             (CorpusPatch { exclude: Some(vec!["*".to_owned(); 65]), ..empty() }, "exclude accepts"),
             (CorpusPatch { archives: depth(65), ..empty() }, "max_depth must be at most 64"),
             (CorpusPatch { events: Some(Some(EventSource::Inotify)), ..empty() }, "only directories"),
+            (CorpusPatch { max_container_bytes: Some(2 << 40), ..empty() }, "max_container_bytes must be at most"),
+            (
+                CorpusPatch { max_container_bytes: Some(1), archives: Some(ArchivePatch::Off), ..empty() },
+                "requires archives",
+            ),
             (CorpusPatch { index_percent: Some(9), ..empty() }, "2 to 8 percent"),
         ] {
             let error = patch.apply(CorpusSpec::new("s3://samples".to_owned())).unwrap_err();

@@ -166,7 +166,9 @@ impl From<ArchiveProblem> for Cause {
             | ArchiveProblem::TotalSizeLimit
             | ArchiveProblem::MemberSizeLimit
             | ArchiveProblem::MemoryLimit
-            | ArchiveProblem::FindingsLimit => Self::TooLarge,
+            | ArchiveProblem::FindingsLimit
+            | ArchiveProblem::ContainerBytes => Self::TooLarge,
+            ArchiveProblem::TemporarySpace => Self::Unreadable,
             ArchiveProblem::TimeLimit => Self::TimedOut,
             ArchiveProblem::ScanFailed => Self::Crashed,
         }

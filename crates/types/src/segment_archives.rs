@@ -42,6 +42,13 @@ pub struct ListedArchive {
     pub settings: UnpackSettings,
 }
 
+impl ListedArchive {
+    /// See [`ArchiveReport::has_all_members`].
+    pub fn has_all_members(&self) -> bool {
+        self.problems.iter().all(|problem| *problem == ArchiveProblem::ContainerBytes)
+    }
+}
+
 /// The results of scanning one segment's archives with one ruleset version.
 ///
 /// An archive with an incomplete scan or a failed rule may be rescanned, so it gets an entry in `listed` that the
@@ -106,6 +113,13 @@ impl SegmentArchives {
 
     pub fn is_incomplete(&self, file: FileOrdinal) -> bool {
         self.listed.get(&file).is_some_and(|archive| !archive.problems.is_empty())
+    }
+
+    /// Returns whether a record has a container size limit or one of its problems, which requires log format 14.
+    pub fn uses_containers(&self) -> bool {
+        self.listed.values().any(|archive| {
+            archive.settings.limits.max_container_bytes > 0 || archive.problems.iter().any(|it| it.is_of_containers())
+        })
     }
 
     pub fn totals(&self) -> ArchiveTotals {

@@ -3,6 +3,7 @@
 //! | problem | rescanned when |
 //! |---|---|
 //! | a limit | the corpus's limit is higher than the one that the archive reached |
+//! | a limit on members, sizes or time | the container size limit is higher, because those limits grow with it |
 //! | encrypted | no worker has the password list that was tried |
 //! | unsupported | every worker supports newer formats |
 //!
@@ -200,16 +201,19 @@ impl Conditions {
         let UnpackSettings { limits, max_member_bytes, unpacker: tried } = archive.settings;
         let every_worker =
             |differs: &dyn Fn(&Unpacker) -> bool| !self.unpackers.is_empty() && self.unpackers.iter().all(differs);
+        let has_grown = self.limits.max_container_bytes > limits.max_container_bytes;
         archive.problems.iter().any(|problem| match problem {
             ArchiveProblem::Encrypted => every_worker(&|worker| worker.passwords_id != tried.passwords_id),
             ArchiveProblem::Unsupported => every_worker(&|worker| worker.formats_version > tried.formats_version),
             ArchiveProblem::DepthLimit => self.limits.max_depth > limits.max_depth,
-            ArchiveProblem::MemberLimit => self.limits.max_members > limits.max_members,
-            ArchiveProblem::TotalSizeLimit => self.limits.max_total_bytes > limits.max_total_bytes,
-            ArchiveProblem::MemberSizeLimit => self.max_member_bytes > max_member_bytes,
+            ArchiveProblem::MemberLimit => has_grown || self.limits.max_members > limits.max_members,
+            ArchiveProblem::TotalSizeLimit => has_grown || self.limits.max_total_bytes > limits.max_total_bytes,
+            ArchiveProblem::MemberSizeLimit => has_grown || self.max_member_bytes > max_member_bytes,
+            ArchiveProblem::TimeLimit => has_grown,
+            ArchiveProblem::ContainerBytes => self.max_member_bytes > max_member_bytes,
             ArchiveProblem::Damaged
             | ArchiveProblem::MemoryLimit
-            | ArchiveProblem::TimeLimit
+            | ArchiveProblem::TemporarySpace
             | ArchiveProblem::FindingsLimit
             | ArchiveProblem::ScanFailed => false,
         })

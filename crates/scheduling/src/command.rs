@@ -36,6 +36,9 @@ pub const RECOVERY_FORMAT: u32 = 12;
 /// The log format that introduced [`ScanDone::reused_files`].
 pub const REUSED_FILES_FORMAT: u32 = 14;
 
+/// The log format that introduced the container size limit, its problems, and several host patterns for one corpus.
+pub const CONTAINERS_FORMAT: u32 = 14;
+
 /// The log format that introduced the counts of [`BucketReads`].
 pub const BUCKET_READS_FORMAT: u32 = 12;
 
@@ -351,6 +354,22 @@ impl Command {
                 REUSED_FILES_FORMAT
             }
             Self::Alerts(AlertCommand::Put { spec, .. }) if spec.role_arn.is_some() => crate::GATES_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.has_collection_settings() =>
+            {
+                CONTAINERS_FORMAT
+            }
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.uses_containers()) => {
+                CONTAINERS_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.uses_containers() || others.iter().any(|it| it.outcome.uses_containers()) =>
+            {
+                CONTAINERS_FORMAT
+            }
+            Self::Report(command) if matches!(command.change, crate::ReportChange::Record { .. }) => {
+                crate::RECORDS_FORMAT
+            }
             Self::Verdicts { command, .. } => command.format(),
             Self::EnableFormat13 => 13,
             Self::Tokens(TokenCommand::Create { verdict_only: true, .. }) => VERDICTS_FORMAT,
@@ -662,6 +681,10 @@ impl RulesetResult {
 impl AttemptResult {
     fn has_archives(&self) -> bool {
         matches!(self, Self::Done(done) if done.archives.is_some())
+    }
+
+    fn uses_containers(&self) -> bool {
+        matches!(self, Self::Done(done) if done.archives.as_ref().is_some_and(|it| it.uses_containers()))
     }
 
     fn has_bucket_reads(&self) -> bool {

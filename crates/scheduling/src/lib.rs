@@ -69,6 +69,7 @@ mod token;
 mod transfer;
 mod triage;
 mod unit_changes;
+mod unsearched;
 mod verdicts;
 mod view;
 
@@ -97,9 +98,10 @@ pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
-    ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, Command, FORMATS_RESCAN_FORMAT, Grant, ListingResult,
-    MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope,
-    RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
+    ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, CONTAINERS_FORMAT, Command, FORMATS_RESCAN_FORMAT, Grant,
+    ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT,
+    RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work,
+    YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES, MergeInput,
@@ -131,7 +133,9 @@ pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, P
 pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
 pub use reasons::Reasons;
 pub use recheck::{DueRechecks, Rechecks};
-pub use report::{MAX_REPORTS, REPORTS_FORMAT, Report, ReportChange, ReportCommand, ReportRules};
+pub use report::{
+    MAX_REPORTS, RECORDS_FORMAT, REPORTS_FORMAT, Report, ReportChange, ReportCommand, ReportRecord, ReportRules,
+};
 pub use report_search::{ReportSearches, SearchGaps};
 pub use retries::RetryTimers;
 pub use review::{HELD_REVIEW_FORMAT, HeldFile, HeldReview, HeldRule};
@@ -148,6 +152,7 @@ pub use triage::{
     TriageChange, TriageState, UpdateTriage,
 };
 pub use unit_changes::{UNIT_CHANGES_FORMAT, UnitChanges};
+pub use unsearched::{UnsearchedFile, UnsearchedFiles};
 pub use verdicts::{
     Evidence, FileRelease, GATES_FORMAT, Gate, GatingHunt, HandledVerdicts, MAX_RELEASES, QueuedVerdicts,
     SegmentVerdicts, VERDICTS_FORMAT, VerdictCause, VerdictCommand, VerdictCounts, VerdictQueue, Verdicts,

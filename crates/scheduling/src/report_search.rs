@@ -8,8 +8,12 @@ use types::{ArchiveProblem, CorpusId, Exception, RuleFailures, RulesetId, Segmen
 use crate::{Corpus, Coverage, ReadStage, ReportChange, ReportCommand, Ruleset, RulesetState, State};
 
 /// The problems that make an archive count as unreadable, because members that could be opened lack their findings.
-const SCAN_PROBLEMS: [ArchiveProblem; 3] =
-    [ArchiveProblem::TimeLimit, ArchiveProblem::FindingsLimit, ArchiveProblem::ScanFailed];
+const SCAN_PROBLEMS: [ArchiveProblem; 4] = [
+    ArchiveProblem::TimeLimit,
+    ArchiveProblem::FindingsLimit,
+    ArchiveProblem::ScanFailed,
+    ArchiveProblem::TemporarySpace,
+];
 
 /// The files of one corpus that a report's search does not account for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -137,7 +141,7 @@ impl State {
             }
         }
         for (segment, archives) in coverage.archives().filter(|(segment, _)| !unsearched.contains(segment.0)) {
-            for (file, archive) in archives.incomplete() {
+            for (file, archive) in archives.incomplete().filter(|(_, it)| !it.has_all_members()) {
                 if SCAN_PROBLEMS.iter().any(|it| archive.problems.contains(it)) && !corpus.is_gone(segment, file) {
                     gaps.unreadable += 1;
                 } else {

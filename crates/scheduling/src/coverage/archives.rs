@@ -149,11 +149,16 @@ impl Coverage {
 
     /// Selects all incompletely scanned archives for a rescan. Considers only segments whose latest result is for
     /// `version`. Returns the affected segments, which the caller must mark for a rescan.
+    ///
+    /// Skips containers that lack only their own bytes, unless a rule failed in their segment. Otherwise each refresh of
+    /// a report would read them all again.
     pub(super) fn include_all_archives(&mut self, version: RulesetVersion) -> RoaringBitmap {
         let mut segments = RoaringBitmap::new();
         let Some(done) = self.done.get(&version) else { return segments };
         for (segment, archives) in self.archives.iter().filter(|(segment, _)| done.contains(segment.0)) {
-            let files: BTreeSet<_> = archives.incomplete().map(|(file, _)| file).collect();
+            let has_rule_failures = self.rule_failures_of(segment) > 0;
+            let wanted = archives.incomplete().filter(|(_, archive)| has_rule_failures || !archive.has_all_members());
+            let files: BTreeSet<_> = wanted.map(|(file, _)| file).collect();
             if !files.is_empty() {
                 self.archive_rescans.insert(segment, ArchiveRescan { files, with_exceptions: true });
                 segments.insert(segment.0);

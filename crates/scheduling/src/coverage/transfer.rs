@@ -44,6 +44,12 @@ impl Coverage {
         self.hunts.values().any(|hunt| hunt.reused_files > 0)
     }
 
+    /// Returns whether a result or a receipt depends on a container size limit, which requires Raft log format 14.
+    pub(crate) fn uses_containers(&self) -> bool {
+        self.archives().any(|(_, archives)| archives.uses_containers())
+            || self.hunts.values().flat_map(|hunt| hunt.archives.problems.keys()).any(|it| it.is_of_containers())
+    }
+
     /// Returns whether the coverage records archive formats, which requires Raft log format 12.
     pub(crate) fn has_archive_formats(&self) -> bool {
         self.archive_formats > 0 || !self.outdated.is_empty()

@@ -31,6 +31,7 @@ pub(super) fn check(step: &Step<'_>) {
                 large_segments: true,
                 object_versions: true,
                 compares: true,
+                containers: true,
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());

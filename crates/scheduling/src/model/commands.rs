@@ -283,7 +283,10 @@ impl Model {
         let leased = self.leased_rescans(corpus, ruleset);
         let results = self.results.range_mut(all_segments(corpus, ruleset));
         for (segment, row) in results.flat_map(|(key, rows)| rows.iter_mut().map(move |row| (key.2, row))) {
-            let files = archives::incomplete(&row.done);
+            let mut files = archives::incomplete(&row.done);
+            if *scope == RescanScope::Incomplete && row.done.rule_failures.files == 0 {
+                files.retain(|file| row.done.archives.as_ref().is_some_and(|it| !it.listed[file].has_all_members()));
+            }
             let has_one = match scope {
                 RescanScope::Missing => row.done.excepted.iter().any(|(file, exception)| {
                     *exception == Exception::Gone && !self.gone.contains(&(corpus, segment, *file))

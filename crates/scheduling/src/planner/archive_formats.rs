@@ -48,12 +48,15 @@ impl Planner {
         self.archive_formats.sessions.insert(session, version);
     }
 
-    /// Returns whether a lease is for a scan that needs newer archive formats than its worker has.
+    /// Returns whether a lease is for a scan that needs archive formats or containers that its worker cannot open.
     ///
-    /// This happens if a corpus is raised between planning a grant and applying it.
+    /// This happens if a corpus changes between planning a grant and applying it.
     pub fn lacks_formats_for(&self, state: &State, lease: LeaseId) -> bool {
         let Some(lease) = state.lease(lease).filter(|it| matches!(it.work, Work::Scan { .. })) else { return false };
-        state.corpus(lease.work.corpus()).is_some_and(|it| !self.archive_formats.can_run(lease.session, it, None))
+        state.corpus(lease.work.corpus()).is_some_and(|it| {
+            !self.archive_formats.can_run(lease.session, it, None)
+                || self.fleet.misses_containers(lease.session, it, None)
+        })
     }
 
     /// Returns commands that raise corpora to the formats that all their workers open, each command only once. Call

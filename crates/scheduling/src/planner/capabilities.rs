@@ -26,6 +26,8 @@ pub struct Capabilities {
     pub object_versions: bool,
     /// Whether the worker compares findings with earlier ones, and so detects that a resolved file has returned.
     pub compares: bool,
+    /// Whether the worker honors the container size limit.
+    pub containers: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,6 +66,14 @@ impl Fleet {
         !corpus.entries.arrivals.is_empty()
             && !self.of(session).compares
             && self.sessions.iter().any(|(other, worker)| worker.compares && can_scan(*other))
+    }
+
+    /// Returns whether `work` would treat the corpus's large containers as too large, and so drop their findings or
+    /// members. `None` stands for any scan.
+    pub(super) fn misses_containers(&self, session: SessionId, corpus: &Corpus, work: Option<&Work>) -> bool {
+        corpus.spec.max_container_bytes() > 0
+            && matches!(work, None | Some(Work::Scan { .. } | Work::Index { .. } | Work::Compact { .. }))
+            && !self.of(session).containers
     }
 
     pub(super) fn can_run(&self, session: SessionId, corpus: &Corpus, work: &Work) -> bool {

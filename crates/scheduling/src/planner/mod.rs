@@ -201,6 +201,7 @@ impl Planner {
             let can_run = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
                     && (!corpus.spec.is_gated() || fleet.of(session).object_versions)
+                    && !fleet.misses_containers(session, corpus, work)
                     && archive_formats.can_run(session, corpus, work)
                     && !dataset_waits.holds(session, id, work)
                     && match work {

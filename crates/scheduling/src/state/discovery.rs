@@ -68,7 +68,9 @@ impl Corpus {
         // These settings decide what a file can lack, and why.
         if spec.identity_level() != self.spec.identity_level() {
             self.hash_index.clear();
-        } else if spec.max_file_bytes != self.spec.max_file_bytes {
+        } else if spec.max_file_bytes != self.spec.max_file_bytes
+            || spec.max_stored_bytes() != self.spec.max_stored_bytes()
+        {
             self.hash_index.uncover_lacking();
         }
         // A listing finds the uploads with equal ETags, and the objects whose version IDs are unknown.

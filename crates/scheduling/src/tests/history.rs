@@ -179,6 +179,7 @@ impl Leader {
                     large_segments: identities,
                     object_versions: identities,
                     compares: false,
+                    containers: false,
                 },
             );
         }
@@ -513,7 +514,8 @@ fn random_archives(files: u32, done: &ScanDone, rng: &mut Rng) -> SegmentArchive
     }
     let mut archives = SegmentArchives::default();
     for file in listed {
-        let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(&ArchiveProblem::ALL)).collect();
+        // The later problems need log format 14.
+        let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(&ArchiveProblem::ALL[..11])).collect();
         let unpacker = Unpacker { formats_version: 1, passwords_id: rng.below_u32(2) };
         archives.listed.insert(file, listed_archive(&problems, ArchiveLimits::DEFAULT, unpacker));
     }

@@ -168,6 +168,10 @@ impl Contents {
             crate::GATES_FORMAT
         } else if hunts.clone().any(|hunt| hunt.coverage.has_reused_files()) {
             crate::REUSED_FILES_FORMAT
+        } else if self.needs_containers_format() {
+            crate::CONTAINERS_FORMAT
+        } else if self.rulesets.iter().any(|ruleset| ruleset.report.as_ref().is_some_and(|it| it.record.is_some())) {
+            crate::RECORDS_FORMAT
         } else if self.rulesets.iter().any(|ruleset| ruleset.report.is_some()) {
             crate::REPORTS_FORMAT
         } else if self.corpora.iter().any(|it| it.corpus.spec.is_gated())
@@ -250,6 +254,12 @@ impl Contents {
             || self.rulesets.iter().any(|ruleset| !ruleset.namespaces.is_empty())
             || self.triage.as_deref().is_some_and(Triage::needs_lifecycle_format)
             || self.alerts.as_deref().is_some_and(is_queued)
+    }
+
+    fn needs_containers_format(&self) -> bool {
+        let has_results = |corpus: &TenantCorpus| corpus.hunts.values().any(|hunt| hunt.coverage.uses_containers());
+        self.corpora.iter().any(|it| it.corpus.spec.has_collection_settings() || has_results(it))
+            || self.triage.iter().flat_map(|triage| triage.removed_patterns().values()).any(|it| it.has_several())
     }
 
     fn needs_gates_format(&self) -> bool {

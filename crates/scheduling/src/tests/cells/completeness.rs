@@ -66,6 +66,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             partly_scanned_cell(),
             cell_with_unchanged_findings(),
             cell_with_reused_files(),
+            cell_with_containers(),
             restricted_cell(),
             cell_with_live_alerts(),
             cell_with_late_corpus(),
@@ -202,6 +203,15 @@ fn cell_with_unchanged_findings() -> Scenario {
     scenario.scan_next(&unchanged(1, 1, &[]));
     scenario.accept(join("source"));
     scenario
+}
+
+/// Returns a cell whose corpus has a container size limit.
+fn cell_with_containers() -> Scenario {
+    let (mut scenario, corpus, _) = Scenario::with_segments(1);
+    let stored = scenario.state.corpus(corpus).unwrap().clone();
+    let spec = types::CorpusSpec { archives: Some(ArchiveLimits::MAX), ..stored.spec };
+    scenario.accept(Command::PutCorpus { key: stored.key, spec });
+    into_cell(scenario)
 }
 
 /// Returns a cell with files that got the results of identical ones.
@@ -381,7 +391,8 @@ fn pinning_cell() -> Scenario {
 fn vary(command: &mut Command, rng: &mut Rng) {
     let number = 1 + rng.below_u32(9);
     let (large, text) = (u64::from(number), number.to_string());
-    let limits = ArchiveLimits { max_depth: number, max_members: number.into(), max_total_bytes: large };
+    let limits =
+        ArchiveLimits { max_depth: number, max_members: number.into(), max_total_bytes: large, max_container_bytes: 0 };
     match command {
         Command::PutCorpus { spec, .. } => {
             (spec.include, spec.exclude, spec.datasets) = (vec![text.clone()], vec![text.clone()], vec![name(&text)]);

@@ -1,12 +1,13 @@
 //! Tests for corpora with archives on: receipts, rescans and workers of older releases.
 
 use types::{
-    ArchiveLimits, ArchiveProblem, CorpusId, CorpusSpec, Exception, FileOrdinal, RulesetId, SegmentArchives, Unpacker,
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusSpec, Exception, FileOrdinal, RulesetId, SegmentArchives, Tenant,
+    Unpacker,
 };
 
 use crate::{
-    ARCHIVES_FORMAT, ArchiveRescans, AttemptResult, Command, Event, FAILED_ATTEMPTS_LIMIT, HuntState, HuntView,
-    RescanScope, RulesetState, ScanDone,
+    ARCHIVES_FORMAT, ArchiveRescans, AttemptResult, CONTAINERS_FORMAT, Capabilities, Command, Event,
+    FAILED_ATTEMPTS_LIMIT, HuntState, HuntView, RescanScope, RulesetState, ScanDone,
     tests::harness::{Job, Scenario, clean, failed, listed_archive, target},
 };
 
@@ -14,6 +15,7 @@ const OLD: Unpacker = Unpacker { formats_version: 1, passwords_id: 1 };
 const NEW_PASSWORDS: Unpacker = Unpacker { passwords_id: 2, ..OLD };
 const NEW_FORMATS: Unpacker = Unpacker { formats_version: 2, ..OLD };
 const DEEPER: ArchiveLimits = ArchiveLimits { max_depth: 9, ..ArchiveLimits::DEFAULT };
+const CONTAINERS: ArchiveLimits = ArchiveLimits { max_container_bytes: 32 << 30, ..ArchiveLimits::DEFAULT };
 
 /// The problems of files 0 to 5. File 0 has a finding, and file 6 is a plain file that timed out.
 const PROBLEMS: [ArchiveProblem; 6] = [
@@ -67,6 +69,11 @@ impl Fixture {
     fn attach(&mut self, worker: &str, unpacker: Unpacker) {
         let session = self.scenario.session(worker);
         self.scenario.archive_rescans.attach(session, None, Some(unpacker));
+    }
+
+    fn upgrade(&mut self, worker: &str) {
+        let session = self.scenario.session(worker);
+        self.scenario.planner.set_capabilities(session, Capabilities { containers: true, ..Capabilities::default() });
     }
 
     fn hunt(&self) -> HuntView {
@@ -143,6 +150,45 @@ fn higher_limit_rescans_the_archives_that_reached_it() {
     fixture.expect_rescan("a", OLD, &[4]);
     fixture.put(CorpusSpec { max_file_bytes: 1 << 31, ..fixture.spec() });
     fixture.expect_rescan("a", OLD, &[5]);
+}
+
+#[test]
+fn higher_container_limit_rescans_once_and_only_on_a_new_worker() {
+    let mut fixture = Fixture::scanned();
+    fixture.set_archives(Some(CONTAINERS));
+    assert_eq!((fixture.scenario.state.format(), fixture.run("a", OLD)), (CONTAINERS_FORMAT, None));
+    fixture.upgrade("a");
+    fixture.expect_rescan("a", OLD, &[5]);
+    fixture.set_archives(Some(ArchiveLimits::DEFAULT));
+    assert_eq!(fixture.run("a", OLD), None);
+    assert_eq!(fixture.scenario.state.export(&Tenant::default()).0.format, CONTAINERS_FORMAT, "a result has the limit");
+}
+
+#[test]
+fn container_with_all_members_is_read_again_only_for_a_higher_file_limit() {
+    let mut fixture = Fixture::new();
+    let job = fixture.start("a").unwrap();
+    fixture.put(CorpusSpec { max_file_bytes: 1 << 30, archives: Some(CONTAINERS), ..fixture.spec() });
+    assert!(fixture.scenario.planner.lacks_formats_for(&fixture.scenario.state, job.lease));
+    let listed = [(FileOrdinal(0), listed_archive(&[ArchiveProblem::ContainerBytes], CONTAINERS, OLD))].into();
+    let archives = Some(SegmentArchives { listed, ..SegmentArchives::default() });
+    let excepted = vec![(FileOrdinal(0), Exception::TooLarge)];
+    let done = AttemptResult::Done(ScanDone { excepted, archives, ..ScanDone::default() });
+    fixture.scenario.settle(&job, &done);
+
+    fixture.upgrade("a");
+    let hunts = vec![(fixture.corpus, fixture.rules)];
+    fixture.scenario.commit(Command::Rescan { hunts, scope: RescanScope::Incomplete });
+    let job = fixture.start("a").unwrap();
+    assert!(fixture.repeated(&job).is_empty());
+    fixture.scenario.settle(&job, &done);
+
+    let (state, corpus) = (&fixture.scenario.state, fixture.corpus);
+    assert_eq!(state.search_gaps(corpus, fixture.rules), crate::SearchGaps::default());
+    assert!(state.too_large_files(corpus, |_, _| true).is_empty());
+    assert!(ArchiveRescans::due_by_limits(state, corpus).is_empty());
+    fixture.put(CorpusSpec { max_file_bytes: 1 << 31, ..fixture.spec() });
+    assert_eq!(ArchiveRescans::due_by_limits(&fixture.scenario.state, corpus).len(), 1);
 }
 
 #[test]

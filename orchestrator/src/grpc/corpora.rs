@@ -9,18 +9,20 @@ use auth::identity::Role;
 use futures::future::BoxFuture;
 use protocol::v1;
 use scheduling::{
-    ARCHIVES_FORMAT, AuditAction, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT, IDENTITIES_FORMAT,
-    READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT, location::normalize,
+    ARCHIVES_FORMAT, AuditAction, CONTAINERS_FORMAT, Command, Event, FORMATS_RESCAN_FORMAT, HOSTS_FORMAT,
+    IDENTITIES_FORMAT, READ_BUDGET_FORMAT, SCALE_FORMAT, State, VERDICTS_FORMAT, location::normalize,
 };
 use tonic::{Code, Status};
 use tracing::Instrument as _;
-use types::{ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, EventSource, ReadBudget};
+use types::{
+    ArchivePatch, CorpusId, CorpusKey, CorpusPatch, CorpusSpec, DEFAULT_CONTAINER_BYTES, EventSource, ReadBudget,
+};
 
 use super::{
     alerts::{location, tags},
     gate, views,
 };
-use crate::{auth::Caller, node::Node};
+use crate::{auth::Caller, metrics::WorkerFeature, node::Node};
 
 /// A caller's change to one corpus.
 pub(super) struct Change {
@@ -135,6 +137,7 @@ impl Change {
         let log_versions = &self.node.log_versions;
         let requests_archives = matches!(patch.archives, Some(ArchivePatch::On(_)));
         let uses_default_hashes = before.is_none() && patch.all_hashes.is_none();
+        let wants_default_containers = patch.default_containers;
         let mut spec = patch.apply(base).map_err(Status::invalid_argument)?;
         if let Some(queue @ EventSource::Sqs { .. }) = &spec.events
             && before.is_none_or(|before| before.events != spec.events)
@@ -161,6 +164,11 @@ impl Change {
         if spec.host_pattern.is_some() {
             log_versions.require_format(HOSTS_FORMAT).await.map_err(|it| explain("set a host pattern", it))?;
         }
+        if spec.has_collection_settings() {
+            let change =
+                if spec.max_container_bytes() > 0 { "set a container size limit" } else { "set several host patterns" };
+            log_versions.require_format(CONTAINERS_FORMAT).await.map_err(|it| explain(change, it))?;
+        }
         if requests_archives {
             log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;
         } else if before.is_none() && spec.archives.is_some() && !log_versions.supports_archives().await? {
@@ -179,7 +187,23 @@ impl Change {
         } else if spec.adaptive_listing {
             spec.adaptive_listing = log_versions.is_readable(SCALE_FORMAT).await;
         }
+        if wants_default_containers
+            && !spec.is_gated()
+            && let Some(limits) = &mut spec.archives
+        {
+            limits.max_container_bytes = self.default_container_bytes().await;
+        }
         Ok(spec)
+    }
+
+    /// Returns the container size limit for a new corpus, or 0 if a member or one of the tenant's workers is too old.
+    async fn default_container_bytes(&self) -> u64 {
+        let has_old_worker = self.node.metrics.sessions.any_lacks_for(WorkerFeature::Containers, &self.key.tenant);
+        if has_old_worker || !self.node.log_versions.is_readable(CONTAINERS_FORMAT).await {
+            tracing::warn!(corpus = %self.key, "new corpus skips large containers: a member or worker may be too old");
+            return 0;
+        }
+        DEFAULT_CONTAINER_BYTES
     }
 
     /// Checks that an analyst's new corpus does not overlap one with a read budget, whose held rules it would run.
@@ -229,7 +253,9 @@ impl Change {
         before: Option<&CorpusSpec>,
         spec: &CorpusSpec,
     ) -> Result<(CorpusId, bool), Status> {
-        let is_raised = before.is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
+        let is_raised = before.is_some_and(|before| {
+            before.max_file_bytes < spec.max_file_bytes || before.max_stored_bytes() < spec.max_stored_bytes()
+        });
         let events = if is_raised || before.is_some_and(|before| before.archives != spec.archives) {
             self.node.rescans.change_limits(command, action, is_raised).await?
         } else {

@@ -328,7 +328,13 @@ pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &
         }
         if hunt.state() == v1::HuntState::Running && corpus.spec.archives.is_some() {
             let needs_newest = corpus.archive_formats >= ARCHIVE_FORMATS_VERSION;
-            let feature = if needs_newest { WorkerFeature::NewestFormats } else { WorkerFeature::Archives };
+            let feature = if corpus.spec.max_container_bytes() > 0 {
+                WorkerFeature::Containers
+            } else if needs_newest {
+                WorkerFeature::NewestFormats
+            } else {
+                WorkerFeature::Archives
+            };
             let are_outdated = || sessions.all_lack(feature, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
             hunt.needs_newer_workers = *by_tenant.entry((&corpus.key.tenant, feature)).or_insert_with(are_outdated);
         }

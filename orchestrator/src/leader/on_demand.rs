@@ -68,12 +68,12 @@ impl Need<'_> {
         if let Self::InLane(_, lane) = self { lane } else { Lane::Main }
     }
 
-    /// Returns whether the request may open archives.
+    /// Returns whether the result depends on the archives that the worker can open.
     fn unpacks(self) -> bool {
         match self {
             Self::Scan(_) | Self::YaraXScan(_) => true,
             Self::Order(kind) | Self::InLane(kind, _) => {
-                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent)
+                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent | v1::OrderKind::EstimateReads)
             }
         }
     }
@@ -142,6 +142,11 @@ impl Worker {
             Need::YaraXScan(_) => self.supports(Need::Order(v1::OrderKind::YaraX)),
             Need::Order(kind) | Need::InLane(kind, _) => self.kinds.contains(&kind.into()),
         }
+    }
+
+    /// Ranks the worker by the archives that it opens. Large containers came in the same release as previews.
+    fn unpacking(&self) -> (u32, bool) {
+        (self.archive_formats, self.supports(Need::Order(v1::OrderKind::Preview)))
     }
 
     fn lane_for(&self, need: Need<'_>) -> Lane {
@@ -353,9 +358,9 @@ impl Dispatcher {
         let is_able = |worker: &Worker| worker.serves(tenant) && worker.supports(need);
         // Other orders may use any release, so that they do not all go to the first upgraded worker.
         let unpacks = need.unpacks();
-        let newest = inner.workers.values().filter(|it| unpacks && is_able(it)).map(|it| it.archive_formats).max();
+        let newest = inner.workers.values().filter(|it| unpacks && is_able(it)).map(Worker::unpacking).max();
         let is_eligible = |worker: &Worker| {
-            is_able(worker) && worker.opens_archives == opens_archives && Some(worker.archive_formats) >= newest
+            is_able(worker) && worker.opens_archives == opens_archives && Some(worker.unpacking()) >= newest
         };
         let free = inner.workers.iter_mut().filter(|(_, worker)| worker.has_free_slot(need) && is_eligible(worker));
         let has_rules =

@@ -90,6 +90,7 @@ impl Planning {
             large_segments,
             object_versions,
             compares,
+            containers,
             watches: _,
             scoped_manifests: _,
         } = capabilities;
@@ -104,6 +105,7 @@ impl Planning {
                 large_segments,
                 object_versions,
                 compares,
+                containers,
             },
         );
         self.identities.attach(session, capabilities);

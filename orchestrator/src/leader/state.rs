@@ -205,6 +205,7 @@ impl LeaderState {
             capabilities.incremental,
         );
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::YaraX, capabilities.yara_x);
+        self.metrics.sessions.set_feature(attached.session, WorkerFeature::Containers, capabilities.containers);
         self.metrics.sessions.set_feature(
             attached.session,
             WorkerFeature::ScopedManifests,

@@ -22,11 +22,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of manifests to read for one corpus in one poll.
 const READS_PER_POLL: usize = 64;
 
-/// The results of a corpus that were compared with `limit`. Each is compared once, so a file that is larger than its
-/// listed size is not rescanned forever.
-#[derive(Default)]
+/// The results of a corpus that were compared with its limits. Each is compared once, so a file that is no container,
+/// or is larger than its listed size, is not rescanned forever.
 pub(crate) struct Checked {
-    limit: u64,
+    max_file_bytes: u64,
+    max_stored_bytes: u64,
+    /// The newest ruleset and the next segment when these limits were first seen.
+    last_ruleset: Option<RulesetId>,
+    next_segment: SegmentOrdinal,
     results: BTreeSet<(RulesetId, SegmentOrdinal)>,
 }
 
@@ -39,10 +42,9 @@ pub(crate) async fn step(
     pass: &mut Pass,
 ) -> Result<(), Failure> {
     let (_, state) = replica.view.clone_state();
-    corpora.retain(|id, checked| state.corpus(*id).is_some_and(|it| it.spec.max_file_bytes == checked.limit));
+    corpora.retain(|id, checked| state.corpus(*id).is_some_and(|it| checked.has_limits_of(it)));
     for (id, corpus) in state.corpora().filter(|(id, _)| state.is_corpus_writable(*id)) {
-        let new = || Checked { limit: corpus.spec.max_file_bytes, ..Checked::default() };
-        let checked = corpora.entry(id).or_insert_with(new);
+        let checked = corpora.entry(id).or_insert_with(|| Checked::new(&state, corpus));
         checked.results.retain(|(_, segment)| corpus.segment(*segment).is_some());
         let fitting = checked.find_fitting(&state, store, id, corpus, pass).await;
         let hunts: BTreeSet<_> = fitting.iter().map(|(ruleset, _)| (id, *ruleset)).collect();
@@ -58,6 +60,29 @@ pub(crate) async fn step(
 }
 
 impl Checked {
+    fn new(state: &State, corpus: &Corpus) -> Self {
+        Self {
+            max_file_bytes: corpus.spec.max_file_bytes,
+            max_stored_bytes: corpus.spec.max_stored_bytes(),
+            last_ruleset: state.rulesets().map(|(id, _)| id).max(),
+            next_segment: corpus.next_ordinal(),
+            results: BTreeSet::new(),
+        }
+    }
+
+    fn has_limits_of(&self, corpus: &Corpus) -> bool {
+        (self.max_file_bytes, self.max_stored_bytes) == (corpus.spec.max_file_bytes, corpus.spec.max_stored_bytes())
+    }
+
+    /// Returns the size up to which a `too_large` file in this result is worth a rescan.
+    ///
+    /// A result that is newer than the limits has already shown that the file is no container. A new segment with
+    /// several files may be a merge of older results.
+    fn limit_for(&self, corpus: &Corpus, ruleset: RulesetId, segment: SegmentOrdinal) -> u64 {
+        let is_new_file = segment >= self.next_segment && corpus.segment(segment).is_some_and(|it| it.files == 1);
+        if is_new_file || Some(ruleset) > self.last_ruleset { self.max_file_bytes } else { self.max_stored_bytes }
+    }
+
     /// Returns unchecked results in which a `too_large` file fits the limit. Marks the others as checked.
     async fn find_fitting(
         &mut self,
@@ -71,7 +96,7 @@ impl Checked {
         let mut fitting = Vec::new();
         for (ruleset, segment, files) in unchecked.into_iter().take(READS_PER_POLL) {
             match smallest_size(store, corpus, segment, &files).await {
-                Ok(Some(size)) if size <= self.limit => fitting.push((ruleset, segment)),
+                Ok(Some(size)) if size <= self.limit_for(corpus, ruleset, segment) => fitting.push((ruleset, segment)),
                 Ok(_) => self.results.extend([(ruleset, segment)]),
                 Err(error) => {
                     pass.fail(telemetry::chain(&error));

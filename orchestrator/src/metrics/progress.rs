@@ -9,7 +9,7 @@ use std::{
 
 use protocol::v1;
 use scheduling::{State, Work};
-use types::{CorpusId, LeaseId, Lock as _, SessionId};
+use types::{CorpusId, LeaseId, Lock as _, RulesetId, SessionId};
 
 /// The latest report of each session.
 #[derive(Debug, Default)]
@@ -77,6 +77,16 @@ impl JobProgress {
             hunt.uncommitted_bytes = bytes.min(hunt.stored_bytes.saturating_sub(hunt.done_bytes).saturating_sub(1));
         }
         ProgressSnapshot { corpora, jobs }
+    }
+
+    /// Returns the bytes that the running scans of a ruleset in `corpora` have covered.
+    pub(crate) fn bytes_of(&self, state: &State, ruleset: RulesetId, corpora: &[CorpusId]) -> u64 {
+        let has_ruleset = |job: &Job| {
+            let Some(Work::Scan { targets, .. }) = state.lease(job.lease).map(|it| &it.work) else { return false };
+            targets.iter().any(|target| target.ruleset == ruleset)
+        };
+        let jobs = self.jobs_in(&corpora.iter().copied().collect());
+        jobs.into_iter().filter(has_ruleset).map(|job| job.bytes).fold(0, u64::saturating_add)
     }
 
     /// Returns whether the jobs in the snapshot's corpora are unchanged. Jobs in other corpora have no effect.

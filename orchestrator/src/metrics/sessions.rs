@@ -41,6 +41,8 @@ pub(crate) enum WorkerFeature {
     Archives,
     /// Opening all archive formats of this release.
     NewestFormats,
+    /// Opening containers above the size limit for files.
+    Containers,
     /// Listing a corpus that has key ranges or dropped segments.
     IncrementalListing,
     /// Giving manifests digests that no other corpus has.
@@ -119,6 +121,12 @@ impl Sessions {
     /// Returns whether any session's worker lacks a feature.
     pub(crate) fn any_lacks(&self, feature: WorkerFeature) -> bool {
         self.outdated.locked().iter().any(|(_, lacked)| *lacked == feature)
+    }
+
+    /// Returns whether any worker that serves the tenant lacks a feature.
+    pub(crate) fn any_lacks_for(&self, feature: WorkerFeature, tenant: &Tenant) -> bool {
+        let (tenants, outdated) = (self.tenants.locked(), self.outdated.locked());
+        outdated.iter().any(|(it, lacked)| *lacked == feature && tenants.get(it).is_none_or(|own| own == tenant))
     }
 
     /// Returns `true` if the tenant is served by at least one session, and none of those sessions supports `feature`.

@@ -98,7 +98,7 @@ fn totals<'s>(
     segments: impl Iterator<Item = (SegmentOrdinal, &'s SegmentDescriptor)>,
 ) -> v1::ReadEstimate {
     let mut total = v1::ReadEstimate::default();
-    for (ordinal, segment) in segments.filter(|(_, it)| it.files > 1 || it.bytes <= corpus.spec.max_file_bytes) {
+    for (ordinal, segment) in segments.filter(|(_, it)| it.files > 1 || it.bytes <= corpus.spec.max_stored_bytes()) {
         let gone = corpus.gone_of(ordinal).count() as u64;
         let gone_bytes = (segment.bytes / u64::from(segment.files.max(1))).saturating_mul(gone);
         total.bytes = total.bytes.saturating_add(segment.bytes.saturating_sub(gone_bytes));

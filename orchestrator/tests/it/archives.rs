@@ -152,6 +152,44 @@ async fn archives_stay_off_until_every_member_can_read_their_format() {
     cluster.check_replicas_agree().await;
 }
 
+/// Puts the corpus `name` as the CLI does, and returns its container size limit.
+async fn put_containers(cluster: &Cluster, name: &str, max_container_bytes: Option<u64>) -> Result<u64, Error> {
+    let call = |channel| async move {
+        let (key, url) = (Some(key(name)), format!("file:///corpora/{name}"));
+        let request =
+            v1::PutCorpusRequest { key, url, max_container_bytes, default_containers: true, ..Default::default() };
+        ScanClient::new(channel).put_corpus(request).await
+    };
+    Ok(cluster.client().call(TIMEOUT, call).await?.into_inner().archives.unwrap().limits.unwrap().max_container_bytes)
+}
+
+#[tokio::test]
+async fn containers_stay_off_while_a_member_reads_only_format_13() {
+    let mut cluster = Cluster::start(3).await;
+    let away = (cluster.wait_for_leader().await + 1) % 3;
+    let (node_id, stop) = (cluster.wait_for_status(away).await.node_id, CancellationToken::new());
+    cluster.kill(away);
+    let mut older = JoinSet::new();
+    older.spawn(serve_older_member(cluster.address(away).parse().unwrap(), node_id, 13, stop.clone()));
+    assert_eq!(put_containers(&cluster, "files", None).await.unwrap(), 0);
+    let Err(Error::Rejected(status)) = put_containers(&cluster, "files", Some(1 << 30)).await else {
+        panic!("accepted")
+    };
+    assert!(status.message().starts_with("cannot set a container size limit: member "), "{status}");
+    stop.cancel();
+    older.join_all().await;
+}
+
+#[tokio::test]
+async fn old_worker_prevents_the_default_container_size_and_is_named_in_the_status() {
+    let (cluster, ledger) = (Cluster::start(1).await, Arc::default());
+    assert_eq!(put_containers(&cluster, "files", None).await.unwrap(), 32 << 30);
+    cluster.put_ruleset("rules", TEXT).await;
+    let _old = worker(&cluster, &ledger, 1, ArchiveProblem::Encrypted);
+    eventually("the hunt waits", async || cluster.hunts().await.pop().filter(|hunt| hunt.needs_newer_workers)).await;
+    assert_eq!(put_containers(&cluster, "later", None).await.unwrap(), 0);
+}
+
 #[tokio::test]
 async fn raised_limit_makes_the_archives_pending_before_the_call_returns() {
     let (cluster, ledger) = (Cluster::start(1).await, Arc::default());

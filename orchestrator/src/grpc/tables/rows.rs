@@ -76,6 +76,7 @@ pub(super) const TABLES: &[Table] = &[
             "read_budget",
             "host_pattern",
             "gating_rulesets",
+            "max_container_bytes#",
         ],
         rows: corpora,
     },
@@ -283,7 +284,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             text(json!(spec.datasets)),
             text(json!(spec.include)),
             text(json!(spec.exclude)),
-            or_null(spec.archives, |limits| text(json!(limits))),
+            or_null(spec.archives, |limits| text(json!(limits.without_containers()))),
             integer(spec.adaptive_listing),
             or_null(spec.events.as_ref(), text),
             or_null(spec.index, |index| integer(index.percent)),
@@ -292,6 +293,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             or_null(spec.read_budget, text),
             or_null(spec.host_pattern.as_ref(), text),
             text(json!(spec.gating_rulesets)),
+            integer(spec.max_container_bytes()),
         ])?;
     }
     ControlFlow::Continue(())

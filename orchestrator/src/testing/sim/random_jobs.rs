@@ -37,6 +37,7 @@ impl Workload for Shared {
             large_segments: false,
             object_versions: is_new,
             compares: false,
+            containers: is_new,
         }
     }
 }

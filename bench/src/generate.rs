@@ -52,6 +52,33 @@ pub(crate) fn contents(size: usize, random: &mut Rng) -> Vec<u8> {
     bytes
 }
 
+pub(crate) const TAR_BLOCK_BYTES: usize = 512;
+
+/// Returns the ustar header of a regular file of `size` bytes. See tar(5).
+pub(crate) fn tar_header(name: &str, size: usize) -> [u8; TAR_BLOCK_BYTES] {
+    const CHECKSUM_OFFSET: usize = 148;
+    let size = format!("{size:011o}");
+    let fields = [
+        (0, name),
+        (100, "0000644"), // mode
+        (108, "0000000"), // user
+        (116, "0000000"), // group
+        (124, size.as_str()),
+        (136, "00000000000"),          // modification time
+        (CHECKSUM_OFFSET, "        "), // counts as spaces in the sum
+        (156, "0"),                    // type
+        (257, "ustar"),
+        (263, "00"), // version
+    ];
+    let mut header = [0; TAR_BLOCK_BYTES];
+    for (offset, text) in fields {
+        header[offset..][..text.len()].copy_from_slice(text.as_bytes());
+    }
+    let checksum = format!("{:06o}\0", header.iter().copied().map(u32::from).sum::<u32>());
+    header[CHECKSUM_OFFSET..][..checksum.len()].copy_from_slice(checksum.as_bytes());
+    header
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,7 @@
 //! ```text
 //! scan ──► cluster (the real programs, started here) ─┐
 //!     └──► yara (the peer) ───────────────────────────┴──► measure ──► report ──► table, target/bench/scan.json
+//! collections ──► cluster, unzip or tar and a scanner (peers) ───────► report ──► table, target/bench/collections.json
 //! kv ───► kv-server, Redis and Valkey (peers) ◄── load ──────────────► report ──► table, target/bench/kv.json
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
 //! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
@@ -69,6 +70,8 @@ struct Args {
 enum Bench {
     /// Compare hunts, the scan worker and the scan commands with yara, YARA-X and boreal
     Scan(Box<scan::Args>),
+    /// Compare a hunt in one archive of many gigabytes with extracting it and running boreal, YARA-X or yara
+    Collections(scan::collections::Args),
     /// Compare kv-server with Redis and Valkey, and measure partitioned builds and dark reads
     Kv(kv::Args),
     /// Compare on-demand scan latency during a sweep with the yara command
@@ -115,6 +118,7 @@ enum Bench {
 fn main() -> ExitCode {
     let outcome = match Args::parse().bench {
         Bench::Scan(args) => scan::run(&args),
+        Bench::Collections(args) => scan::collections::run(&args),
         Bench::Kv(args) => kv::run(&args),
         Bench::OnDemand(args) => on_demand::run(&args),
         Bench::Findings(args) => findings::run(&args),

@@ -6,6 +6,7 @@
 
 mod archives;
 mod clamd;
+pub(crate) mod collections;
 mod command_inputs;
 mod command_report;
 mod command_workloads;

@@ -12,10 +12,11 @@ use flate2::{Compression, write::GzEncoder};
 use serde_json::Value;
 use testkit::Rng;
 
+use crate::cluster;
+use crate::generate::{self, TAR_BLOCK_BYTES, tar_header};
 use crate::measure::{anonymous_memory, process_tree};
 use crate::report::{Better, Row};
 use crate::scan::SEED;
-use crate::{cluster, generate};
 
 const MEMBER_BYTES: usize = 16 << 10;
 const SMALL_MEMBERS: usize = (200 << 20) / MEMBER_BYTES;
@@ -23,7 +24,6 @@ const LARGE_MEMBERS: usize = (2 << 30) / MEMBER_BYTES;
 /// Number of times that each archive member repeats its content. Repetition makes the archive quick to generate and
 /// small on disk.
 const REPEATS: usize = 16;
-const TAR_BLOCK_BYTES: usize = 512;
 /// Maximum ratio of the scanner's memory use on the large archive to its memory use on the small archive.
 const MAX_GROWTH: f64 = 1.1;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
@@ -69,36 +69,11 @@ fn write_archive(path: &Path, members: usize) -> io::Result<()> {
     let mut gzip = GzEncoder::new(File::create(path)?, Compression::fast());
     let mut random = Rng::new(SEED);
     for number in 0..members {
-        gzip.write_all(&tar_header(&format!("{:03}/{number:06}.dat", number / 1000)))?;
+        gzip.write_all(&tar_header(&format!("{:03}/{number:06}.dat", number / 1000), MEMBER_BYTES))?;
         gzip.write_all(&generate::contents(MEMBER_BYTES / REPEATS, &mut random).repeat(REPEATS))?;
     }
     gzip.write_all(&[0; 2 * TAR_BLOCK_BYTES])?;
     gzip.finish().map(drop)
-}
-
-/// Returns the ustar header of a regular file of `MEMBER_BYTES` bytes. See tar(5).
-fn tar_header(name: &str) -> [u8; TAR_BLOCK_BYTES] {
-    const CHECKSUM_OFFSET: usize = 148;
-    let size = format!("{MEMBER_BYTES:011o}");
-    let fields = [
-        (0, name),
-        (100, "0000644"), // mode
-        (108, "0000000"), // user
-        (116, "0000000"), // group
-        (124, size.as_str()),
-        (136, "00000000000"),          // modification time
-        (CHECKSUM_OFFSET, "        "), // counts as spaces in the sum
-        (156, "0"),                    // type
-        (257, "ustar"),
-        (263, "00"), // version
-    ];
-    let mut header = [0; TAR_BLOCK_BYTES];
-    for (offset, text) in fields {
-        header[offset..][..text.len()].copy_from_slice(text.as_bytes());
-    }
-    let checksum = format!("{:06o}\0", header.iter().copied().map(u32::from).sum::<u32>());
-    header[CHECKSUM_OFFSET..][..checksum.len()].copy_from_slice(checksum.as_bytes());
-    header
 }
 
 #[cfg(test)]

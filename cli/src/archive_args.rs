@@ -30,6 +30,7 @@ impl ArchiveLimitArgs {
             max_depth: self.max_archive_depth.unwrap_or(base.max_depth),
             max_members: self.max_archive_members.unwrap_or(base.max_members),
             max_total_bytes: self.max_archive_size.unwrap_or(base.max_total_bytes),
+            ..base
         }
     }
 }

@@ -26,10 +26,15 @@ pub fn problems(totals: &ArchiveTotals) -> String {
 
 /// Describes whether a corpus unpacks archives, and with which limits.
 pub fn setting(limits: Option<ArchiveLimits>) -> String {
-    let Some(ArchiveLimits { max_depth, max_members, max_total_bytes }) = limits else {
+    let Some(ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes: _ }) = limits else {
         return "not opened".to_owned();
     };
     format!("opened up to depth {max_depth}, {} and {} per file", plural(max_members, "member"), bytes(max_total_bytes))
+}
+
+/// Describes a corpus's container size limit.
+pub fn container_limit(max_bytes: u64) -> String {
+    if max_bytes == 0 { "off".to_owned() } else { bytes(max_bytes) }
 }
 
 #[cfg(test)]

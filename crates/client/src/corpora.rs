@@ -16,6 +16,8 @@ use crate::{Cluster, Error, ErrorKind, Result, names::has_name};
 pub struct CorpusSettings {
     url: String,
     max_file_bytes: u64,
+    /// The size limit for archives and disk images that exceed `max_file_bytes`. 0 if they are not opened.
+    max_container_bytes: u64,
     listing_interval_ms: u64,
     #[schema(value_type = Vec<String>)]
     datasets: Vec<Name>,
@@ -42,6 +44,7 @@ pub struct CorpusSettings {
 impl From<CorpusSpec> for CorpusSettings {
     fn from(spec: CorpusSpec) -> Self {
         Self {
+            max_container_bytes: spec.max_container_bytes(),
             url: spec.url,
             max_file_bytes: spec.max_file_bytes,
             listing_interval_ms: spec.listing_interval_ms,

@@ -88,9 +88,9 @@ pub struct CorpusSpec {
     #[x_kube(validation = (schemas::IS_READ_BUDGET, "readBudget must be a size such as 500Gi, or a share from 0% to 100%"))]
     pub read_budget: Option<String>,
     /// The part of a file's path that names its host, relative to the URL, such as `collections/*/{host}/`. A change
-    /// needs no rescan. Default: files have no host.
+    /// needs no rescan. Up to 16 patterns, one per line; the first that matches wins. Default: files have no host.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 256))]
+    #[schemars(length(max = 4112))]
     #[x_kube(validation = ("self.contains('{host}')", "hostPattern must contain {host}, as in collections/*/{host}/"))]
     pub host_pattern: Option<String>,
     /// Names of the rulesets that give each file a verdict. A new file is pending while one of them is missing or
@@ -170,6 +170,12 @@ pub struct Archives {
     #[schemars(schema_with = "schemas::quantity")]
     #[x_kube(validation = ("isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0", "archives.maxTotalSize must be a quantity between 1 and 1Ti, such as 4Gi"))]
     pub max_total_size: Quantity,
+    /// Size limit for archives and disk images above `maxFileSize`, which are then scanned member by member.
+    /// `maxMembers` and `maxTotalSize` grow with an archive's size, unless they are below their defaults. Default: off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schemas::quantity")]
+    #[x_kube(validation = ("isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0", "archives.maxContainerSize must be a quantity between 1 and 1Ti, such as 32Gi"))]
+    pub max_container_size: Option<Quantity>,
 }
 
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

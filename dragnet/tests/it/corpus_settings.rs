@@ -76,6 +76,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         "max_file_bytes": 512 << 20, "listing_interval_ms": 5_000, "datasets": [], "include": [], "exclude": [],
         "archives": limits(8, 100_000, 4 << 30), "adaptive_listing": true, "events": null, "index_percent": null,
         "compaction": true, "all_hashes": true, "read_budget": null, "host_pattern": null, "gating_rulesets": [],
+        "max_container_bytes": 32_u64 << 30,
     });
     for (flags, changes) in [
         ("--max-file-size 1KiB", json!({"max_file_bytes": 1024})),
@@ -85,6 +86,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         ("--exclude old/**", json!({"exclude": ["old/**"]})),
         ("--max-archive-members 7 --max-archive-size 1MiB", json!({"archives": limits(8, 7, 1 << 20)})),
         ("--max-archive-depth 2", json!({"archives": limits(2, 7, 1 << 20)})),
+        ("--max-container-size 1GiB", json!({"max_container_bytes": 1 << 30})),
         ("--events webhook", json!({"events": "webhook"})),
         ("--index 8", json!({"index_percent": 8})),
         ("--no-compaction", json!({"compaction": false})),
@@ -96,6 +98,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         ("--no-include --no-events", json!({"include": [], "events": null})),
         ("--no-exclude --no-index --all-hashes", json!({"exclude": [], "index_percent": null, "all_hashes": true})),
         ("--no-gating-rulesets", json!({"gating_rulesets": []})),
+        ("--max-container-size 0", json!({"max_container_bytes": 0})),
         ("--no-datasets --no-archives --compaction", json!({"datasets": [], "archives": null, "compaction": true})),
     ] {
         site.ok(&["corpus", "set", "by-cli"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
@@ -107,6 +110,27 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         admin.patch(&format!("{CORPORA}/by-http"), &body).ok();
         assert_settings(site, &admin, "by-cli", &expected);
         assert_settings(site, &admin, "by-http", &expected);
+    }
+}
+
+#[test]
+fn only_a_new_ungated_corpus_without_size_limits_gets_the_default_container_size() {
+    let web = Web::start();
+    let (cluster, admin) = (&web.cluster, web.admin());
+    for (name, flags, expected) in [
+        ("plain", "", 32_u64 << 30),
+        ("plain", "--max-file-size 1MiB --archives", 32 << 30),
+        ("limited", "--max-file-size 1MiB", 0),
+        ("limited", "", 0),
+        ("gated", "--gating-ruleset gate", 0),
+        ("unopened", "--no-archives", 0),
+    ] {
+        add_corpus(cluster, name, &flags.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(admin.get(&format!("{CORPORA}/{name}")).ok()["max_container_bytes"], expected, "{name} {flags}");
+    }
+    for (asks, expected) in [(true, 32_u64 << 30), (false, 0)] {
+        let body = json!({"url": cluster.write_dir("files", &[]), "default_containers": asks});
+        assert_eq!(admin.put(&format!("{CORPORA}/{asks}"), &body).json()["max_container_bytes"], expected);
     }
 }
 
@@ -201,7 +225,7 @@ async fn check_concurrent_patches(cluster: &Cluster) {
         let (number, patterns) = (1_000 + u64::from(round), vec![format!("*.{round}")]);
         let list = || Some(v1::StringList { values: patterns.clone() });
         let archives = |max_depth, max_members| {
-            let limits = Some(v1::ArchiveLimits { max_depth, max_members, max_total_bytes: 0 });
+            let limits = Some(v1::ArchiveLimits { max_depth, max_members, max_total_bytes: 0, max_container_bytes: 0 });
             Some(v1::ArchiveSetting { enabled: true, limits })
         };
         let patches = [

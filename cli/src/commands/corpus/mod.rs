@@ -220,6 +220,10 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
         format!("size limit   {} per file", bytes(spec.max_file_bytes)),
         format!("archives     {}", setting(spec.archives)),
+        match spec.max_container_bytes() {
+            0 => "containers   not opened above the size limit".to_owned(),
+            limit => format!("containers   scanned member by member above the size limit, up to {}", bytes(limit)),
+        },
         format!("listed       {last}, {interval}{}", if row.listing_now { "; in progress" } else { "" }),
         format!(
             "datasets     {}",

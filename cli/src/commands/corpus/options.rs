@@ -13,6 +13,10 @@ pub(super) struct SettingArgs {
     /// Size limit, at most 2GB, and 512MiB by default. Larger files are not scanned and are reported as too_large
     #[arg(long, value_name = "SIZE", value_parser = parse::file_limit)]
     max_file_size: Option<u64>,
+    /// Size limit, at most 1TiB, for archives and disk images above --max-file-size, which are scanned member by
+    /// member. 0 turns this off. A new corpus gets 32GiB, unless it is gated or is given another size or member limit
+    #[arg(long, value_name = "SIZE", value_parser = container_size)]
+    max_container_size: Option<u64>,
     /// Interval between listings, which discover new and changed files. The default, `auto`, waits 20 times as long as
     /// a listing takes (at least 5s), or 2,000 times as long with --events (at least 1h)
     #[arg(long, value_name = "DURATION", value_parser = interval_ms)]
@@ -107,6 +111,11 @@ struct FeatureArgs {
     no_gating_rulesets: bool,
 }
 
+fn container_size(text: &str) -> Result<u64, String> {
+    let size = types::parse::size(text).map_err(|error| error.to_string())?;
+    if size > ArchiveLimits::MAX.max_container_bytes { Err("must be at most 1TiB".to_owned()) } else { Ok(size) }
+}
+
 fn index_size(text: &str) -> Result<IndexSpec, String> {
     IndexSpec::new(text.strip_suffix('%').unwrap_or(text).parse().unwrap_or(0))
 }
@@ -123,12 +132,19 @@ impl SettingArgs {
     /// Returns a patch with only the settings that the options name.
     pub(super) fn patch(self) -> Result<CorpusPatch> {
         let (ArchiveArgs { archives, no_archives, limits }, features) = (self.archives, self.features);
-        let open = ArchivePatch::On(limits.apply(ArchiveLimits { max_depth: 0, max_members: 0, max_total_bytes: 0 }));
+        let open = ArchivePatch::On(limits.apply(ArchiveLimits {
+            max_depth: 0,
+            max_members: 0,
+            max_total_bytes: 0,
+            max_container_bytes: 0,
+        }));
         // Parse `--events` here instead of in clap. clap's error would print the URL, which may contain a password.
         let events = features.events.as_deref().map(str::parse::<EventSource>).transpose();
         let events = events.map_err(|error| anyhow!("invalid value for --events: {error}"))?;
         Ok(CorpusPatch {
             max_file_bytes: self.max_file_size,
+            max_container_bytes: self.max_container_size,
+            default_containers: false,
             listing_interval_ms: self.list_every,
             adaptive_listing: self.list_every.map(|ms| ms == AUTO),
             datasets: list(self.datasets, self.no_datasets),
@@ -178,7 +194,14 @@ mod tests {
     #[test]
     fn options_change_only_what_they_name() {
         let empty = CorpusPatch::default;
-        let depth = |max_depth| Some(ArchivePatch::On(ArchiveLimits { max_depth, max_members: 0, max_total_bytes: 0 }));
+        let depth = |max_depth| {
+            Some(ArchivePatch::On(ArchiveLimits {
+                max_depth,
+                max_members: 0,
+                max_total_bytes: 0,
+                max_container_bytes: 0,
+            }))
+        };
         for (options, expected) in [
             ("", empty()),
             ("--index", CorpusPatch { index_percent: Some(4), ..empty() }),
@@ -190,6 +213,8 @@ mod tests {
             ("--read-budget none", CorpusPatch { read_budget: Some(None), ..empty() }),
             ("--host-pattern none", CorpusPatch { host_pattern: Some(None), ..empty() }),
             ("--no-archives", CorpusPatch { archives: Some(ArchivePatch::Off), ..empty() }),
+            ("--max-container-size 0", CorpusPatch { max_container_bytes: Some(0), ..empty() }),
+            ("--max-container-size 1TiB", CorpusPatch { max_container_bytes: Some(1 << 40), ..empty() }),
             ("--archives", CorpusPatch { archives: depth(0), ..empty() }),
             ("--max-archive-depth 64", CorpusPatch { archives: depth(64), ..empty() }),
         ] {
@@ -220,6 +245,7 @@ mod tests {
             "--max-archive-depth 65",
             "--max-archive-members 10000001",
             "--max-archive-size 1025GiB",
+            "--max-container-size 1025GiB",
         ] {
             assert!(patch(options).is_err(), "{options}");
         }

@@ -79,7 +79,7 @@ pub(super) async fn add(Add { name, location, settings }: Add, ctx: &mut Context
             file_url(&dir)?
         }
     };
-    let mut patch = settings.patch()?;
+    let mut patch = CorpusPatch { default_containers: true, ..settings.patch()? };
     patch.adaptive_listing.get_or_insert(true);
     // Repeat the current archive limits, because the cluster would reset the omitted ones.
     if let Some(ArchivePatch::On(_)) = patch.archives
@@ -155,6 +155,7 @@ fn report(name: &Name, saved: Saved, ctx: &mut Context) -> Result<()> {
 fn describe<'a>(setting: &'a str, value: &str, spec: &CorpusSpec) -> (&'a str, String) {
     match setting {
         "max_file_bytes" => ("size limit", bytes(spec.max_file_bytes)),
+        "max_container_bytes" => ("container size limit", archives::container_limit(spec.max_container_bytes())),
         "listing_interval_ms" => ("listing interval", format!("{:?}", Duration::from_millis(spec.listing_interval_ms))),
         "archives" => (setting, archives::setting(spec.archives)),
         "no_compaction" => ("compaction", on_or_off(!spec.no_compaction).to_owned()),

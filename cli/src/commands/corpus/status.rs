@@ -21,7 +21,8 @@ pub(super) struct Settings {
 impl From<CorpusSpec> for Settings {
     fn from(spec: CorpusSpec) -> Self {
         let events = spec.events.as_ref().map(ToString::to_string);
-        Self { archives: spec.archives, events, index_percent: spec.index.map(|it| it.percent), common: spec.into() }
+        let archives = spec.archives.map(ArchiveLimits::without_containers);
+        Self { archives, events, index_percent: spec.index.map(|it| it.percent), common: spec.into() }
     }
 }
 

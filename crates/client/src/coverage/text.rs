@@ -40,6 +40,8 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::DeletedContents => {
             format!("{} not searched for text", plural(number, "excluded, deleted or changed file"))
         }
+        GapKind::UnopenedHosts => format!("{files} of hosts not searched"),
+        GapKind::ContainerBytes => format!("{} searched only member by member", plural(number, "large container")),
         GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
         GapKind::UnopenedArchives | GapKind::ArchivesOff => {
             format!("{} not opened", plural(number, "possible archive"))
@@ -111,12 +113,19 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         }
         GapKind::RuleDisabled => "enable the rule, and run `dragnet report refresh REPORT`".to_owned(),
         GapKind::ArchivesOff => format!("run `{set} --archives`"),
-        GapKind::TooLarge => format!("run `{set} --max-file-size SIZE`"),
+        GapKind::TooLarge => format!("run `{set} --max-file-size SIZE`, or `--max-container-size SIZE` for archives"),
+        GapKind::UnopenedHosts => {
+            format!(
+                "open large collections with `{set} --max-container-size SIZE`, fix or exclude the other files, and \
+                 run `dragnet report refresh REPORT`"
+            )
+        }
         GapKind::Excluded => format!("run `{set} --no-include --no-exclude`"),
         GapKind::Empty => format!("check that the location in {show} is right, and that its volume is mounted"),
         GapKind::UnopenedArchives
         | GapKind::DeletedFiles
         | GapKind::DeletedContents
+        | GapKind::ContainerBytes
         | GapKind::LostRecords
         | GapKind::Symlinks
         | GapKind::SpecialFiles

@@ -392,10 +392,12 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     let with_hosts = merged(&corpus, &json!({ "hostPattern": "{host}/" }));
     assert_rejects::<Corpus>(&with_hosts, &json!({ "hostPattern": "HOST/" }), "hostPattern must contain");
     let highest = json!({ "archives": { "maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti" } });
+    let highest = merged(&highest, &json!({ "archives": { "maxContainerSize": "1Ti" } }));
     for (field, invalid) in [
         ("maxDepth", [json!(0), json!(65)]),
         ("maxMembers", [json!(0), json!(10_000_001)]),
         ("maxTotalSize", [json!("500m"), json!("1025Gi")]),
+        ("maxContainerSize", [json!("0"), json!("1025Gi")]),
     ] {
         for value in invalid {
             let (change, words) = (json!({ "archives": { field: value } }), format!("archives.{field} must be"));

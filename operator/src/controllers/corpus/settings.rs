@@ -14,13 +14,19 @@ pub(super) fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
     let names = |names: &[String]| names.iter().map(|name| name.parse::<Name>()).collect::<Result<Vec<_>, _>>();
     let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
     let interval = spec.listing_interval.duration().map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let archives = spec.archives.as_ref().map(archive_patch).transpose()?;
     Ok(CorpusPatch {
         max_file_bytes: field("maxFileSize", bytes.ok_or("not a valid size"))?,
+        max_container_bytes: match archives {
+            Some(ArchivePatch::On(limits)) => Some(limits.max_container_bytes),
+            Some(ArchivePatch::Off) | None => None,
+        },
+        default_containers: false,
         listing_interval_ms: field("listingInterval", interval)?,
         datasets: field("datasets", names(&spec.datasets))?,
         include: Some(spec.include.clone()),
         exclude: Some(spec.exclude.clone()),
-        archives: spec.archives.as_ref().map(archive_patch).transpose()?,
+        archives,
         adaptive_listing: Some(spec.is_listing_adaptive()),
         events: Some(spec.events.as_ref().map(|events| match events.source {
             EventSourceKind::Webhook => EventSource::Webhook,
@@ -41,11 +47,14 @@ fn archive_patch(archives: &Archives) -> Result<ArchivePatch, String> {
         let value = value.filter(|value| *value > 0).and_then(|value| value.try_into().ok());
         value.ok_or_else(|| format!("spec.archives.{field} is out of range"))
     }
-    let Archives { enabled, max_depth, max_members, max_total_size } = archives;
+    let Archives { enabled, max_depth, max_members, max_total_size, max_container_size } = archives;
     let limits = ArchiveLimits {
         max_depth: positive("maxDepth", u128::try_from(*max_depth).ok())?,
         max_members: positive("maxMembers", u128::try_from(*max_members).ok())?,
         max_total_bytes: positive("maxTotalSize", bytes_of(max_total_size))?,
+        max_container_bytes: max_container_size
+            .as_ref()
+            .map_or(Ok(0), |it| positive("maxContainerSize", bytes_of(it)))?,
     };
     Ok(if *enabled { ArchivePatch::On(limits) } else { ArchivePatch::Off })
 }
@@ -71,6 +80,7 @@ pub(super) fn is_same(url: &str, wanted: &CorpusPatch, existing: &v1::Corpus) ->
 /// Checks that the orchestrator did not ignore a setting, as older releases do.
 pub(super) fn check_supported(wanted: &CorpusPatch, stored: &types::CorpusSpec) -> Result<(), String> {
     let Some(setting) = corpus_settings::ignored(wanted, stored)?.pop() else { return Ok(()) };
+    let setting = if setting == "max_container_bytes" { "archives.max_container_size" } else { setting };
     let capitalize =
         |(at, word): (usize, &str)| if at == 0 { word.to_owned() } else { word[..1].to_uppercase() + &word[1..] };
     let field: String = setting.split('_').enumerate().map(capitalize).collect();
@@ -137,7 +147,8 @@ mod tests {
     fn archives_follow_the_spec_and_are_requested_for_a_new_corpus() {
         let limits = [Some(ArchiveLimits::DEFAULT), Some(ArchiveLimits::MAX), None];
         let corpora = limits.map(|limits| v1::Corpus { archives: limits.map(Into::into), ..corpus(None) });
-        let highest = json!({"maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti"});
+        let highest =
+            json!({"maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti", "maxContainerSize": "1Ti"});
         for (archives, requested, same) in [
             (json!(null), limits[0], [true; 3]),
             (json!({}), limits[0], [true, false, false]),
@@ -151,6 +162,19 @@ mod tests {
         }
         let zero = patch(&spec(json!({"archives": {"maxTotalSize": "0"}})));
         assert_eq!(zero.unwrap_err(), "spec.archives.maxTotalSize is out of range");
+    }
+
+    #[test]
+    fn container_size_is_off_if_omitted_and_needs_a_newer_orchestrator() {
+        let corpora = [32 << 30, 0].map(|max_container_bytes| {
+            let limits = ArchiveLimits { max_container_bytes, ..ArchiveLimits::DEFAULT };
+            v1::Corpus { archives: Some(limits.into()), ..corpus(None) }
+        });
+        let (on, off) = (wanted(json!({"archives": {"maxContainerSize": "32Gi"}})), wanted(json!({"archives": {}})));
+        assert_eq!(corpora.each_ref().map(|it| is_same(URL, &on, it)), [true, false]);
+        assert_eq!(corpora.each_ref().map(|it| is_same(URL, &off, it)), [false, true]);
+        let error = check_supported(&on, &corpora[1].spec()).unwrap_err();
+        assert!(error.starts_with("spec.archives.maxContainerSize needs a newer release"), "{error}");
     }
 
     #[test]

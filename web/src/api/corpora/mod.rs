@@ -72,6 +72,7 @@ async fn put(
     Json(PutCorpus(location, settings)): Json<PutCorpus>,
 ) -> Result<(StatusCode, Json<Corpus>), ApiError> {
     let (cluster, url, patch) = (scope.cluster(), corpus_url(&location.url)?, patch(settings)?);
+    let patch = CorpusPatch { default_containers: location.default_containers, ..patch };
     // Skip this check for a user who may not add corpora, so that the cluster rejects the call and audits it.
     if location.create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
         return Err(ApiError::conflict(format!("corpus {name} already exists; choose another name")));
@@ -128,6 +129,8 @@ fn patch(settings: UpdateCorpus) -> Result<CorpusPatch, ApiError> {
     limit("max_file_bytes", settings.max_file_bytes)?;
     Ok(CorpusPatch {
         max_file_bytes: settings.max_file_bytes,
+        max_container_bytes: settings.max_container_bytes,
+        default_containers: false,
         listing_interval_ms: settings.listing_interval_ms,
         datasets: settings.datasets,
         include: settings.include,
@@ -153,6 +156,7 @@ fn archive_patch(archives: CorpusArchives) -> Result<ArchivePatch, ApiError> {
         max_depth: limit("max_depth", archives.max_depth)?,
         max_members: limit("max_members", archives.max_members)?,
         max_total_bytes: limit("max_total_bytes", archives.max_total_bytes)?,
+        max_container_bytes: 0,
     };
     // Validate the limits as if archives were enabled, because the cluster does not check them otherwise.
     v1::ArchiveSetting::from(Some(limits)).to_limits().map_err(ApiError::invalid)?;

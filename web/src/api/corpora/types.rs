@@ -136,7 +136,8 @@ pub(crate) struct PutCorpus(pub(crate) CorpusLocation, pub(crate) UpdateCorpus);
 impl<'de> Deserialize<'de> for PutCorpus {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Map::<String, Value>::deserialize(deserializer)?.into_iter();
-        let (location, settings) = fields.partition(|(name, _)| matches!(name.as_str(), "url" | "create_only"));
+        let (location, settings) =
+            fields.partition(|(name, _)| matches!(name.as_str(), "url" | "create_only" | "default_containers"));
         let location = serde_path_to_error::deserialize(Value::Object(location)).map_err(D::Error::custom)?;
         Ok(Self(location, serde_path_to_error::deserialize(Value::Object(settings)).map_err(D::Error::custom)?))
     }
@@ -167,6 +168,10 @@ pub(crate) struct CorpusLocation {
     /// Fail with status 409 if the corpus exists.
     #[serde(default)]
     pub(crate) create_only: bool,
+    /// Set `max_container_bytes` to 32 GiB if the corpus is new, opens archives and has no gating rulesets. Ignored if
+    /// the request limits a size or the number of members, and while a member or a worker runs release 0.5 or earlier.
+    #[serde(default)]
+    pub(crate) default_containers: bool,
 }
 
 /// Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
@@ -177,6 +182,10 @@ pub(crate) struct UpdateCorpus {
     /// The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
     #[schema(minimum = 1, maximum = 2_000_000_000)]
     pub(crate) max_file_bytes: Option<u64>,
+    /// The maximum size of an archive or disk image above `max_file_bytes`, which is then scanned member by member.
+    /// Requires archives. Default: 0, which turns this off.
+    #[schema(maximum = 1_099_511_627_776_u64)]
+    pub(crate) max_container_bytes: Option<u64>,
     /// The time between two listings, or the minimum time if `adaptive_listing` is on. Default: 5,000.
     #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
     pub(crate) listing_interval_ms: Option<u64>,

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use crate::error::Fault;
+use crate::{Region, error::Fault};
 
 /// Maximum number of bytes that are read between two checks of the limits.
 const STEP_BYTES: usize = 256 << 10;
@@ -16,6 +16,8 @@ pub(crate) struct Content {
     /// Storage for the bytes. It may be longer than `length`, so that a reused buffer need not be zeroed again.
     buffer: Vec<u8>,
     length: usize,
+    /// The bytes of an oversized container, which replace the buffer.
+    pub(crate) spilled: Option<Box<dyn Region>>,
     /// The total length of all buffers allocated for unpacking the top-level file, including this buffer.
     memory: Rc<Cell<usize>>,
     /// The reason why the member is incomplete.
@@ -24,11 +26,14 @@ pub(crate) struct Content {
 
 impl Content {
     pub(crate) fn new(memory: Rc<Cell<usize>>) -> Self {
-        Self { buffer: Vec::new(), length: 0, memory, fault: None }
+        Self { buffer: Vec::new(), length: 0, spilled: None, memory, fault: None }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
-        &self.buffer[..self.length]
+        match &self.spilled {
+            Some(region) => region.bytes(),
+            None => &self.buffer[..self.length],
+        }
     }
 
     /// Returns a non-empty slice of unused buffer space for the next read.
@@ -58,6 +63,7 @@ impl Content {
             *self = Self::new(Rc::clone(&self.memory));
         }
         self.length = 0;
+        self.spilled = None;
         self.fault = None;
     }
 }

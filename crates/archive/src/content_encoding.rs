@@ -36,7 +36,7 @@ fn decode(codings: &[Coding], bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         Coding::Unsupported => return Err(Fault::unsupported("the object's Content-Encoding").into()),
     };
     let mut decoder = codec.decoder(bytes, walker.deadline());
-    let mut content = walker.read(&mut decoder)?;
+    let mut content = walker.read_member(&mut decoder)?;
     let trailing = decoder.trailing();
     drop(decoder); // frees its window
     if inner.is_empty() || content.bytes().is_empty() {

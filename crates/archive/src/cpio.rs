@@ -6,6 +6,7 @@ use crate::{
     error::{Fault, Result},
     names,
     source::{array, clamp},
+    time,
     walker::Walker,
 };
 
@@ -23,6 +24,8 @@ const TYPE_FILE: u64 = 0o100_000;
 struct Header {
     mode: u64,
     links: u64,
+    /// The modification time in seconds since 1970.
+    modified: Option<u64>,
     size: u64,
     name_size: u64,
     name_padding: u64,
@@ -69,7 +72,8 @@ pub(crate) fn unpack_stream(reader: &mut dyn Read, walker: &mut Walker<'_>) -> R
         }
         let mut content = reader.take(header.size);
         if header.has_content() {
-            walker.stream(&names::unix(&name), &mut content)?;
+            let modified_at = header.modified.and_then(time::unix);
+            walker.dated(modified_at, |walker| walker.stream(&names::unix(&name), &mut content))?;
         }
         walker.skip(&mut content)?;
         if content.limit() > 0 {
@@ -102,6 +106,7 @@ impl Header {
                 Self {
                     mode: field(1)?,
                     links: field(4)?,
+                    modified: field(5),
                     size,
                     name_size,
                     name_padding: padding(NEWC_HEADER_BYTES as u64 + name_size),
@@ -111,6 +116,7 @@ impl Header {
             b"070707" => Self {
                 mode: number(bytes, 18, 6, 8)?,
                 links: number(bytes, 36, 6, 8)?,
+                modified: number(bytes, 48, 11, 8),
                 size: number(bytes, 65, 11, 8)?,
                 name_size: number(bytes, 59, 6, 8)?,
                 name_padding: 0,
@@ -124,6 +130,7 @@ impl Header {
                 Self {
                     mode: word(3)?,
                     links: word(6)?,
+                    modified: Some(word(8)? << 16 | word(9)?),
                     size,
                     name_size,
                     name_padding: name_size % 2,

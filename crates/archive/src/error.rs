@@ -54,6 +54,10 @@ impl Fault {
         Self::new(ArchiveProblem::MemoryLimit, "")
     }
 
+    pub(crate) fn too_large(limit: u64) -> Self {
+        Self::new(ArchiveProblem::MemberSizeLimit, format!("more than {limit} bytes"))
+    }
+
     pub(crate) fn panicked() -> Self {
         Self::damaged("the decoder failed")
     }

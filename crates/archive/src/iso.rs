@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use crate::{
     error::{Fault, Result},
     names,
-    source::{clamp, le16, le32},
+    source::{array, clamp, le16, le32},
+    time,
     walker::Walker,
 };
 
@@ -32,6 +33,7 @@ struct Tree<'a> {
 
 struct Record<'a> {
     extent: Extent,
+    recorded: [u8; 7],
     flags: u8,
     is_interleaved: bool,
     name: &'a [u8],
@@ -140,7 +142,7 @@ impl<'a> Tree<'a> {
                     walker.unreadable(&path, Fault::unsupported("fragmented file"))?;
                 } else if record.extent.1 > 0 || !self.rock_ridge(&record).iter().any(|entry| entry.starts_with(b"SL"))
                 {
-                    visit(&path, record.extent, walker)?;
+                    walker.dated(time::iso(record.recorded), |walker| visit(&path, record.extent, walker))?;
                 }
             }
         }
@@ -213,6 +215,7 @@ impl<'a> Record<'a> {
         let first_block = u64::from(le32(record, 2)?) + u64::from(record[1]);
         Some(Self {
             extent: (first_block * block_bytes, le32(record, 10)?.into()),
+            recorded: array(record, 18)?,
             flags: record[25],
             is_interleaved: record[27] != 0,
             name: record.get(33..name_end)?,

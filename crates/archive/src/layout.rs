@@ -13,7 +13,7 @@ use crate::{
     content_encoding, disk,
     embedded::{self, Program, Scope},
     error::{Error, Result},
-    format::{AppendedZip, COMPRESSED, DISK, Format, NSIS, TAR, ZIP, ZLIB_START},
+    format::{AppendedZip, COMPRESSED, DISK, Format, NSIS, SEVENZ, TAR, ZIP, ZLIB_START},
     walker::Walker,
     zip,
 };
@@ -41,23 +41,7 @@ impl<'a> Layout<'a> {
     /// Like [`Self::detect`]. A file with an `encoding` is always an archive, unless it is empty.
     pub(crate) fn detect_encoded(bytes: &'a [u8], name: &str, encoding: ContentEncoding) -> Option<Self> {
         let encoding = if bytes.is_empty() { ContentEncoding::default() } else { encoding };
-        let (direct, embedded, unclaimed) = (Vec::new(), Vec::new(), 0..bytes.len());
-        let mut layout =
-            Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct, encoding };
-        if let Some(format) = Format::detect(bytes, name) {
-            layout.add(format, 0);
-            if content_encoding::is_decoded_by(format, encoding, bytes) {
-                layout.encoding = ContentEncoding::default();
-            }
-            // A gzip header or a skippable zstd frame can hold a tar header, and HTTP clients still decode the stream.
-            if format.is(&TAR) && matches!(Codec::detect(bytes), Some(Codec::Gzip | Codec::Zstd)) {
-                layout.direct.push((&COMPRESSED, bytes));
-            }
-            if !format.is(&DISK) && disk::is_polyglot(bytes) {
-                layout.direct.push((&DISK, bytes));
-                layout.unclaimed.start = bytes.len();
-            }
-        }
+        let mut layout = Self::starting_with(Format::detect(bytes, name), bytes, encoding);
         // Every archive that the searches can find has a zero byte near its start, and text has none.
         if layout.appended_zip != AppendedZip::Handled
             && let Some(first_zero) = memchr(0, bytes)
@@ -73,6 +57,37 @@ impl<'a> Layout<'a> {
             }
         }
         (!layout.direct.is_empty() || !layout.embedded.is_empty() || encoding.is_encoded()).then_some(layout)
+    }
+
+    /// Returns the layout of oversized content, or `None` if it is no container. Embedded archives are not searched.
+    pub(crate) fn of_container(bytes: &'a [u8], encoding: ContentEncoding) -> Option<Self> {
+        static CONTAINERS: [Format; 5] = [TAR, ZIP, COMPRESSED, SEVENZ, DISK];
+        if !crate::may_be_container(bytes) {
+            return None;
+        }
+        let format = CONTAINERS.iter().find(|format| format.matches(bytes, ""))?;
+        Some(Self::starting_with(Some(format), bytes, encoding))
+    }
+
+    fn starting_with(format: Option<&'static Format>, bytes: &'a [u8], encoding: ContentEncoding) -> Self {
+        let (direct, embedded, unclaimed) = (Vec::new(), Vec::new(), 0..bytes.len());
+        let mut layout =
+            Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct, encoding };
+        if let Some(format) = format {
+            layout.add(format, 0);
+            if content_encoding::is_decoded_by(format, encoding, bytes) {
+                layout.encoding = ContentEncoding::default();
+            }
+            // A gzip header or a skippable zstd frame can hold a tar header, and HTTP clients still decode the stream.
+            if format.is(&TAR) && matches!(Codec::detect(bytes), Some(Codec::Gzip | Codec::Zstd)) {
+                layout.direct.push((&COMPRESSED, bytes));
+            }
+            if !format.is(&DISK) && disk::is_polyglot(bytes) {
+                layout.direct.push((&DISK, bytes));
+                layout.unclaimed.start = bytes.len();
+            }
+        }
+        layout
     }
 
     /// Passes all members to the walker. A fault in one container does not affect the others.

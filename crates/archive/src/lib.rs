@@ -34,6 +34,7 @@ mod cipher;
 mod code_pages;
 mod compressed_rtf;
 mod compression;
+mod container;
 mod content;
 mod content_encoding;
 mod cpio;
@@ -50,6 +51,7 @@ mod ole;
 mod onenote;
 mod passwords;
 mod pdf;
+mod position;
 mod pyinstaller;
 mod rar;
 mod rpm;
@@ -59,21 +61,26 @@ mod source;
 mod squashfs;
 mod tar;
 mod text;
+mod time;
 mod tnef;
 mod walker;
 mod zip;
 
 use std::ops::ControlFlow;
 
-use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding, Timestamp};
 
-pub use crate::names::MAX_NAME_BYTES;
+pub use crate::{
+    container::{CONTAINER_HEAD_BYTES, Region, Spill, may_be_container},
+    names::MAX_NAME_BYTES,
+};
 use crate::{layout::Layout, walker::Walker};
 
 /// The settings for unpacking one top-level file and the archives nested in it.
 pub struct Options<'a> {
     pub limits: ArchiveLimits,
-    /// Maximum size of a member. A larger member is reported as a problem and is not passed to the `visit` callback.
+    /// Maximum size of a member. A larger member is reported as a problem and is not passed to the `visit` callback,
+    /// unless it is a container within [`ArchiveLimits::max_container_bytes`].
     pub max_member_bytes: u64,
     /// The passwords to try, in order.
     pub passwords: &'a [Vec<u8>],
@@ -81,6 +88,35 @@ pub struct Options<'a> {
     /// true, unpacking ends with [`ArchiveProblem::TimeLimit`].
     pub is_expired: &'a dyn Fn() -> bool,
 }
+
+/// The optional settings of [`walk`].
+#[derive(Clone, Copy, Default)]
+pub struct Extras<'a> {
+    /// The encoding with which the file is stored. The decoded content is an additional member.
+    pub encoding: ContentEncoding,
+    /// The storage for oversized containers that must be decoded. Without it, they are reported as
+    /// [`ArchiveProblem::TemporarySpace`].
+    pub spill: Option<&'a dyn Spill>,
+    /// A callback that often receives the position in the file, if [`ArchiveLimits::max_container_bytes`] is set.
+    pub progress: Option<&'a dyn Fn(u64)>,
+    /// Restricts unpacking to the members on this path and below it.
+    pub wanted: &'a [String],
+}
+
+/// A member that [`walk`] has unpacked.
+#[derive(Clone, Copy)]
+pub struct Visited<'a> {
+    pub path: &'a [String],
+    pub content: &'a [u8],
+    /// The modification time that the archive records for this member.
+    pub modified_at: Option<Timestamp>,
+    pub is_archive: bool,
+    /// Whether the member is a container that is too large to scan; see [`is_oversized`].
+    pub is_oversized: bool,
+}
+
+/// A function that receives each member.
+pub type Visitor<'a> = dyn FnMut(Visited<'_>) -> ControlFlow<ArchiveProblem> + 'a;
 
 /// A function that receives the path and the content of a member, and whether the member is an archive too.
 pub type Visit<'a> = dyn FnMut(&[String], &[u8], bool) -> ControlFlow<ArchiveProblem> + 'a;
@@ -107,8 +143,31 @@ pub fn unpack_stored(
     options: &Options<'_>,
     visit: &mut Visit<'_>,
 ) -> Option<(ArchiveReport, bool)> {
-    let layout = Layout::detect_encoded(bytes, name, encoding)?;
-    Some(Walker::new(name, options, visit).run(&layout))
+    let extras = Extras { encoding, ..Extras::default() };
+    walk(bytes, name, options, extras, &mut |member| visit(member.path, member.content, member.is_archive))
+}
+
+/// Like [`unpack_stored`], with more settings and more facts about each member.
+///
+/// An oversized file always has a report, with [`ArchiveProblem::ContainerBytes`].
+pub fn walk(
+    bytes: &[u8],
+    name: &str,
+    options: &Options<'_>,
+    extras: Extras<'_>,
+    visit: &mut Visitor<'_>,
+) -> Option<(ArchiveReport, bool)> {
+    let layout = if is_oversized(bytes.len() as u64, &options.limits, options.max_member_bytes) {
+        Layout::of_container(bytes, extras.encoding)
+    } else {
+        Some(Layout::detect_encoded(bytes, name, extras.encoding)?)
+    };
+    Some(Walker::new(name, options, extras, visit).run(bytes, layout.as_ref()))
+}
+
+/// Returns whether content of `size` bytes is too large to scan, while `limits` allow large containers.
+pub fn is_oversized(size: u64, limits: &ArchiveLimits, max_member_bytes: u64) -> bool {
+    limits.max_container_bytes > 0 && size > max_member_bytes
 }
 
 /// Returns whether `name` can make a file an archive that is none under other names.

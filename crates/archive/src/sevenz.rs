@@ -3,7 +3,7 @@
 use std::io::{Cursor, Read};
 
 use sevenz_rust2::{Archive, ArchiveEntry, BlockDecoder, EncoderMethod, Password};
-use types::ArchiveProblem;
+use types::{ArchiveProblem, Timestamp};
 
 use crate::{
     compression::MAX_WINDOW_BYTES,
@@ -11,6 +11,7 @@ use crate::{
     error::{Error, Fault, Result},
     passwords::MAX_SLOW_SEARCHES,
     source::{clamp, is_zero, le64},
+    time,
     walker::Walker,
 };
 
@@ -96,7 +97,11 @@ impl<'a> Reader<'a> {
             }
         }
         let is_empty_file = |entry: &&ArchiveEntry| !entry.has_stream && !entry.is_directory && !entry.is_anti_item;
-        self.archive.files.iter().filter(is_empty_file).try_for_each(|entry| walker.member(&entry.name, &[]))
+        self.archive
+            .files
+            .iter()
+            .filter(is_empty_file)
+            .try_for_each(|entry| walker.dated(modified_at(entry), |walker| walker.member(&entry.name, &[])))
     }
 
     fn unpack_encrypted_block(&self, block: usize, walker: &mut Walker<'_>) -> Result<bool> {
@@ -120,7 +125,7 @@ impl<'a> Reader<'a> {
         let result = decoder.for_each_entries(&mut |entry, reader| {
             let checksum = checksums.next().copied().flatten();
             if entry.has_stream {
-                outcome = unpack_entry(&entry.name, reader, checksum, &mut is_guess, walker);
+                outcome = unpack_entry(entry, reader, checksum, &mut is_guess, walker);
             }
             Ok(outcome.is_ok())
         });
@@ -148,13 +153,13 @@ impl<'a> Reader<'a> {
 /// `is_guess` is true while the password is unconfirmed. It is set to false if this member shows no sign of a wrong
 /// password.
 fn unpack_entry(
-    name: &str,
+    entry: &ArchiveEntry,
     reader: &mut dyn Read,
     checksum: Option<u64>,
     is_guess: &mut bool,
     walker: &mut Walker<'_>,
 ) -> Result {
-    let mut content = walker.read(reader)?;
+    let mut content = walker.read_member(reader)?;
     let decoder_fault = content.fault.clone().filter(|fault| fault.problem == ArchiveProblem::Damaged);
     verify(&mut content, checksum);
     if let Some(fault) = content.fault.take_if(|fault| *is_guess && may_be_wrong_password(fault)) {
@@ -162,13 +167,17 @@ fn unpack_entry(
         return Err(fault.into());
     }
     *is_guess = false;
-    walker.emit(name, content)?;
+    walker.dated(modified_at(entry), |walker| walker.emit(&entry.name, content))?;
     match decoder_fault {
         Some(fault) => Err(fault.into()),
         // Read the rest of an oversized member here. If the decoder skipped those bytes, they would not count towards
         // the limits.
         None => walker.skip(reader).map(drop),
     }
+}
+
+fn modified_at(entry: &ArchiveEntry) -> Option<Timestamp> {
+    time::windows(entry.last_modified_date.into()).filter(|_| entry.has_last_modified_date)
 }
 
 fn verify(content: &mut Content, checksum: Option<u64>) {

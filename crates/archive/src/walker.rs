@@ -1,5 +1,7 @@
 //! Receives members from the format modules, enforces the limits, and opens nested archives.
 
+mod containers;
+
 use std::{
     cell::Cell,
     io::Read,
@@ -9,15 +11,16 @@ use std::{
     rc::Rc,
 };
 
-use types::{ArchiveProblem, ArchiveReport, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Timestamp, Unopened};
 
 use crate::{
-    Options, Visit,
+    Extras, Options, Visited, Visitor,
     content::Content,
     error::{Error, Fault, Result, catch_panic},
     layout::Layout,
     names,
     passwords::PasswordSearch,
+    position::Position,
     source::{is_zero, to_usize},
 };
 
@@ -31,7 +34,14 @@ const EXTRA_BUFFER_BYTES: u64 = 64 << 20;
 pub(crate) struct Walker<'a> {
     stored_name: &'a str,
     options: &'a Options<'a>,
-    visit: &'a mut Visit<'a>,
+    extras: Extras<'a>,
+    /// The configured limits, or those to which they have grown.
+    limits: ArchiveLimits,
+    /// The positions in the stored file and in the open oversized containers. Empty without a container limit.
+    positions: Vec<Rc<Position>>,
+    /// The modification time of the entry that is being read.
+    modified_at: Option<Timestamp>,
+    visit: &'a mut Visitor<'a>,
     is_visiting: bool,
     /// The path of the archive that is being read.
     path: Vec<String>,
@@ -48,10 +58,19 @@ pub(crate) struct Walker<'a> {
 }
 
 impl<'a> Walker<'a> {
-    pub(crate) fn new(stored_name: &'a str, options: &'a Options<'a>, visit: &'a mut Visit<'a>) -> Self {
+    pub(crate) fn new(
+        stored_name: &'a str,
+        options: &'a Options<'a>,
+        extras: Extras<'a>,
+        visit: &'a mut Visitor<'a>,
+    ) -> Self {
         Self {
             stored_name,
             options,
+            extras,
+            limits: options.limits,
+            positions: Vec::new(),
+            modified_at: None,
             visit,
             is_visiting: false,
             path: Vec::new(),
@@ -66,8 +85,10 @@ impl<'a> Walker<'a> {
     }
 
     /// Unpacks the file. Returns the report, and whether the password list was consulted.
-    pub(crate) fn run(mut self, layout: &Layout<'_>) -> (ArchiveReport, bool) {
-        let result = self.open(layout);
+    ///
+    /// `layout` is `None` for an oversized file that is no container.
+    pub(crate) fn run(mut self, bytes: &[u8], layout: Option<&Layout<'_>>) -> (ArchiveReport, bool) {
+        let result = self.open_container(bytes, layout);
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
         (self.report, self.uses_passwords)
     }
@@ -85,6 +106,19 @@ impl<'a> Walker<'a> {
 
     pub(crate) fn max_member_bytes(&self) -> u64 {
         self.options.max_member_bytes
+    }
+
+    /// Runs `work`, and gives a modification time to the members that it passes on, but not to those nested in them.
+    pub(crate) fn dated<T>(&mut self, time: Option<Timestamp>, work: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = mem::replace(&mut self.modified_at, time);
+        let result = work(self);
+        self.modified_at = outer;
+        result
+    }
+
+    /// Returns whether a member of the current archive is needed; see [`Extras::wanted`].
+    pub(crate) fn wants(&self, name: &str) -> bool {
+        self.extras.wanted.get(self.path.len()).is_none_or(|wanted| *wanted == names::normalize(name))
     }
 
     /// Scans a member that is already in memory, and counts its bytes towards the unpacking limits.
@@ -107,7 +141,7 @@ impl<'a> Walker<'a> {
     ///
     /// After a fault, such as an oversized member, `reader` may have bytes left. See [`Self::skip`].
     pub(crate) fn stream(&mut self, name: &str, reader: &mut dyn Read) -> Result<bool> {
-        let content = self.read(reader)?;
+        let content = self.read_member(reader)?;
         let is_complete = content.fault.is_none();
         self.emit(name, content)?;
         Ok(is_complete)
@@ -117,7 +151,13 @@ impl<'a> Walker<'a> {
     /// [`Self::emit`] or [`Self::recycle`].
     pub(crate) fn read(&mut self, reader: &mut dyn Read) -> Result<Content> {
         let mut content = self.buffer();
-        match self.fill(&mut content, reader) {
+        let result = self.fill(&mut content, reader);
+        self.finish_reading(content, result)
+    }
+
+    /// Marks `content` as incomplete if reading it ended with a fault.
+    fn finish_reading(&mut self, mut content: Content, result: Result) -> Result<Content> {
+        match result {
             Ok(()) => {}
             Err(Error::Stop) => return Err(Error::Stop),
             Err(Error::Fault(fault)) => self.fail(&mut content, fault),
@@ -218,8 +258,11 @@ impl<'a> Walker<'a> {
     /// Counts bytes towards the unpacking limits, and checks the deadline. Use this for output that the walker did not
     /// read itself, such as decompressed headers.
     pub(crate) fn count(&mut self, bytes: u64) -> Result {
-        let limit = self.options.limits.max_total_bytes;
         let total = self.report.expanded_bytes.saturating_add(bytes);
+        if total > self.limits.max_total_bytes {
+            self.grow_limits();
+        }
+        let limit = self.limits.max_total_bytes;
         self.report.expanded_bytes = total.min(limit);
         if total > limit {
             return Err(self.stop(ArchiveProblem::TotalSizeLimit, format!("more than {limit} bytes")));
@@ -234,6 +277,7 @@ impl<'a> Walker<'a> {
     }
 
     pub(crate) fn check_deadline(&mut self) -> Result {
+        self.report_progress();
         if (self.options.is_expired)() { Err(self.stop(ArchiveProblem::TimeLimit, String::new())) } else { Ok(()) }
     }
 
@@ -293,15 +337,21 @@ impl<'a> Walker<'a> {
     fn check_size(&self, member: &[u8]) -> Result<(), Fault> {
         let limit = self.options.max_member_bytes;
         if member.len() as u64 > limit {
-            return Err(Fault::new(ArchiveProblem::MemberSizeLimit, format!("more than {limit} bytes")));
+            return Err(Fault::too_large(limit));
         }
         Ok(())
     }
 
     /// Counts a member towards the member limit, and runs `work` with the current path set to that member's path.
     fn inside(&mut self, name: &str, work: impl FnOnce(&mut Self) -> Result) -> Result {
-        let limit = self.options.limits.max_members;
-        if self.entries == limit {
+        if !self.wants(name) {
+            return self.check_deadline();
+        }
+        if self.entries >= self.limits.max_members {
+            self.grow_limits();
+        }
+        let limit = self.limits.max_members;
+        if self.entries >= limit {
             return Err(self.stop(ArchiveProblem::MemberLimit, format!("more than {limit} members")));
         }
         self.entries += 1;
@@ -319,26 +369,33 @@ impl<'a> Walker<'a> {
 
     /// Visits `bytes` as the member at the current path, and opens the archives in `container` as its content.
     fn scan_and_open(&mut self, bytes: &[u8], container: &[u8]) -> Result {
+        if self.is_oversized(bytes) {
+            return self.scan_oversized(bytes);
+        }
         let found = Layout::detect(container, self.archive_name());
         if let Err(fault) = self.check_size(bytes) {
             // The member is too large to scan. It is already in memory, so it is still opened below if it is an
             // archive.
             self.problem(fault);
         } else {
-            self.is_visiting = true;
-            let flow = (self.visit)(&self.path, bytes, found.is_some());
-            self.is_visiting = false;
-            if let ControlFlow::Break(problem) = flow {
-                return Err(self.stop(problem, String::new()));
-            }
-            self.report.members += 1;
+            self.visit_member(bytes, found.is_some())?;
         }
         let Some(layout) = found else { return Ok(()) };
-        let siblings = mem::take(&mut self.opened);
         let result = self.open(&layout);
-        self.opened = siblings;
         self.opened.push(bytes.as_ptr_range());
         result
+    }
+
+    fn visit_member(&mut self, content: &[u8], is_archive: bool) -> Result {
+        let (modified_at, is_oversized) = (self.modified_at, self.is_oversized(content));
+        self.is_visiting = true;
+        let flow = (self.visit)(Visited { path: &self.path, content, modified_at, is_archive, is_oversized });
+        self.is_visiting = false;
+        if let ControlFlow::Break(problem) = flow {
+            return Err(self.stop(problem, String::new()));
+        }
+        self.report.members += 1;
+        Ok(())
     }
 
     fn open(&mut self, layout: &Layout<'_>) -> Result {
@@ -347,7 +404,9 @@ impl<'a> Walker<'a> {
             self.problem(Fault::new(ArchiveProblem::DepthLimit, format!("the maximum is {limit}")));
             return Ok(());
         }
-        let result = panic::catch_unwind(AssertUnwindSafe(|| layout.unpack(self)));
+        let siblings = mem::take(&mut self.opened);
+        let result = self.dated(None, |walker| panic::catch_unwind(AssertUnwindSafe(|| layout.unpack(walker))));
+        self.opened = siblings;
         self.path.truncate(depth);
         match result {
             Ok(Err(Error::Fault(fault))) => self.problem(fault),

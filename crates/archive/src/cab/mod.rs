@@ -8,13 +8,14 @@ mod lzx;
 
 use std::io::Read;
 
-use types::ArchiveProblem;
+use types::{ArchiveProblem, Timestamp};
 
 use self::folder::{Folder, FolderReader};
 use crate::{
     error::{Error, Fault, Result},
     names,
     source::{array, clamp, le16, le32},
+    time,
     walker::Walker,
 };
 
@@ -39,6 +40,7 @@ struct File<'a> {
     offset: u32,
     size: u32,
     name: &'a [u8],
+    modified_at: Option<Timestamp>,
 }
 
 pub(crate) fn detect(head: &[u8]) -> bool {
@@ -69,7 +71,7 @@ fn unpack_folder(folder: &Folder<'_>, files: &[File<'_>], walker: &mut Walker<'_
     let mut reader = FolderReader::new(folder)?;
     // Installers store identical files once, so several files can share one range.
     for copies in files.chunk_by(|a, b| (a.offset, a.size) == (b.offset, b.size)) {
-        let File { offset, size, name, .. } = copies[0];
+        let File { offset, size, name, modified_at, .. } = copies[0];
         if size > 0 {
             if u64::from(offset) < reader.position() {
                 reader = FolderReader::new(folder)?;
@@ -80,12 +82,14 @@ fn unpack_folder(folder: &Folder<'_>, files: &[File<'_>], walker: &mut Walker<'_
         let mut content = walker.read(&mut (&mut reader).take(size.into()))?;
         let decoder_fault = content.fault.clone().filter(|fault| fault.problem != ArchiveProblem::MemberSizeLimit);
         if content.fault.is_none() {
-            copies[1..].iter().try_for_each(|copy| walker.member(&names::dos(copy.name), content.bytes()))?;
+            copies[1..].iter().try_for_each(|copy| {
+                walker.dated(copy.modified_at, |walker| walker.member(&names::dos(copy.name), content.bytes()))
+            })?;
         }
         if reader.take_checksum_failure() {
             content.fault.get_or_insert_with(|| Fault::damaged("wrong checksum"));
         }
-        walker.emit(&names::dos(name), content)?;
+        walker.dated(modified_at, |walker| walker.emit(&names::dos(name), content))?;
         if let Some(fault) = decoder_fault {
             return Err(fault.into());
         }
@@ -113,8 +117,15 @@ impl<'a> Cabinet<'a> {
         let files = (0..le16(bytes, 28)?)
             .map(|_| {
                 let name = string(bytes, at + 16)?;
-                let file =
-                    File { size: le32(bytes, at)?, offset: le32(bytes, at + 4)?, folder: le16(bytes, at + 8)?, name };
+                // The date precedes the time.
+                let modified_at = time::dos(le32(bytes, at + 10)?.rotate_left(16));
+                let file = File {
+                    size: le32(bytes, at)?,
+                    offset: le32(bytes, at + 4)?,
+                    folder: le16(bytes, at + 8)?,
+                    name,
+                    modified_at,
+                };
                 at += 16 + name.len() + 1;
                 Some(file)
             })

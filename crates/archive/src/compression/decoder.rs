@@ -1,11 +1,14 @@
 //! Readers that decompress one stream, or several concatenated ones.
 
-use std::io::{self, BufRead, Read};
+use std::{
+    io::{self, BufRead, Read},
+    rc::Rc,
+};
 
 use types::ArchiveProblem;
 
 use super::{Codec, engines::Engine};
-use crate::error::Fault;
+use crate::{error::Fault, position::Position};
 
 /// Maximum number of input bytes per call to the decompressor. This limits the time between two checks of the deadline.
 const STEP_BYTES: usize = 1 << 20;
@@ -73,12 +76,14 @@ pub(crate) struct MultiDecoder<'a> {
     current: Decoder<'a, &'a [u8]>,
     streams: usize,
     produced: usize,
+    /// The position to advance as input is consumed.
+    pub(super) position: Option<Rc<Position>>,
 }
 
 impl<'a> MultiDecoder<'a> {
     pub(crate) fn new(codec: Codec, input: &'a [u8], is_expired: &'a dyn Fn() -> bool) -> Self {
         let (engine, rest) = codec.start(input);
-        Self { codec, input, current: Decoder::new(engine, rest, is_expired), streams: 1, produced: 0 }
+        Self { codec, input, current: Decoder::new(engine, rest, is_expired), streams: 1, produced: 0, position: None }
     }
 
     /// Returns the input that follows the last stream. Returns an empty slice until that stream has ended.
@@ -93,6 +98,9 @@ impl Read for MultiDecoder<'_> {
         loop {
             let count = self.current.read(output)?;
             self.produced += count;
+            if let Some(position) = &self.position {
+                position.reach(&self.current.input[..0]);
+            }
             if count > 0 || output.is_empty() {
                 return Ok(count);
             }

@@ -19,7 +19,7 @@ use self::{engines::Engine, lz4::Lz4};
 use crate::{
     error::{Error, Fault, Result},
     source::{clamp, le32, le64},
-    tar,
+    tar, time,
     walker::Walker,
 };
 
@@ -63,7 +63,8 @@ impl Codec {
         MultiDecoder::new(self, bytes, is_expired)
     }
 
-    fn from_header(bytes: &[u8]) -> Option<Self> {
+    /// Identifies the codecs of large containers, without decoding anything.
+    fn from_signature(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0x1f, 0x8b, 8, 0..0x20, ..] => Some(Self::Gzip),
             // In bzip2, the file signature is followed by a block signature or an end-of-stream signature.
@@ -72,6 +73,13 @@ impl Codec {
             }
             [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
             [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+
+    fn from_header(bytes: &[u8]) -> Option<Self> {
+        match Self::from_signature(bytes) {
+            Some(codec) => Some(codec),
             _ if matches!(le32(bytes, 0), Some(lz4::MAGIC | lz4::LEGACY_MAGIC)) => Some(Self::Lz4),
             _ if probe::is_zlib(bytes) => Some(Self::Zlib),
             _ if probe::is_lzma(bytes) => Some(Self::Lzma),
@@ -134,6 +142,11 @@ pub(crate) fn detect(bytes: &[u8]) -> bool {
     Codec::detect(bytes).is_some()
 }
 
+/// Returns whether `head` starts like a gzip, bzip2, xz or zstd file.
+pub(crate) fn has_signature(head: &[u8]) -> bool {
+    Codec::from_signature(head).is_some() || skippable_frame_bytes(head).is_some()
+}
+
 /// Returns whether a file that is named like a Brotli file decodes as one. Breton translations have the same suffix.
 pub(crate) fn detect_brotli(bytes: &[u8]) -> bool {
     probe::decodes(Codec::Brotli, bytes)
@@ -153,6 +166,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
 
 fn unpack_as(codec: Codec, bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let mut decoder = codec.decoder(bytes, walker.deadline());
+    decoder.position = walker.position().cloned();
     let mut head = Vec::with_capacity(tar::BLOCK_BYTES);
     // An error can be ignored here, because the decoder returns it again on the next read.
     _ = decoder.by_ref().take(tar::BLOCK_BYTES as u64).read_to_end(&mut head);
@@ -163,7 +177,8 @@ fn unpack_as(codec: Codec, bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         }
     } else {
         let name = codec.strip_suffix(walker.archive_name()).unwrap_or(walker.archive_name()).to_owned();
-        walker.stream(&name, &mut head.chain(&mut decoder))?;
+        let modified_at = le32(bytes, 4).filter(|_| codec == Codec::Gzip).map(u64::from).and_then(time::unix);
+        walker.dated(modified_at, |walker| walker.stream(&name, &mut head.chain(&mut decoder)))?;
     }
     walker.trailing(decoder.trailing())
 }

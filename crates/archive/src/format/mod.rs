@@ -9,7 +9,7 @@ mod table;
 use self::table::FORMATS;
 pub(crate) use self::{
     signatures::ZLIB_START,
-    table::{BROTLI, COMPRESSED, DISK, NSIS, TAR, ZIP},
+    table::{BROTLI, COMPRESSED, DISK, NSIS, SEVENZ, TAR, ZIP},
 };
 use crate::{
     error::{Fault, Result},

@@ -12,12 +12,12 @@ use crate::{
     pyinstaller, rar, rpm, rtf, sevenz, squashfs, tar, text, tnef, zip,
 };
 
-pub(crate) const TAR: Format =
-    Format::opened("tar", Content(tar::detect), |bytes, walker| tar::unpack(bytes, walker)).with_known_end();
+pub(crate) const TAR: Format = Format::opened("tar", Content(tar::detect), tar::unpack_slice).with_known_end();
 pub(crate) const ZIP: Format = Format::opened("ZIP", Content(zip::detect), zip::unpack).with_known_end();
 pub(crate) const COMPRESSED: Format =
     Format::opened("gzip, bzip2, xz, zstd, LZMA, zlib, LZ4", Content(signatures::is_compressed), compression::unpack)
         .with_known_end();
+pub(crate) const SEVENZ: Format = Format::opened("7z", Content(sevenz::detect), sevenz::unpack).with_known_end();
 pub(crate) const BROTLI: Format = Format::opened(
     "Brotli",
     Named(compression::is_brotli_name, |bytes, _| compression::detect_brotli(bytes)),
@@ -34,7 +34,7 @@ pub(super) static FORMATS: &[Format] = &[
     TAR,
     ZIP,
     COMPRESSED,
-    Format::opened("7z", Content(sevenz::detect), sevenz::unpack).with_known_end(),
+    SEVENZ,
     Format::opened("RAR", Content(rar::detect), rar::unpack).with_trailing_zip().searched_from(ends::rar),
     Format::opened("CAB", Content(cab::detect), cab::unpack).with_known_end(),
     Format::opened("ar, deb", Content(ar::detect), ar::unpack).with_known_end(),

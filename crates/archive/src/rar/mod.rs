@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use rars::{Archive, ArchiveMember, ArchiveReadOptions, ErrorKind, ExtractionDecision};
+use rars::{Archive, ArchiveMember, ArchiveReadOptions, ErrorKind, ExtractionDecision, StoredTimestamp};
 use types::ArchiveProblem;
 
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
     names,
     passwords::MAX_SLOW_SEARCHES,
     source::{le16, le32},
+    time,
     walker::Walker,
 };
 
@@ -182,7 +183,7 @@ impl Reader {
             let index = current.as_ref().map_or(0, |(index, _)| index + 1);
             let finished = current.replace((index, member.clone())).filter(|_| is_scanning);
             let decision = finished
-                .map_or(Ok(()), |(_, finished)| walker.member(&name_of(&finished), &buffer.take()))
+                .map_or(Ok(()), |(_, finished)| emit(&finished, &buffer.take(), walker))
                 .and_then(|()| self.select(member, index >= first, walker));
             is_scanning = matches!(decision, Ok(Selection::Scan));
             let sink = |buffer| Box::new(Sink { buffer, remaining: member.meta.unpacked_size });
@@ -200,7 +201,7 @@ impl Reader {
         outcome?;
         let content = buffer.take();
         match (result, current) {
-            (Ok(_), Some((_, last))) if is_scanning => walker.member(&name_of(&last), &content).map(|()| None),
+            (Ok(_), Some((_, last))) if is_scanning => emit(&last, &content, walker).map(|()| None),
             (Ok(_), _) => Ok(None),
             (Err(error), None) => Err(to_fault(&error).into()),
             (Err(error), Some((index, member))) => {
@@ -226,7 +227,7 @@ impl Reader {
             let fault = if is_split {
                 Fault::unsupported("split across volumes")
             } else if meta.unpacked_size > limit {
-                Fault::new(ArchiveProblem::MemberSizeLimit, format!("more than {limit} bytes"))
+                Fault::too_large(limit)
             } else {
                 return Ok(Selection::Scan);
             };
@@ -271,6 +272,15 @@ impl Write for Sink {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+fn emit(member: &ArchiveMember, content: &[u8], walker: &mut Walker<'_>) -> Result {
+    let modified_at = match member.meta.stored_modification_time() {
+        Some(StoredTimestamp::DosLocal(packed)) => time::dos(packed),
+        Some(StoredTimestamp::UnixSeconds(seconds)) => time::unix(seconds.into()),
+        _ => None,
+    };
+    walker.dated(modified_at, |walker| walker.member(&name_of(member), content))
 }
 
 fn name_of(member: &ArchiveMember) -> String {

@@ -32,6 +32,11 @@ impl<'a> Header<'a> {
         self.block[156]
     }
 
+    /// Returns the modification time in seconds since 1970.
+    pub(super) fn modified(&self) -> Option<u64> {
+        number(&self.block[136..148])
+    }
+
     pub(super) fn name(&self) -> String {
         let (prefix, name) = (until_nul(&self.block[345..500]), until_nul(&self.block[..100]));
         if self.block[257..].starts_with(b"ustar\0") && !prefix.is_empty() {
@@ -76,6 +81,8 @@ pub(super) fn until_nul(bytes: &[u8]) -> &[u8] {
 pub(super) struct Extensions {
     pub(super) name: Option<String>,
     pub(super) size: Option<u64>,
+    /// The modification time in seconds since 1970.
+    pub(super) modified: Option<u64>,
     /// The real name of a sparse file.
     pub(super) sparse_name: Option<String>,
     /// The size of a sparse file with its holes.
@@ -104,6 +111,7 @@ impl Extensions {
         match &pair[..equals] {
             _ if value.is_empty() => {}
             b"path" => self.name = Some(names::unix(value)),
+            b"mtime" => self.modified = value.split(|byte| *byte == b'.').next().and_then(decimal),
             b"size" => self.size = Some(decimal(value)?),
             b"GNU.sparse.name" => self.sparse_name = Some(names::unix(value)),
             b"GNU.sparse.size" | b"GNU.sparse.realsize" => self.sparse_size = Some(decimal(value)?),

@@ -16,6 +16,7 @@ use crate::{
     error::{Fault, Result},
     names,
     source::{is_zero, to_usize},
+    time,
     walker::Walker,
 };
 
@@ -26,6 +27,11 @@ const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 pub(crate) fn detect(head: &[u8]) -> bool {
     // The V7 format has no signature, only a checksum.
     head.first_chunk().is_some_and(|block| header::has_signature(block) || Header::parse(block).is_some())
+}
+
+pub(crate) fn unpack_slice(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
+    walker.reach(&bytes[..0]);
+    unpack(bytes, walker)
 }
 
 pub(crate) fn unpack(input: impl BufRead, walker: &mut Walker<'_>) -> Result {
@@ -101,6 +107,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
         let mut extensions = mem::take(&mut self.extensions);
         let name = extensions.sparse_name.take().or(extensions.name.take()).unwrap_or_else(|| header.name());
         let size = extensions.size.unwrap_or(header.size);
+        let modified_at = extensions.modified.or_else(|| header.modified()).and_then(time::unix);
         if header.kind() == b'S' {
             let map = &mut extensions.sparse_map;
             extensions.sparse_size = Some(sparse::read_gnu_map(header.block, &mut self.input, map, self.walker)?);
@@ -108,9 +115,12 @@ impl<R: BufRead> Reader<'_, '_, R> {
         match (header.kind(), extensions.sparse_size) {
             (b'1'..=b'6', _) if size > 0 => return Ok(NonHeaderBlock::Content { name, size }),
             (b'1'..=b'6', _) => {}
-            (_, Some(expanded_size)) => self.sparse_file(&name, size, expanded_size, extensions)?,
+            (_, Some(expanded_size)) => {
+                let data = self.input.by_ref().take(size);
+                self.walker.dated(modified_at, |walker| sparse_file(&name, data, expanded_size, extensions, walker))?;
+            }
             (kind, None) if size == 0 && (kind == b'V' || name.ends_with('/')) => {}
-            (_, None) => file(&name, &mut self.input, size, self.walker)?,
+            (_, None) => self.walker.dated(modified_at, |walker| file(&name, &mut self.input, size, walker))?,
         }
         skip_padding(&mut self.input, size, self.walker)?;
         Ok(NonHeaderBlock::Damage)
@@ -134,21 +144,26 @@ impl<R: BufRead> Reader<'_, '_, R> {
         }
         Ok(())
     }
+}
 
-    fn sparse_file(&mut self, name: &str, size: u64, expanded_size: u64, extensions: Extensions) -> Result {
-        let mut data = self.input.by_ref().take(size);
-        let mut map = extensions.sparse_map;
-        if extensions.has_inline_map {
-            sparse::read_inline_map(&mut data, &mut map, self.walker)?;
-        }
-        let stored = data.limit();
-        if let Some(mut expanded) = sparse::Expanded::new(Exact(&mut data), stored, &map, expanded_size) {
-            self.walker.stream(name, &mut expanded)?;
-            skip(data, self.walker)
-        } else {
-            self.walker.problem(Fault::damaged("invalid sparse map"));
-            file(name, &mut data, stored, self.walker)
-        }
+fn sparse_file(
+    name: &str,
+    mut data: Take<impl BufRead>,
+    expanded_size: u64,
+    extensions: Extensions,
+    walker: &mut Walker<'_>,
+) -> Result {
+    let mut map = extensions.sparse_map;
+    if extensions.has_inline_map {
+        sparse::read_inline_map(&mut data, &mut map, walker)?;
+    }
+    let stored = data.limit();
+    if let Some(mut expanded) = sparse::Expanded::new(Exact(&mut data), stored, &map, expanded_size) {
+        walker.stream(name, &mut expanded)?;
+        skip(data, walker)
+    } else {
+        walker.problem(Fault::damaged("invalid sparse map"));
+        file(name, &mut data, stored, walker)
     }
 }
 
@@ -156,6 +171,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
 fn file(name: &str, input: &mut impl BufRead, size: u64, walker: &mut Walker<'_>) -> Result {
     // A read error can be ignored here, because the streaming path below gets the same error.
     if let Ok(Some(bytes)) = input.fill_buf().map(|buffered| buffered.get(..to_usize(size))) {
+        walker.reach(bytes);
         walker.member(name, bytes)?;
         input.consume(to_usize(size));
         return Ok(());

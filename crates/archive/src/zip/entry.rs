@@ -3,10 +3,12 @@
 use std::iter;
 
 use memchr::memmem;
+use types::Timestamp;
 
 use crate::{
     names,
     source::{clamp, le16, le32, le64},
+    time,
 };
 
 pub(super) const LOCAL_SIGNATURE: &[u8] = b"PK\x03\x04";
@@ -14,6 +16,8 @@ pub(super) const CENTRAL_SIGNATURE: &[u8] = b"PK\x01\x02";
 const DESCRIPTOR_SIGNATURE: &[u8] = b"PK\x07\x08";
 
 const ZIP64_FIELD: u16 = 0x0001;
+const NTFS_FIELD: u16 = 0x000a;
+const TIMESTAMP_FIELD: u16 = 0x5455;
 const UNICODE_PATH_FIELD: u16 = 0x7075;
 
 pub(super) struct Entry<'a> {
@@ -21,6 +25,8 @@ pub(super) struct Entry<'a> {
     pub(super) flags: u16,
     pub(super) method: u16,
     pub(super) time: u16,
+    /// The DOS date and time.
+    modified: u32,
     pub(super) crc: u32,
     pub(super) compressed_size: u64,
     pub(super) size: u64,
@@ -57,6 +63,7 @@ impl<'a> Entry<'a> {
             flags: le16(fields, 2)?,
             method: le16(fields, 4)?,
             time: le16(fields, 6)?,
+            modified: le32(fields, 6)?,
             crc: le32(fields, 10)?,
             compressed_size: le32(fields, 14)?.into(),
             size: le32(fields, 18)?.into(),
@@ -96,6 +103,16 @@ impl<'a> Entry<'a> {
             self.field(UNICODE_PATH_FIELD).filter(|data| le32(data, 1) == Some(crc32fast::hash(self.raw_name)));
         // Try UTF-8 even if the UTF-8 flag is not set, because many programs omit the flag.
         names::dos(unicode.map(|data| &data[5..]).filter(|name| !name.is_empty()).unwrap_or(self.raw_name))
+    }
+
+    /// Returns the modification time. The extra fields take precedence, because they are in UTC.
+    pub(super) fn modified_at(&self) -> Option<Timestamp> {
+        let unix = self.field(TIMESTAMP_FIELD).filter(|data| data.first().is_some_and(|flags| flags & 1 != 0));
+        if let Some(seconds) = unix.and_then(|data| le32(data, 1)) {
+            return time::unix(seconds.into());
+        }
+        let ticks = self.field(NTFS_FIELD).filter(|data| le16(data, 4) == Some(1)).and_then(|data| le64(data, 8));
+        ticks.map_or_else(|| time::dos(self.modified), time::windows)
     }
 
     pub(super) fn is_encrypted(&self) -> bool {
@@ -165,5 +182,22 @@ impl<'a> Entry<'a> {
         });
         self.compressed_size = end.map_or(u64::MAX, |(end, _)| end as u64);
         self.crc = end.and_then(|(_, fields)| le32(data, fields)).unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zip64_sizes_and_offsets_exceed_4_gib() {
+        let values = [7_u64 << 30, 6 << 30, 5 << 30];
+        let mut record = [CENTRAL_SIGNATURE, &[0; 42], &[1, 0, 24, 0]].concat();
+        record.extend(values.into_iter().flat_map(u64::to_le_bytes));
+        record[20..28].fill(0xff);
+        record[30] = 28;
+        record[42..46].fill(0xff);
+        let (entry, _) = Entry::central(&record).unwrap();
+        assert_eq!([entry.size, entry.compressed_size, entry.offset], values);
     }
 }

@@ -37,6 +37,9 @@ impl Extractor {
     /// `space` is `data` and any unused bytes after it.
     pub(super) fn extract(&mut self, entry: &Entry<'_>, data: &[u8], space: &[u8], walker: &mut Walker<'_>) -> Result {
         let name = entry.name();
+        if !walker.wants(&name) {
+            return Ok(());
+        }
         let is_stored = !entry.is_encrypted() && (entry.method == STORED || data.is_empty());
         if is_stored && check(entry, data, crc32fast::hash(data) == entry.crc).is_none() {
             return if entry.has_nothing_to_scan(data) { Ok(()) } else { walker.member(&name, data) };
@@ -125,7 +128,7 @@ impl Extractor {
         walker: &mut Walker<'_>,
     ) -> Result<Content> {
         let engine: Result<Box<dyn Engine + '_>, Fault> = match method {
-            STORED => return walker.read(&mut input),
+            STORED => return walker.read_member(&mut input),
             DEFLATE => {
                 self.inflate.reset(false);
                 Ok(Box::new(&mut self.inflate))
@@ -137,7 +140,7 @@ impl Extractor {
             95 => Ok(engines::xz()),
             _ => Err(Fault::unsupported(format!("ZIP compression method {method}"))),
         };
-        walker.read(&mut Decoder::new(engine, input, walker.deadline()))
+        walker.read_member(&mut Decoder::new(engine, input, walker.deadline()))
     }
 }
 

@@ -158,6 +158,7 @@ impl Reader<'_, '_> {
         let data = clamp(self.bytes, start, entry.compressed_size);
         self.position = self.position.max(start + data.len() as u64);
         let space = clamp(self.bytes, start, entry.compressed_size.max(next.saturating_sub(start)));
-        self.extractor.extract(entry, data, space, self.walker)
+        self.walker.reach(data);
+        self.walker.dated(entry.modified_at(), |walker| self.extractor.extract(entry, data, space, walker))
     }
 }

@@ -2,6 +2,7 @@
 
 mod cab;
 mod compression;
+mod containers;
 mod content_encoding;
 mod detection;
 mod disk;

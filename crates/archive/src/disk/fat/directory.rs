@@ -2,10 +2,12 @@
 
 use std::io::Read;
 
+use types::Timestamp;
+
 use crate::{
     disk::utf16,
     error::{Fault, Result},
-    names,
+    names, time,
     walker::Walker,
 };
 
@@ -30,6 +32,7 @@ pub(super) struct Entry {
     pub(super) name: String,
     pub(super) cluster: u32,
     pub(super) size: u32,
+    pub(super) modified_at: Option<Timestamp>,
     pub(super) is_directory: bool,
     pub(super) is_encrypted: bool,
 }
@@ -78,7 +81,8 @@ impl Entry {
         // EFS adds this extension. Other systems have used the flag for their own purposes.
         let is_encrypted = raw[12] & IS_ENCRYPTED != 0 && !is_directory && name.ends_with(".PFILE");
         let cluster = u32::from_le_bytes([raw[26], raw[27], raw[20], raw[21]]);
-        Some(Self { name, cluster, size, is_directory, is_encrypted })
+        let modified_at = time::dos(u32::from_le_bytes([raw[22], raw[23], raw[24], raw[25]]));
+        Some(Self { name, cluster, size, modified_at, is_directory, is_encrypted })
     }
 }
 

@@ -43,7 +43,8 @@ pub(super) fn unpack(disk: &Disk<'_>, geometry: &Geometry, prefix: String, walke
         if entry.is_encrypted {
             walker.unreadable(&path, Fault::encrypted())?;
         } else if !entry.is_directory {
-            walker.stream(&path, &mut Exact(chain(cluster).take(entry.size.into())))?;
+            let mut content = Exact(chain(cluster).take(entry.size.into()));
+            walker.dated(entry.modified_at, |walker| walker.stream(&path, &mut content))?;
         } else if visited.insert(cluster) {
             open.push((path + "/", Directory::new(chain(cluster))));
         } else {

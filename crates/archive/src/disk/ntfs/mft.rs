@@ -5,6 +5,8 @@ use std::{
     io::Read,
 };
 
+use types::Timestamp;
+
 use super::{
     Geometry,
     record::{Content, Data, Layout, Name, Record},
@@ -27,6 +29,7 @@ pub(super) struct Mft {
     /// The attributes, ordered by file, stream and position.
     pub(super) data: Vec<Data>,
     names: HashMap<u64, Name>,
+    modified: HashMap<u64, Timestamp>,
     /// The parts of the MFT's own stream that have not been reached, by their first cluster.
     parts: BTreeMap<u64, Layout>,
 }
@@ -69,7 +72,7 @@ impl Mft {
             // A later run may still be within a truncated image.
             let is_read = SpanReader::new(runs.spans(disk, offset, record_bytes)).read_exact(&mut buffer).is_ok();
             if is_read {
-                self.add(Record::parse(&mut buffer, number), walker);
+                self.add(number, Record::parse(&mut buffer, number), walker);
             } else {
                 walker.problem(Fault::truncated());
             }
@@ -78,7 +81,8 @@ impl Mft {
         Ok(())
     }
 
-    fn add(&mut self, record: Record, walker: &mut Walker<'_>) {
+    fn add(&mut self, number: u64, record: Record, walker: &mut Walker<'_>) {
+        self.modified.extend(record.modified_at.map(|time| (number, time)));
         if record.is_damaged {
             walker.problem(Fault::damaged("invalid MFT record"));
         }
@@ -95,6 +99,10 @@ impl Mft {
                 Content::NonResident(_) | Content::Resident(_) => self.data.push(data),
             }
         }
+    }
+
+    pub(super) fn modified_at(&self, file: u64) -> Option<Timestamp> {
+        self.modified.get(&file).copied()
     }
 
     pub(super) fn parent(&self, file: u64) -> Option<u64> {

@@ -13,8 +13,6 @@ use std::{
     ops::Range,
 };
 
-use types::ArchiveProblem;
-
 use self::{
     mft::Mft,
     record::{Content, Data, Layout},
@@ -22,7 +20,9 @@ use self::{
 };
 use super::device::{Disk, Exact, SpanReader};
 use crate::{
+    CONTAINER_HEAD_BYTES,
     error::{Fault, Result},
+    may_be_container,
     source::{le16, le64},
     walker::Walker,
 };
@@ -83,16 +83,18 @@ pub(super) fn unpack(disk: &Disk<'_>, geometry: &Geometry, prefix: &str, walker:
     for attributes in mft.data.chunk_by(|a, b| a.file == b.file) {
         let file = attributes[0].file;
         let path = format!("{prefix}{}", mft.path(file));
+        let modified_at = mft.modified_at(file);
         let has_wof = attributes.iter().any(|data| data.name == WOF_STREAM);
         // A stream with many runs continues in further attributes.
         for parts in attributes.chunk_by(|a, b| a.name == b.name && b.first_cluster() > 0) {
             let Data { name, content, .. } = &parts[0];
             let path = if name.is_empty() { path.clone() } else { format!("{path}:{name}") };
             match content {
+                _ if !walker.wants(&path) => {}
                 _ if file < RESERVED_RECORDS.start && SYSTEM_STREAMS.contains(&name.as_str()) => {}
                 Content::Resident(bytes) if bytes.is_empty() && RESERVED_RECORDS.contains(&file) => {}
                 _ if name == WOF_STREAM => walker.unreadable(&path, Fault::unsupported("WOF compression"))?,
-                Content::Resident(bytes) => walker.member(&path, bytes)?,
+                Content::Resident(bytes) => walker.dated(modified_at, |walker| walker.member(&path, bytes))?,
                 Content::NonResident(layout) if layout.is_encrypted => walker.unreadable(&path, Fault::encrypted())?,
                 Content::NonResident(layout) if layout.first_cluster > 0 => {
                     walker.unreadable(&path, Fault::damaged("missing start of stream"))?;
@@ -101,9 +103,11 @@ pub(super) fn unpack(disk: &Disk<'_>, geometry: &Geometry, prefix: &str, walker:
                     let runs = Runs::join(geometry, parts);
                     if name == CHANGE_JOURNAL_STREAM && mft.parent(file) == Some(EXTEND) {
                         // The journal starts with a hole that grows for the life of the volume.
-                        walker.stream(&path, &mut SpanReader::new(runs.allocated_spans(disk, 0, layout.size)))?;
+                        let mut journal = SpanReader::new(runs.allocated_spans(disk, 0, layout.size));
+                        walker.dated(modified_at, |walker| walker.stream(&path, &mut journal))?;
                     } else if !(has_wof && runs.is_all_holes()) {
-                        read_stream(disk, geometry, layout, &runs, &path, walker)?;
+                        walker
+                            .dated(modified_at, |walker| read_stream(disk, geometry, layout, &runs, &path, walker))?;
                     }
                 }
             }
@@ -121,10 +125,9 @@ fn read_stream(
     walker: &mut Walker<'_>,
 ) -> Result {
     let (size, limit) = (layout.size.min(runs.len()), walker.max_member_bytes());
-    if size > limit {
-        // Reading a few large sparse files up to the limit would end unpacking for all others.
-        return walker
-            .unreadable(path, Fault::new(ArchiveProblem::MemberSizeLimit, format!("more than {limit} bytes")));
+    // Reading a few large sparse files up to the limit would end unpacking for all others.
+    if size > walker.max_container_bytes() {
+        return walker.unreadable(path, Fault::too_large(limit));
     }
     let initialized = layout.initialized.min(size);
     let data: Box<dyn Read> = match geometry.cluster_bytes.saturating_mul(layout.unit_clusters) {
@@ -132,6 +135,13 @@ fn read_stream(
         unit_bytes @ ..=MAX_COMPRESSION_UNIT_BYTES => Box::new(lznt1::Reader::new(disk, runs, unit_bytes)),
         _ => return walker.unreadable(path, Fault::unsupported("NTFS compression unit")),
     };
-    let content = data.take(initialized).chain(io::repeat(0).take(size - initialized));
-    walker.stream(path, &mut Exact(content.take(layout.size))).map(drop)
+    let mut content = data.take(initialized).chain(io::repeat(0).take(size - initialized));
+    let mut head = Vec::new();
+    if size > limit {
+        let is_read = content.by_ref().take(CONTAINER_HEAD_BYTES as u64).read_to_end(&mut head).is_ok();
+        if !(is_read && may_be_container(&head)) {
+            return walker.unreadable(path, Fault::too_large(limit));
+        }
+    }
+    walker.stream(path, &mut Exact(head.as_slice().chain(content).take(layout.size))).map(drop)
 }

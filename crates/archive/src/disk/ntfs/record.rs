@@ -1,8 +1,11 @@
 //! Parses the records of the MFT.
 
+use types::Timestamp;
+
 use crate::{
     disk::utf16,
     source::{clamp, le16, le32, le64, to_usize},
+    time,
 };
 
 const IS_IN_USE: u16 = 0x0001;
@@ -10,6 +13,7 @@ const FIXUP_STRIDE: usize = 512;
 /// The part of a file reference that is the number of a record.
 const NUMBER_MASK: u64 = (1 << 48) - 1;
 const MIN_ATTRIBUTE_BYTES: usize = 24;
+const STANDARD_INFORMATION: u32 = 0x10;
 const FILE_NAME: u32 = 0x30;
 const DATA: u32 = 0x80;
 const END: u32 = u32::MAX;
@@ -22,6 +26,7 @@ const IS_ENCRYPTED: u16 = 0x4000;
 pub(super) struct Record {
     pub(super) names: Vec<Name>,
     pub(super) data: Vec<Data>,
+    pub(super) modified_at: Option<Timestamp>,
     pub(super) is_damaged: bool,
 }
 
@@ -81,6 +86,10 @@ impl Record {
             let attribute;
             (attribute, rest) = rest.split_at_checked(length)?;
             let parsed = match le32(attribute, 0)? {
+                STANDARD_INFORMATION => {
+                    self.modified_at = resident_value(attribute).and_then(|value| time::windows(le64(value, 8)?));
+                    Some(())
+                }
                 FILE_NAME => Name::parse(attribute, file).map(|name| self.names.push(name)),
                 DATA => Data::parse(attribute, file).map(|data| self.data.push(data)),
                 _ => Some(()),

@@ -1,0 +1,165 @@
+//! Containers above the size limit for members, and the modification times of members.
+
+use std::{cell::RefCell, io, ops::ControlFlow};
+
+use archive::{Extras, Region, Spill};
+use types::{
+    ArchiveLimits,
+    ArchiveProblem::{self, ContainerBytes, MemberLimit, MemberSizeLimit, TemporarySpace, Unsupported},
+    MEMBER_SEPARATOR,
+};
+
+use crate::support::{Settings, build, python};
+
+/// Creates the file `a`, which was modified at [`MODIFIED`], and two more that together exceed 4 KiB.
+const FILES: &str = "export TZ=UTC PATH=$PATH:/usr/sbin:/sbin; echo hello > a; touch -d @1700000000 a
+    for key in b c; do head -c 3000 /dev/zero | openssl enc -aes-128-ctr -K 0$key -iv 00 > $key; done";
+const MODIFIED: u64 = 1_700_000_000_000;
+const NTFS: &str = "truncate -s 1100K img; mkntfs -FQq -c 512 img";
+
+struct InMemory(Vec<u8>);
+
+impl Spill for InMemory {
+    fn create(&self) -> io::Result<Box<dyn Region>> {
+        Ok(Box::new(Self(Vec::new())))
+    }
+}
+
+impl Region for InMemory {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn seal(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+fn with_spill<'a>() -> Extras<'a> {
+    static SPILL: InMemory = InMemory(Vec::new());
+    Extras { spill: Some(&SPILL), ..Extras::default() }
+}
+
+/// Runs a script among the [`FILES`], and returns the file `out.*` that it writes.
+fn pack(script: &str) -> Vec<u8> {
+    build(&format!("{{ {FILES}; {script}; }} >&2; cat out.*"))
+}
+
+fn settings(max_container_bytes: u64) -> Settings {
+    let limits = ArchiveLimits { max_container_bytes, ..ArchiveLimits::DEFAULT };
+    Settings { limits, max_member_bytes: 4 << 10, ..Settings::default() }
+}
+
+/// Returns the problems, and the paths with spaces between them. Those of oversized members end with `*`.
+fn walk(bytes: &[u8], max_container_bytes: u64, extras: Extras<'_>) -> (Vec<ArchiveProblem>, String) {
+    let mut paths = Vec::new();
+    let (report, _) = archive::walk(bytes, "stored", &settings(max_container_bytes).options(), extras, &mut |member| {
+        assert_eq!(member.is_oversized, member.content.len() > (4 << 10));
+        paths.push(member.path.join(MEMBER_SEPARATOR) + if member.is_oversized { "*" } else { "" });
+        ControlFlow::Continue(())
+    })
+    .expect("the archive is recognized");
+    assert_eq!(report.members, paths.len() as u64);
+    (report.problems.iter().map(|part| part.problem).collect(), paths.join(" "))
+}
+
+fn times(bytes: &[u8]) -> Vec<Option<u64>> {
+    let mut times = Vec::new();
+    archive::walk(bytes, "stored", &Settings::default().options(), Extras::default(), &mut |member| {
+        times.push(member.modified_at.map(|time| time.0));
+        ControlFlow::Continue(())
+    });
+    times
+}
+
+#[test]
+fn collections_are_opened_member_by_member() {
+    let vhdx = format!("{NTFS}; ntfscp img a a; qemu-img convert -f raw -O vhdx -o block_size=1M img d");
+    let nested = "d.zip* d.zip!/b d.zip!/c";
+    for (script, expected) in [
+        ("zip out.zip a b c", "a b c"),
+        ("tar czf out.tgz a b c", "a b c"),
+        (format!("{vhdx}; mv d out.vhdx").as_str(), "a"),
+        (format!("{vhdx}; zip -1 out.zip d").as_str(), "d* d!/a"),
+        ("zip d.zip b c; 7z a -pinfected -mem=AES256 out.zip d.zip", nested),
+        ("zip d.zip b c; 7z a out.7z d.zip", nested),
+        ("zip d.zip b c; tar cf out.tar d.zip", nested),
+        (format!("{NTFS}; zip d.zip b c; ntfscp img d.zip d.zip; mv img out.img").as_str(), nested),
+    ] {
+        assert_eq!(walk(&pack(script), 1 << 30, with_spill()), (vec![ContainerBytes], expected.to_owned()), "{script}");
+    }
+}
+
+#[test]
+fn member_that_cannot_be_opened_is_reported_and_the_next_is_read() {
+    let (nested, plain) = (pack("tar cf d a; zip out.zip d a"), pack("truncate -s 9000 d; zip out.zip d a"));
+    assert_eq!(walk(&nested, 10_240, with_spill()), (vec![ContainerBytes], "d* d!/a a".to_owned()));
+    assert_eq!(walk(&nested, 10_240, Extras::default()), (vec![TemporarySpace], "a".to_owned()));
+    for (bytes, limit) in [(&nested, 10_239), (&nested, 0), (&plain, 1 << 30)] {
+        assert_eq!(walk(bytes, limit, with_spill()), (vec![MemberSizeLimit], "a".to_owned()), "{limit}");
+    }
+}
+
+#[test]
+fn oversized_file_that_is_no_container_is_never_clean() {
+    assert!(!archive::may_be_container(&[b'x'; 5000]));
+    assert_eq!(walk(&[b'x'; 5000], 1 << 30, with_spill()), (vec![Unsupported, ContainerBytes], String::new()));
+}
+
+#[test]
+fn limits_grow_only_with_the_consumed_input() {
+    // The 7 MB of `padding` allow 109,375 members, but only once they have been passed.
+    for (order, is_stopped) in [("padding, many", false), ("many, padding", true)] {
+        let zip = python(&format!(
+            r"padding, many = (bytes(7000000), 0), (b'!<arch>\n' + b'%-48s%-10d`\n' % (b'x', 0) * 100001, 8)
+with zipfile.ZipFile(out, 'w') as z:
+    for data, method in {order}: z.writestr(str(method), data, method)"
+        ));
+        let settings = Settings { max_member_bytes: 8 << 20, ..settings(32 << 30) };
+        let report = archive::unpack(&zip, "", &settings.options(), &mut |_, _, _| ControlFlow::Continue(())).unwrap();
+        let problems: Vec<_> = report.problems.iter().map(|part| part.problem).collect();
+        assert_eq!(problems, Vec::from_iter(is_stopped.then_some(MemberLimit)), "{order}");
+    }
+}
+
+#[test]
+fn progress_advances_inside_a_nested_container_and_other_paths_can_be_skipped() {
+    let (zip, positions) = (pack("tar cf d b c a; zip out.zip d"), RefCell::new(Vec::new()));
+    let progress = |position: u64| positions.borrow_mut().push(position);
+    let wanted = ["d".to_owned(), "a".to_owned()];
+    assert_eq!(walk(&zip, 1 << 30, Extras { progress: Some(&progress), wanted: &wanted, ..with_spill() }).1, "d* d!/a");
+    let furthest = positions.take().into_iter().max().unwrap();
+    assert!((zip.len() as u64 / 2..zip.len() as u64).contains(&furthest), "{furthest}");
+}
+
+#[test]
+fn members_have_the_time_in_their_header() {
+    for script in [
+        "TZ=EST5 zip out.zip a",
+        "TZ=EST5 7z a -mtc=on out.zip a",
+        "zip -X out.zip a",
+        "tar cf out.tar a",
+        "tar cf out.tar --format=pax --mtime=@5 --pax-option=mtime:=1700000000.5 a",
+        "gzip -c a > out.gz",
+        "7z a out.7z a",
+        "gcab -c out.cab a",
+        "bsdtar cf out.cpio --format newc a",
+        "bsdtar cf out.cpio --format odc a",
+        "xorriso -as mkisofs -o out.iso a",
+        "mformat -C -i out.img -T 128 -h 1 -s 8 -r 1 -c 1 ::; mcopy -m -i out.img a ::",
+        format!("{NTFS}; ntfscp -t img a a; mv img out.img").as_str(),
+    ] {
+        assert_eq!(times(&pack(script)), [Some(MODIFIED)], "{script}");
+    }
+}
+
+#[test]
+fn nested_members_and_trailing_data_inherit_no_time() {
+    let zip = pack("ar rc d a; touch -r a d; mkdir e; zip out.zip d e; echo more >> out.zip");
+    assert_eq!(times(&zip), [Some(MODIFIED), None, None]);
+}

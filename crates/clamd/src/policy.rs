@@ -83,8 +83,11 @@ fn signature(part: &Unopened, file: &File) -> Option<&'static str> {
         ArchiveProblem::DepthLimit => "Heuristics.Limits.Exceeded.MaxRecursion",
         ArchiveProblem::MemberLimit => "Heuristics.Limits.Exceeded.MaxFiles",
         ArchiveProblem::TotalSizeLimit | ArchiveProblem::MemoryLimit => "Heuristics.Limits.Exceeded.MaxScanSize",
-        ArchiveProblem::MemberSizeLimit => MAX_FILE_SIZE,
-        ArchiveProblem::TimeLimit | ArchiveProblem::FindingsLimit | ArchiveProblem::ScanFailed => return None,
+        ArchiveProblem::MemberSizeLimit | ArchiveProblem::ContainerBytes => MAX_FILE_SIZE,
+        ArchiveProblem::TimeLimit
+        | ArchiveProblem::FindingsLimit
+        | ArchiveProblem::ScanFailed
+        | ArchiveProblem::TemporarySpace => return None,
     })
 }
 

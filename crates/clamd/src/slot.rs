@@ -31,7 +31,7 @@ pub(crate) struct Slot<'s> {
 impl<'s> Slot<'s> {
     pub(crate) fn new(server: &'s Server) -> Self {
         let limits = Limits::for_file_timeout(server.config.launcher.file_timeout);
-        Self { server, driver: Driver::new(limits, POLL_INTERVAL), loaded: Vec::new() }
+        Self { server, driver: Driver::new(limits, POLL_INTERVAL).without_spill(), loaded: Vec::new() }
     }
 
     /// Answers jobs until the queue is closed and empty.

@@ -54,7 +54,7 @@ pub fn is_mapped(size: u64) -> bool {
 pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(&[u8]) -> T) -> Result<T, ScanError> {
     let size = size_of(file)?;
     if is_mapped(size) {
-        let mapped = mmap::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;
+        let mapped = mmap::Mapped::new(file, 0, size).map_err(|_| ScanError::Unreadable)?;
         return Ok(consume(mapped.bytes()));
     }
     let size = usize::try_from(size).map_err(|_| ScanError::Unreadable)?;

@@ -55,6 +55,7 @@ pub use describe::describe;
 pub use externals::{EXTERNALS, EnrichmentVars, External, ExternalKind, FileVars, uses_owner};
 pub use heap::{keep_freed_memory, reserve_heap};
 pub use messages::{Message, Variable, messages, messages_of_each, statistics, variables};
+pub use mmap::Mapped;
 pub use modules::{ModuleData, module_names};
 pub use prefiltered_scan::ProgramScanner;
 pub use program::{FalseNegative, PrefilterMode, Program, ProgramPart, RuleFailure};

@@ -12,20 +12,22 @@ use rustix::{
     mm::{MapFlags, ProtFlags, mmap, munmap},
 };
 
-pub(crate) struct Mapped {
+/// A read-only mapping of a part of a file.
+pub struct Mapped {
     start: NonNull<u8>,
     length: usize,
 }
 
 impl Mapped {
-    pub(crate) fn new(file: &File, size: u64) -> Result<Self, Errno> {
+    /// Maps `size` bytes from `offset`, which must be a multiple of the page size.
+    pub fn new(file: &File, offset: u64, size: u64) -> Result<Self, Errno> {
         let length = usize::try_from(size).map_err(|_| Errno::OVERFLOW)?;
         // SAFETY: the kernel chooses an unused address range, and the mapping is read-only.
-        let start = unsafe { mmap(std::ptr::null_mut(), length, ProtFlags::READ, MapFlags::PRIVATE, file, 0)? };
+        let start = unsafe { mmap(std::ptr::null_mut(), length, ProtFlags::READ, MapFlags::PRIVATE, file, offset)? };
         Ok(Self { start: NonNull::new(start.cast()).ok_or(Errno::NOMEM)?, length })
     }
 
-    pub(crate) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         // SAFETY: `length` bytes stay mapped at `start` until `self` is dropped.
         unsafe { slice::from_raw_parts(self.start.as_ptr(), self.length) }
     }

@@ -76,6 +76,17 @@ impl TimeLimit {
         Self { heartbeat: Some(heartbeat), ..self }
     }
 
+    /// Starts the timeout again, for the next member of a large archive.
+    ///
+    /// Slow units do not get their shares back, or they could take a whole timeout for each member.
+    pub fn restart(&self) {
+        self.deadline.set(Deadline::after(self.timeout));
+        self.rule_time.take();
+        self.last_heartbeat.take();
+        let slow_units = self.slow_units.borrow();
+        self.used.borrow_mut().retain(|units, _| units.iter().all(|unit| slow_units.contains(unit)));
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -181,6 +192,16 @@ mod tests {
         let limit = TimeLimit::strict(Duration::ZERO).with_heartbeat(Rc::new(move || counter.set(counter.get() + 1)));
         limit.refund(TIMEOUT);
         assert_eq!((limit.is_expired(), beats.get()), (false, 1));
+    }
+
+    #[test]
+    fn restart_returns_the_shares_of_all_but_slow_units() {
+        let limit = TimeLimit::new(TIMEOUT);
+        limit.use_share(&[1], TIMEOUT);
+        limit.use_share(&[2], TIMEOUT);
+        limit.found_slow_unit(1);
+        limit.restart();
+        assert!(limit.allowance(&[1]).is_err() && limit.allowance(&[2]).is_ok());
     }
 
     #[test]

@@ -75,7 +75,7 @@ impl<'a> ScannerSlot<'a> {
         reports: SyncSender<Result<Vec<FileReport>, Error>>,
     ) -> Self {
         let limits = Limits { load_timeout: LOAD_TIMEOUT, ..Limits::for_file_timeout(plan.launcher.file_timeout) };
-        let driver = Driver::new(limits, POLL_INTERVAL);
+        let driver = Driver::new(limits, POLL_INTERVAL).without_spill();
         let working_dir = std::env::current_dir().unwrap_or_default();
         Self {
             plan,

@@ -26,6 +26,8 @@ pub(crate) const SCANNER: &str = "scanner";
 pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
 /// The flag that lets a scanner run YARA-X as well as libyara. It is the optional third command-line argument.
 pub(crate) const YARA_X_FLAG: &str = "--yara-x";
+/// The flag that keeps a scanner from writing to any file. It is the optional last command-line argument.
+pub(crate) const NO_SPILL_FLAG: &str = "--no-spill";
 /// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
 /// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
 ///
@@ -91,7 +93,7 @@ impl Child {
 /// The task of a child process.
 pub(crate) enum Role<'a> {
     Compiler { operation: &'a str, memory_limit: Option<&'a str> },
-    Scanner { sandbox: Sandbox, yara_x: bool },
+    Scanner { sandbox: Sandbox, yara_x: bool, may_spill: bool },
     Inspector(Sandbox),
 }
 
@@ -101,9 +103,10 @@ impl<'a> Role<'a> {
         let (first, second, third) = (arguments.next()?, arguments.next()?, arguments.next());
         let limit = second.strip_prefix(MEMORY_FLAG).and_then(|rest| rest.strip_prefix('=')?.parse().ok());
         let sandbox = limit.map(|memory_limit_bytes| Sandbox { memory_limit_bytes });
+        let may_spill = arguments.next().or(third) != Some(NO_SPILL_FLAG);
         match first {
             compiler::SUBCOMMAND => Some(Self::Compiler { operation: second, memory_limit: third }),
-            SCANNER => Some(Self::Scanner { sandbox: sandbox?, yara_x: third == Some(YARA_X_FLAG) }),
+            SCANNER => Some(Self::Scanner { sandbox: sandbox?, yara_x: third == Some(YARA_X_FLAG), may_spill }),
             inspector::SUBCOMMAND => sandbox.map(Self::Inspector),
             _ => None,
         }
@@ -121,7 +124,7 @@ impl<'a> Role<'a> {
         }
         match self {
             Self::Compiler { operation, memory_limit } => compiler::serve(operation, memory_limit),
-            Self::Scanner { sandbox, yara_x } => scanner::serve(&sandbox, yara_x),
+            Self::Scanner { sandbox, yara_x, may_spill } => scanner::serve(&sandbox, yara_x, may_spill),
             Self::Inspector(sandbox) => inspector::serve(&sandbox),
         }
     }
@@ -131,7 +134,7 @@ impl<'a> Role<'a> {
 ///
 /// Call this before parsing arguments or starting a thread.
 pub fn run_if_child() -> Option<ExitCode> {
-    let arguments: Vec<_> = std::env::args_os().skip(1).take(3).collect();
+    let arguments: Vec<_> = std::env::args_os().skip(1).take(4).collect();
     let role = Role::parse(arguments.iter().map_while(|argument| argument.to_str()))?;
     Some(match role.needs_namespaces().then(namespaces::enter) {
         Some(Ok(Some(child))) => namespaces::exit_like(child),

@@ -26,8 +26,10 @@ mod passwords;
 mod process;
 mod sandbox;
 mod scanner;
+mod spill;
 pub mod wire;
 
+pub use archive::{CONTAINER_HEAD_BYTES, may_be_container};
 pub use budget::SharedBudget;
 pub use child::run_if_child;
 pub use fork_server::ForkServer;

@@ -17,7 +17,7 @@ use rustix::{
 use tracing::warn;
 
 use crate::{
-    child::{Child, MEMORY_FLAG, SCANNER, YARA_X_FLAG},
+    child::{Child, MEMORY_FLAG, NO_SPILL_FLAG, SCANNER, YARA_X_FLAG},
     notices,
     sandbox::Sandbox,
     wire::{self, Connection, Progress, Request, Settings},
@@ -85,7 +85,7 @@ impl Process {
     /// Starts a scanner, which accepts YARA-X rules only if `yara_x` is set.
     ///
     /// Call this on a thread that outlives the scanner: the kernel kills the scanner when the spawning thread exits.
-    pub(crate) fn start(launcher: &Launcher, yara_x: bool) -> Result<Self, Error> {
+    pub(crate) fn start(launcher: &Launcher, yara_x: bool, may_spill: bool) -> Result<Self, Error> {
         let Launcher { executable, name, sandbox, file_timeout, settings, prefilter: _ } = launcher;
         let (parent_end, child_end) =
             socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).map_err(Error::Socket)?;
@@ -93,6 +93,7 @@ impl Process {
         let failed = |source| Error::Spawn { executable: executable.clone(), source };
         let mut arguments = vec![SCANNER.to_owned(), format!("{MEMORY_FLAG}={}", sandbox.memory_limit_bytes)];
         arguments.extend(yara_x.then(|| YARA_X_FLAG.to_owned()));
+        arguments.extend((!may_spill).then(|| NO_SPILL_FLAG.to_owned()));
         let (stderr, child_stderr) = io::pipe().map_err(failed)?;
         let stdio = [Some(child_end), None, Some(child_stderr.into())];
         let child = Child::spawn(executable, name, &arguments, stdio).map_err(failed)?;
@@ -223,7 +224,7 @@ mod tests {
         };
         let (sender, receiver) = channel();
         thread::spawn(move || {
-            let process = Process::start(&launcher, false).unwrap();
+            let process = Process::start(&launcher, false, true).unwrap();
             sender.send(process.reap()).unwrap();
         });
         let exit = receiver.recv_timeout(Duration::from_secs(60)).unwrap();

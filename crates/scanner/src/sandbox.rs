@@ -1,5 +1,6 @@
 //! The sandbox for processes that handle untrusted files or rules. A sandboxed process can only compute, read from the
-//! file descriptors that it receives, and send responses.
+//! file descriptors that it receives, and send responses. A worker's scanners and inspectors can also write to a
+//! temporary file that they receive.
 //!
 //! There are 4 layers: `no_new_privs`, resource limits, Landlock (no paths or ports) and a seccomp allowlist. System
 //! calls outside the allowlist fail with `EPERM` instead of killing the process, so that a newer libc can fall back to
@@ -52,22 +53,34 @@ pub struct Sandbox {
 /// for the scanner itself.
 const MAX_OPEN_FILES: u64 = 4 * MAX_FILES_PER_BATCH as u64 + 16;
 
+/// Maximum size of the temporary file, which holds only unpacked bytes.
+const MAX_SPILL_BYTES: u64 = types::ArchiveLimits::MAX.max_total_bytes;
+
 impl Sandbox {
     /// Sandboxes this process for scanning. The process must be single-threaded.
     ///
     /// With `yara_x`, also starts the timer thread that YARA-X needs, which costs one compilation of about 5 ms. The
     /// sandboxed process cannot start it later.
     pub fn enter_as_scanner(&self, yara_x: bool) -> Result<(), Error> {
-        self.enter(if yara_x { Mode::ScanWithYaraX } else { Mode::Scan })
+        self.enter_to_scan(yara_x, false)
+    }
+
+    /// Like [`Self::enter_as_scanner`]. With `may_spill`, the process can write to the writable files that it receives.
+    pub(crate) fn enter_to_scan(&self, yara_x: bool, may_spill: bool) -> Result<(), Error> {
+        self.restrict(if yara_x { Mode::ScanWithYaraX } else { Mode::Scan }, may_spill)
     }
 
     /// Sandboxes this process. Call this before reading any input, while the process is single-threaded.
     pub(crate) fn enter(&self, mode: Mode) -> Result<(), Error> {
+        self.restrict(mode, false)
+    }
+
+    fn restrict(&self, mode: Mode, may_spill: bool) -> Result<(), Error> {
         let failed = |what| move |source| Error::Limit { what, source };
         rustix::thread::set_no_new_privs(true).map_err(failed("no_new_privs"))?;
         for (what, resource, limit) in [
             ("the core dump limit", Resource::Core, 0),
-            ("the file size limit", Resource::Fsize, 0),
+            ("the file size limit", Resource::Fsize, if may_spill { MAX_SPILL_BYTES } else { 0 }),
             ("the open files limit", Resource::Nofile, MAX_OPEN_FILES),
             // Limit data instead of address space, so that large mapped files do not count. The kernel can reclaim
             // their pages.
@@ -78,7 +91,7 @@ impl Sandbox {
             setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) }).map_err(failed(what))?;
         }
         forbid_paths_and_ports()?;
-        let filter = syscall_filter(mode)?;
+        let filter = syscall_filter(mode, may_spill)?;
         match mode {
             Mode::Scan => seccompiler::apply_filter(&filter)?,
             Mode::ScanWithYaraX => {
@@ -140,7 +153,7 @@ fn deny_clone3_filter() -> Result<BpfProgram, seccompiler::BackendError> {
 ///
 /// Sandboxed code must use `rustix::fs::fstat`, because `File::metadata` and the `fstat` of some glibc versions make
 /// the rejected calls.
-fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
+fn syscall_filter(mode: Mode, may_spill: bool) -> Result<BpfProgram, seccompiler::BackendError> {
     let masked_eq = |argument, mask, value| {
         SeccompCondition::new(argument, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(mask), value)
             .and_then(|condition| SeccompRule::new(vec![condition]))
@@ -152,6 +165,9 @@ fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
     rules.insert(numbers::MPROTECT, vec![masked_eq(2, PROT_EXEC, 0)?]);
     // Other commands can make the kernel send signals, or affect other processes that share the descriptor.
     rules.insert(numbers::FCNTL, vec![masked_eq(1, u64::MAX, F_GETFD)?, masked_eq(1, u64::MAX, F_GETFL)?]);
+    if may_spill {
+        rules.insert(numbers::FTRUNCATE, Vec::new());
+    }
     // A new thread makes these calls as it starts. YARA-X's timer thread may not have run yet.
     if mode != Mode::Scan {
         rules.extend(numbers::THREADS.iter().map(|number| (*number, Vec::new())));
@@ -174,6 +190,7 @@ mod numbers {
     pub(super) const MPROTECT: i64 = 10;
     pub(super) const TGKILL: i64 = 234;
     pub(super) const FCNTL: i64 = 72;
+    pub(super) const FTRUNCATE: i64 = 77;
     pub(super) const CLONE: i64 = 56;
     pub(super) const CLONE3: i64 = 435;
     pub(super) const THREADS: &[i64] =
@@ -196,6 +213,7 @@ mod numbers {
     pub(super) const MPROTECT: i64 = 226;
     pub(super) const TGKILL: i64 = 131;
     pub(super) const FCNTL: i64 = 25;
+    pub(super) const FTRUNCATE: i64 = 46;
     pub(super) const CLONE: i64 = 220;
     pub(super) const CLONE3: i64 = 435;
     pub(super) const THREADS: &[i64] =
@@ -239,7 +257,7 @@ mod tests {
 
     #[test]
     fn scanner_can_signal_only_itself() {
-        let filter = syscall_filter(Mode::Scan).unwrap();
+        let filter = syscall_filter(Mode::Scan, true).unwrap();
         let own = std::process::id();
         let kill = |process| is_allowed(&filter, numbers::TGKILL, [process, process, 6, 0, 0, 0]);
         assert!(kill(own));
@@ -247,15 +265,24 @@ mod tests {
     }
 
     #[test]
+    fn only_a_process_with_a_spill_can_truncate() {
+        for may_spill in [false, true] {
+            let filter = syscall_filter(Mode::Scan, may_spill).unwrap();
+            assert_eq!(is_allowed(&filter, numbers::FTRUNCATE, [0; 6]), may_spill);
+        }
+    }
+
+    #[test]
     fn fcntl_allows_only_reading_flags() {
-        let filter = syscall_filter(Mode::Scan).unwrap();
+        let filter = syscall_filter(Mode::Scan, true).unwrap();
         let commands = (0..2048).filter(|command| is_allowed(&filter, numbers::FCNTL, [3, *command, 0, 0, 0, 0]));
         assert_eq!(commands.collect::<Vec<_>>(), [1, 3], "F_GETFD and F_GETFL");
     }
 
     #[test]
     fn compiler_can_start_threads_but_not_processes() {
-        let clone = |mode, flags| is_allowed(&syscall_filter(mode).unwrap(), numbers::CLONE, [flags, 0, 0, 0, 0, 0]);
+        let clone =
+            |mode, flags| is_allowed(&syscall_filter(mode, true).unwrap(), numbers::CLONE, [flags, 0, 0, 0, 0, 0]);
         let (thread, process) = (0x003d_0f00, 0x0120_0011);
         assert!(clone(Mode::Compile, thread) && !clone(Mode::Compile, process));
         for mode in [Mode::Scan, Mode::ScanWithYaraX] {
@@ -267,7 +294,7 @@ mod tests {
     #[test]
     fn memory_does_not_become_executable() {
         for mode in [Mode::Scan, Mode::ScanWithYaraX, Mode::Compile] {
-            let filter = syscall_filter(mode).unwrap();
+            let filter = syscall_filter(mode, true).unwrap();
             let protect = |protection| is_allowed(&filter, numbers::MPROTECT, [0, 4096, protection, 0, 0, 0]);
             assert!(protect(3) && !protect(7), "{mode:?}");
         }

@@ -9,6 +9,7 @@
 //! context to each file, and gets the context back in exactly one [`Event`] unless it stops the driver first.
 
 mod event;
+mod extension;
 mod watched;
 
 pub use event::{Event, Exit, ScannedFile};
@@ -27,12 +28,13 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 use types::Engine;
 
+use self::extension::Extension;
 use crate::{
     Launcher, Passwords, ProcessError,
     process::Process,
     wire::{
-        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContents, LoadPart, ProgramId,
-        Received, Reply, Request, Unpack,
+        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContents, LoadPart, Position,
+        ProgramId, Received, Reply, Request, Unpack,
     },
 };
 
@@ -71,6 +73,8 @@ pub struct Driver<T> {
     lifecycle: Lifecycle,
     /// Whether scanners are started with YARA-X; see [`Driver::require`].
     yara_x: bool,
+    /// Whether scanners may write to a temporary file; see [`Driver::without_spill`].
+    may_spill: bool,
     running: Option<Running>,
     /// Files without a result, in the order sent.
     in_flight: VecDeque<InFlight<T>>,
@@ -91,6 +95,10 @@ struct Running {
     is_broken: bool,
     /// The passwords that were last sent.
     passwords: Arc<Passwords>,
+    /// The scanner's position in a large archive. `None` until a file has a container limit.
+    position: Option<Position>,
+    /// Whether the scanner has its temporary file.
+    has_spill: bool,
 }
 
 #[derive(Debug)]
@@ -100,6 +108,8 @@ struct InFlight<T> {
     /// Whether the file is being retried alone after a crash.
     is_isolated: bool,
     starts_batch: bool,
+    /// `None` without a container limit.
+    extension: Option<Extension>,
 }
 
 impl<T> Driver<T> {
@@ -111,10 +121,17 @@ impl<T> Driver<T> {
             limits,
             lifecycle: Lifecycle::new(limits),
             yara_x: false,
+            may_spill: true,
             running: None,
             in_flight: VecDeque::new(),
             loading: None,
         }
+    }
+
+    /// Keeps this driver's scanners from writing to files, which they need only for oversized nested containers.
+    #[must_use]
+    pub fn without_spill(self) -> Self {
+        Self { may_spill: false, ..self }
     }
 
     pub fn is_running(&self) -> bool {
@@ -154,6 +171,14 @@ impl<T> Driver<T> {
         self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
     }
 
+    /// Returns the position in the large archive that is being scanned, or 0 for any other file. The value is
+    /// untrusted, and [`Driver::next_event`] updates it.
+    pub fn progress_bytes(&self) -> u64 {
+        let last_started = self.running.as_ref().map(|running| running.last_started);
+        let current = self.in_flight.iter().find(|file| Some(file.sequence) == last_started);
+        current.and_then(|file| file.extension.as_ref()).map_or(0, |extension| extension.offset)
+    }
+
     /// Makes this driver's scanners accept rules for `engine`. Call this before [`Driver::load`].
     ///
     /// Every scanner runs libyara. YARA-X slows a scanner's start and cannot be enabled afterwards, so the first call
@@ -183,11 +208,18 @@ impl<T> Driver<T> {
             std::thread::sleep(self.poll_timeout());
             return Ok(false);
         }
-        let process =
-            Process::start(launcher, self.yara_x).inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
+        let process = Process::start(launcher, self.yara_x, self.may_spill)
+            .inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
         debug!(scanner = process.id(), "scanner started");
-        self.running =
-            Some(Running { process, last_sent: 0, last_started: 0, is_broken: false, passwords: Arc::default() });
+        self.running = Some(Running {
+            process,
+            last_sent: 0,
+            last_started: 0,
+            is_broken: false,
+            passwords: Arc::default(),
+            position: None,
+            has_spill: false,
+        });
         self.record(LifecycleEvent::Started);
         Ok(true)
     }
@@ -237,6 +269,7 @@ impl<T> Driver<T> {
         let passwords = batch.iter().find_map(|input| Some(Arc::clone(&input.unpack.as_ref()?.passwords)));
         let new_passwords = passwords.filter(|new| mem::replace(&mut running.passwords, Arc::clone(new)) != *new);
         read_ahead(&batch);
+        let mut has_containers = false;
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
         for input in batch {
@@ -255,7 +288,18 @@ impl<T> Driver<T> {
             } = input;
             running.last_sent += 1;
             let sequence = running.last_sent;
-            self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
+            let extension = unpack
+                .as_ref()
+                .filter(|unpack| unpack.has_containers())
+                .map(|unpack| Extension::new(unpack, size, self.limits.progress_timeout));
+            has_containers |= extension.is_some();
+            self.in_flight.push_back(InFlight {
+                context,
+                sequence,
+                is_isolated,
+                starts_batch: files.is_empty(),
+                extension,
+            });
             files.push(FileToScan {
                 sequence,
                 size,
@@ -271,6 +315,9 @@ impl<T> Driver<T> {
             descriptors.push(file);
         }
         self.record(LifecycleEvent::SentFiles);
+        if let Some(running) = self.running.as_mut().filter(|_| has_containers) {
+            running.enable_containers(self.may_spill).inspect_err(|_| running.process.kill())?;
+        }
         if let Some(passwords) = new_passwords {
             self.queue(&Request::SetPasswords(passwords), Vec::new())?;
         }
@@ -349,9 +396,14 @@ impl<T> Driver<T> {
     /// Records any progress, and returns whether the scanner has exceeded its timeout.
     fn is_hung(&mut self) -> bool {
         let Some(running) = &mut self.running else { return false };
+        // Take the report first, so that it cannot concern a later file than `last_started`.
+        let report = running.position.as_ref().and_then(Position::take);
         let last_started = running.process.progress.last();
+        let current = self.in_flight.iter_mut().find(|file| file.sequence == last_started);
+        let (now, offset) = (self.created_at.elapsed(), report.and_then(|report| report.offset_in(last_started)));
+        let is_extended = current.and_then(|file| file.extension.as_mut()).is_some_and(|it| it.update(now, offset));
         let has_new_file = mem::replace(&mut running.last_started, last_started) != last_started;
-        if (running.process.progress.take_heartbeat() || has_new_file) && !self.in_flight.is_empty() {
+        if (running.process.progress.take_heartbeat() || has_new_file || is_extended) && !self.in_flight.is_empty() {
             self.record(LifecycleEvent::Progressed);
         }
         self.lifecycle.tick(self.created_at.elapsed()).contains(&Action::Kill)
@@ -395,6 +447,27 @@ impl<T> Driver<T> {
 
     fn record(&mut self, event: LifecycleEvent) -> Vec<Action> {
         self.lifecycle.on_event(self.created_at.elapsed(), event)
+    }
+}
+
+impl Running {
+    /// Sends the descriptors for large containers, unless the scanner has them.
+    fn enable_containers(&mut self, may_spill: bool) -> Result<(), wire::Error> {
+        let connection = &mut self.process.connection;
+        if self.position.is_none() {
+            let position = self.position.insert(Position::new()?);
+            connection.allow_container_replies();
+            connection.queue(&Request::EnableContainers, vec![Arc::clone(&position.0)])?;
+        }
+        // Without the file, the scanner reports the containers that need it, and the next batch tries again.
+        if may_spill
+            && !self.has_spill
+            && let Ok(file) = tempfile::tempfile()
+        {
+            self.has_spill = true;
+            connection.queue(&Request::SetSpill, vec![Arc::new(file)])?;
+        }
+        Ok(())
     }
 }
 

@@ -6,12 +6,14 @@ use std::ops::{
     Range,
 };
 
+use archive::{Extras, Spill, Visited};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use tokio::time::Instant;
-use types::{ArchiveProblem, ArchiveReport, ContentEncoding, Digest, Member};
+use types::{ArchiveProblem, ArchiveReport, ContentEncoding, Digest, FileFormat, Member};
 
 use super::{Details, Outcome, Report, Request, strings};
+use crate::spill::SpillFile;
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;
@@ -19,29 +21,32 @@ const MAX_MEMBERS: usize = 1_000;
 /// reached.
 const MAX_NAMES_BYTES: usize = 1 << 20;
 
-pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {
-    if Digest::of(bytes) != request.sha256 {
+pub(super) fn examine(bytes: &[u8], request: &Request, spill: Option<SpillFile>) -> Outcome {
+    let is_verified_by_member = request.member.is_some() && request.is_oversized(bytes);
+    if !is_verified_by_member && Digest::of(bytes) != request.sha256 {
         return Outcome::Changed;
     }
-    let examiner = Examiner { request, deadline: Instant::now() + request.time_limit };
+    let examiner = Examiner { request, spill, deadline: Instant::now() + request.time_limit };
     match request.member {
-        Some(sha256) => examiner.find_member(bytes, sha256),
+        Some(sha256) => examiner.find_member(bytes, sha256, &request.member_path),
         None => examiner.describe(bytes, &request.name, request.encoding),
     }
 }
 
 struct Examiner<'r> {
     request: &'r Request,
+    spill: Option<SpillFile>,
     deadline: Instant,
 }
 
 impl Examiner<'_> {
     /// Describes the first archive member with the given SHA-256. Members are identified by hash because their names
-    /// need not be unique.
-    fn find_member(&self, bytes: &[u8], sha256: Digest) -> Outcome {
+    /// need not be unique. The search starts with those on the path `hint`.
+    fn find_member(&self, bytes: &[u8], sha256: Digest, hint: &[String]) -> Outcome {
         let mut found = None;
-        let report = self.unpack(bytes, &self.request.name, self.request.encoding, &mut |path, content, _| {
-            if Digest::of(content) != sha256 {
+        let report = self.unpack(bytes, &self.request.name, self.request.encoding, hint, &mut |member| {
+            let Visited { path, content, .. } = member;
+            if path.len() < hint.len() || Digest::of(content) != sha256 {
                 return Continue(());
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
@@ -49,7 +54,11 @@ impl Examiner<'_> {
             // `Break` needs an `ArchiveProblem`. Any value will do, because the report is discarded.
             Break(ArchiveProblem::MemberLimit)
         });
-        found.unwrap_or_else(|| Outcome::NoSuchMember(report.unwrap_or_default()))
+        match found {
+            Some(outcome) => outcome,
+            None if hint.is_empty() => Outcome::NoSuchMember(report.unwrap_or_default()),
+            None => self.find_member(bytes, sha256, &[]),
+        }
     }
 
     fn describe(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Outcome {
@@ -57,20 +66,36 @@ impl Examiner<'_> {
             size: content.len() as u64,
             windows: self.request.windows.iter().map(|range| window(content, range).to_vec()).collect(),
             details: self.request.details.then(|| self.details(content, name, encoding)),
-            format: self.request.format.then(|| engine::describe(content)),
+            format: self.request.format.then(|| self.format(content)),
             strings: self.request.strings_from.map(|offset| strings::page(content, offset)),
         }))
     }
 
+    fn format(&self, content: &[u8]) -> FileFormat {
+        if self.request.is_oversized(content) {
+            let error = Some("the container is too large to describe".to_owned());
+            return FileFormat { error, ..FileFormat::default() };
+        }
+        engine::describe(content)
+    }
+
     fn details(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Details {
         let (mut members, mut names_bytes) = (Vec::new(), 0);
-        let archive = self.unpack(content, name, encoding, &mut |path, content, _| {
+        let is_oversized = self.request.is_oversized(content);
+        let mut archive = self.unpack(content, name, encoding, &[], &mut |Visited { path, content, .. }| {
             if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
                 names_bytes += path.iter().map(String::len).sum::<usize>();
                 members.push(Member::new(path.to_vec(), content.len() as u64, Digest::of(content)));
+            } else if is_oversized {
+                return Break(ArchiveProblem::MemberLimit);
             }
             Continue(())
         });
+        for part in archive.iter_mut().flat_map(|report| &mut report.problems) {
+            if part.problem == ArchiveProblem::MemberLimit && part.detail.is_empty() {
+                part.detail.push_str("the list of a large container ends here, but scans continue");
+            }
+        }
         Details { md5: Md5::digest(content).into(), sha1: Sha1::digest(content).into(), archive, members }
     }
 
@@ -80,7 +105,8 @@ impl Examiner<'_> {
         bytes: &[u8],
         name: &str,
         encoding: ContentEncoding,
-        visit: &mut archive::Visit<'_>,
+        wanted: &[String],
+        visit: &mut archive::Visitor<'_>,
     ) -> Option<ArchiveReport> {
         let options = archive::Options {
             limits: self.request.archives?,
@@ -88,7 +114,9 @@ impl Examiner<'_> {
             passwords: self.request.passwords.as_slice(),
             is_expired: &|| Instant::now() >= self.deadline,
         };
-        archive::unpack_stored(bytes, name, encoding, &options, visit).map(|(report, _)| report)
+        let spill = self.spill.as_ref().map(|spill| spill as &dyn Spill);
+        let extras = Extras { encoding, spill, progress: None, wanted };
+        archive::walk(bytes, name, &options, extras, visit).map(|(report, _)| report)
     }
 }
 
@@ -112,19 +140,21 @@ mod tests {
             name: "sample".to_owned(),
             encoding: ContentEncoding::default(),
             member: None,
+            member_path: Vec::new(),
             details: true,
             format: false,
             strings_from: None,
             windows: vec![1..2, 2..9, u64::MAX - 1..u64::MAX],
             archives: Some(ArchiveLimits::DEFAULT),
             max_member_bytes: 1 << 20,
+            min_free_bytes: 0,
             passwords: Arc::default(),
             time_limit: Duration::from_secs(60),
         }
     }
 
     fn report(content: &[u8], request: &Request) -> Report {
-        match examine(content, request) {
+        match examine(content, request, None) {
             Outcome::Inspected(report) => *report,
             other => panic!("{other:?}"),
         }
@@ -138,7 +168,7 @@ mod tests {
 
     #[test]
     fn other_content_is_not_described() {
-        assert_eq!(examine(b"abd", &request(b"abc")), Outcome::Changed);
+        assert_eq!(examine(b"abd", &request(b"abc"), None), Outcome::Changed);
     }
 
     #[test]
@@ -165,6 +195,6 @@ mod tests {
         let bytes = archive(3);
         let request = Request { member: Some(Digest::of(b"0002")), ..request(&bytes) };
         assert_eq!(report(&bytes, &request).windows[1], b"02");
-        assert!(matches!(examine(&bytes, &Request { archives: None, ..request }), Outcome::NoSuchMember(_)));
+        assert!(matches!(examine(&bytes, &Request { archives: None, ..request }, None), Outcome::NoSuchMember(_)));
     }
 }

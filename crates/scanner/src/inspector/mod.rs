@@ -19,6 +19,7 @@ use std::{
         unix::net::UnixStream,
     },
     process::{ExitCode, Stdio},
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -36,6 +37,8 @@ use crate::{
     child::MEMORY_FLAG,
     content,
     sandbox::{self, Sandbox},
+    spill::SpillFile,
+    wire,
 };
 
 /// First argument that selects inspector mode.
@@ -50,6 +53,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
     /// The expected SHA-256 of the file. If the hash differs, nothing is unpacked or reported.
+    ///
+    /// It is not checked for a member of an oversized file, because the member's own hash verifies the result.
     pub sha256: Digest,
     /// The last component of the file's path. Used to name the single member of a compressed stream, such as a gzip
     /// file.
@@ -58,6 +63,8 @@ pub struct Request {
     pub encoding: ContentEncoding,
     /// The SHA-256 of the archive member to inspect instead of the file itself.
     pub member: Option<Digest>,
+    /// The path at which to look for `member` first. It may be empty.
+    pub member_path: Vec<String>,
     /// Whether to report [`Details`].
     pub details: bool,
     /// Whether to report the file's type and headers.
@@ -68,9 +75,21 @@ pub struct Request {
     /// `None` if archives are not opened.
     pub archives: Option<ArchiveLimits>,
     pub max_member_bytes: u64,
+    /// The space that nested containers leave free in the temporary directory.
+    pub min_free_bytes: u64,
     pub passwords: Arc<Passwords>,
     /// Time after which unpacking stops.
     pub time_limit: Duration,
+}
+
+impl Request {
+    fn has_containers(&self) -> bool {
+        self.archives.is_some_and(|limits| limits.max_container_bytes > 0)
+    }
+
+    fn is_oversized(&self, content: &[u8]) -> bool {
+        self.archives.is_some_and(|limits| archive::is_oversized(content.len() as u64, &limits, self.max_member_bytes))
+    }
 }
 
 /// The result of an inspection.
@@ -138,6 +157,9 @@ pub async fn inspect(launcher: &Launcher, file: &File, request: &Request) -> Res
 
 async fn run(launcher: &Launcher, file: &File, request: &Request) -> Result<Outcome, Error> {
     let (socket, child_end) = UnixStream::pair()?;
+    // Without the file, the inspector reports the containers that need it.
+    let spill = request.has_containers().then(tempfile::tempfile).and_then(Result::ok);
+    wire::send_file(socket.as_fd(), spill).map_err(io::Error::from)?;
     socket.set_nonblocking(true)?;
     let mut socket = tokio::net::UnixStream::from_std(socket)?;
     let mut child = Command::new(&launcher.executable)
@@ -182,13 +204,15 @@ pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
 
 fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Outcome, Box<dyn std::error::Error>> {
     sandbox::die_with_parent()?;
-    sandbox.enter_as_scanner(false)?;
+    let spill = wire::receive_file(socket.as_fd())?;
+    sandbox.enter_to_scan(false, spill.is_some())?;
     let mut encoded = Vec::new();
     socket.read_to_end(&mut encoded)?;
     let request: Request = rmp_serde::from_slice(&encoded)?;
+    let spill = spill.map(|file| SpillFile::new(Rc::new(file), request.min_free_bytes));
     let (size, mut buffer) = (u64::try_from(rustix::fs::fstat(file)?.st_size)?, Vec::new());
     if content::has_wrong_size(file, size)? {
-        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request));
+        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request, spill));
     }
-    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request))?)
+    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request, spill))?)
 }

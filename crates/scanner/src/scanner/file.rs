@@ -1,7 +1,7 @@
 //! Scans one file and its archive members, after reading or memory-mapping the file. Also hashes and indexes the file
 //! if requested.
 
-use std::fs::File;
+use std::{fs::File, rc::Rc};
 
 use content_index::Builder;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use types::{ContentHashes, FileHash};
 
 use super::{
+    clock::Clock,
     hashes::{Hasher, sha256_of_file},
     known_content::Fingerprinted,
     members::{Container, Results},
@@ -34,6 +35,9 @@ pub(super) struct FileScan<'a> {
     pub(super) owner: &'a str,
     pub(super) passwords: &'a Passwords,
     pub(super) limit: &'a TimeLimit,
+    pub(super) spill: Option<&'a Rc<File>>,
+    /// Reports an offset in a large archive to the supervisor.
+    pub(super) send_position: &'a dyn Fn(u64),
 }
 
 impl FileScan<'_> {
@@ -107,6 +111,9 @@ impl FileScan<'_> {
         mut indexer: Option<Indexer<'_>>,
     ) -> Result<ScanOutcome, ScanError> {
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
+        if self.request.unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(bytes.len() as u64)) {
+            return Ok(self.scan_oversized(scanner, bytes, size, hasher));
+        }
         let content = self.request.known_contents.as_ref().map(|known| Fingerprinted::new(known, bytes));
         if let Some(known) = content.as_ref().and_then(Fingerprinted::cached_result) {
             let (units, limit) = (&known.per_copy_units, TimeLimit::strict(self.limit.timeout() / PER_COPY_TIME_RATIO));
@@ -126,6 +133,22 @@ impl FileScan<'_> {
         Ok(scanned(size, hashes, results, unpacked, signature, content.and_then(Fingerprinted::confirm)))
     }
 
+    /// Scans only the members of a file that is too large for the engines. It is neither indexed nor cached.
+    fn scan_oversized(
+        &self,
+        scanner: &mut ProgramScanner<'_>,
+        bytes: &[u8],
+        size: u64,
+        hasher: Hasher<'_>,
+    ) -> ScanOutcome {
+        (self.send_position)(0);
+        let mut results = Results { hits: Vec::new(), rule_failures: Vec::new(), candidates: None };
+        let unpacked = self.container(hasher).and_then(|it| it.scan_members(scanner, bytes, &mut results, None));
+        (self.send_position)(size);
+        let hashes = self.hashes(hasher.without_deadline(), bytes, &[], !results.hits.is_empty());
+        scanned(size, hashes, results, unpacked, None, None)
+    }
+
     fn vars(&self, size: u64) -> FileVars {
         let vars = FileVars::new(&self.request.path, size).with_owner(self.owner);
         match &self.request.enrichment {
@@ -136,9 +159,10 @@ impl FileScan<'_> {
 
     /// Prepares to scan the file's archive members. Returns `None` if unpacking is disabled.
     fn container<'c>(&'c self, hasher: Hasher<'c>) -> Option<Container<'c>> {
-        let Self { request, owner, passwords, limit, file: _ } = self;
+        let Self { request, owner, passwords, limit, spill, send_position, file: _ } = *self;
         let unpack = request.unpack.as_ref()?;
-        Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit })
+        let clock = Clock::new(limit, unpack.extra_time(request.size, limit.timeout()), send_position);
+        Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit, clock, spill })
     }
 
     /// Computes the requested hashes of the file. `known` has those that scanning or indexing computed.

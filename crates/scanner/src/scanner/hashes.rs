@@ -5,6 +5,7 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _};
 
+use archive::Visited;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use corpus::{MemberBudget, MemberIdentity};
 use engine::TimeLimit;
@@ -53,7 +54,7 @@ fn finish<const BYTES: usize>(context: Context) -> [u8; BYTES] {
 #[derive(Clone, Copy)]
 pub(super) struct Hasher<'a> {
     policy: HashPolicy,
-    deadline: Instant,
+    deadline: Option<Instant>,
     limit: &'a TimeLimit,
     stitched: Option<Stitched>,
 }
@@ -66,7 +67,17 @@ impl<'a> Hasher<'a> {
     pub(super) fn new(policy: HashPolicy, limit: &'a TimeLimit) -> Self {
         let timeout = limit.timeout();
         let hung_after = supervision::Limits::for_file_timeout(timeout).progress_timeout;
-        Self { policy, deadline: Instant::now() + (timeout + hung_after) / 2, limit, stitched: Stitched::detect() }
+        Self {
+            policy,
+            deadline: Some(Instant::now() + (timeout + hung_after) / 2),
+            limit,
+            stitched: Stitched::detect(),
+        }
+    }
+
+    /// Returns the hasher for an oversized container, for which the supervisor allows extra time.
+    pub(super) fn without_deadline(self) -> Self {
+        Self { deadline: None, ..self }
     }
 
     /// Returns the requested hashes of `content`, and spends no extra time on those that are `known`.
@@ -85,7 +96,7 @@ impl<'a> Hasher<'a> {
                 FileHash::Sha256(_) => sha256 = None,
             }
         }
-        let is_abandoned = || Instant::now() >= self.deadline && self.limit.is_expired();
+        let is_abandoned = || self.deadline.is_some_and(|at| Instant::now() >= at) && self.limit.is_expired();
         if let (None, Some(stitched)) = (known_md5, self.stitched) {
             return stitched.hash(content, &is_abandoned).map_or_else(only_sha256, |all| ContentHashes {
                 sha256: Digest::from_bytes(all.sha256),
@@ -124,17 +135,28 @@ impl MemberList {
     }
 
     /// Adds a member. Calls `hash` only if there is room for it.
-    pub(super) fn add(&mut self, path: &[String], size: u64, is_matched: bool, hash: impl FnOnce() -> ContentHashes) {
+    pub(super) fn add(&mut self, member: Visited<'_>, is_matched: bool, hash: impl FnOnce() -> ContentHashes) {
+        let Visited { path, content, modified_at, .. } = member;
         let (members, budget) = if is_matched { &mut self.matched } else { &mut self.others };
         if budget.take(path) {
-            members.push(MemberIdentity { path: path.to_vec(), size, hashes: hash() });
+            members.push(MemberIdentity {
+                path: path.to_vec(),
+                size: content.len() as u64,
+                hashes: hash(),
+                modified_at,
+            });
         }
     }
 
     /// Returns the members with hits, followed by the others.
     pub(super) fn finish(self) -> Vec<MemberIdentity> {
         let Self { mut budget, matched, others } = self;
-        matched.0.into_iter().chain(others.0).filter(|member| budget.take(&member.path)).collect()
+        // Join the lists in place, because the second can take 100 MB.
+        let (mut members, matches) = (others.0, matched.0.len());
+        members.extend(matched.0);
+        members.rotate_right(matches);
+        members.retain(|member| budget.take(&member.path));
+        members
     }
 }
 
@@ -154,7 +176,7 @@ mod tests {
             let known: Vec<_> = hasher.hashes(&content, &[], false).known().map(|hash| hash.to_string()).collect();
             assert_eq!(known[..2], ["7707d6ae4e027c70eea2a935c2296f21", "34aa973cd4c4daa4f61eeb2bdbad27316534016f"]);
             assert_eq!(known[2], sha256.to_string());
-            let expired = Hasher { deadline: Instant::now(), limit: &passed, ..hasher };
+            let expired = Hasher { deadline: Some(Instant::now()), limit: &passed, ..hasher };
             assert_eq!(expired.hashes(&content, &[], true), ContentHashes::new(sha256));
         }
     }
@@ -174,7 +196,10 @@ mod tests {
     fn full_list_keeps_the_members_with_hits() {
         let mut list = MemberList::new(MemberBudget { members: 2, path_bytes: 100 });
         for (size, is_matched) in [(1, false), (2, false), (3, false), (4, true)] {
-            list.add(&["name".to_owned()], size, is_matched, || ContentHashes::new(Digest::of(b"")));
+            let (path, content) = (["name".to_owned()], vec![0; size]);
+            let member =
+                Visited { path: &path, content: &content, modified_at: None, is_archive: false, is_oversized: false };
+            list.add(member, is_matched, || ContentHashes::new(Digest::of(b"")));
         }
         assert_eq!(list.finish().iter().map(|member| member.size).collect::<Vec<_>>(), [4, 1]);
     }

@@ -2,24 +2,29 @@
 
 use std::{
     borrow::Cow,
-    cell::OnceCell,
     collections::BTreeSet,
+    fs::File,
     ops::ControlFlow::{self, Break, Continue},
+    rc::Rc,
 };
 
+use archive::{Extras, Spill, Visited};
 use corpus::MemberBudget;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
+use tokio::time::Instant;
 use types::{
     ArchiveProblem, ArchiveReport, Digest, FileHash, InnerArchive, MEMBER_SEPARATOR, Member, Unopened, member_path,
 };
 
 use super::{
+    clock::Clock,
     estimated_hit_size,
     hashes::{self, Hasher, MemberList},
     signature::Indexer,
 };
 use crate::{
     Passwords, SharedBudget,
+    spill::SpillFile,
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
@@ -37,8 +42,10 @@ pub(super) struct Container<'a> {
     pub(super) unpack: &'a Unpack,
     pub(super) passwords: &'a Passwords,
     pub(super) hasher: Hasher<'a>,
-    /// The limit for scanning the top-level file and all its members.
+    /// The limit for scanning the top-level file and all its members, unless `clock` restarts it.
     pub(super) limit: &'a TimeLimit,
+    pub(super) clock: Clock<'a>,
+    pub(super) spill: Option<&'a Rc<File>>,
 }
 
 /// The results collected so far for a top-level file and its members.
@@ -63,20 +70,45 @@ impl Container<'_> {
             limits: self.unpack.limits,
             max_member_bytes: self.unpack.max_member_bytes,
             passwords: self.passwords.as_slice(),
-            is_expired: &|| self.limit.is_expired(),
+            is_expired: &|| self.clock.is_expired(Instant::now),
+        };
+        let spill = self.spill.map(|file| SpillFile::new(Rc::clone(file), self.unpack.min_free_bytes));
+        let progress = |position: u64| self.clock.position.set(position);
+        let extras = Extras {
+            encoding: self.unpack.encoding,
+            spill: spill.as_ref().map(|spill| spill as &dyn Spill),
+            progress: Some(&progress),
+            wanted: &[],
         };
         let (hashes, failures, open_archives) = Default::default();
-        let list = MemberList::new(MemberBudget::SCAN);
+        let room = MemberBudget::of_archive(&self.unpack.limits);
+        let list = MemberList::new(room);
         let (detail_budget, hit_budget) = (SharedBudget::new(DETAILED_HIT_BYTES), SharedBudget::new(MAX_HIT_BYTES));
-        let mut scan =
-            MemberScan { container: self, results, detail_budget, hit_budget, hashes, list, failures, open_archives };
-        let mut members = indexer.as_ref().map(|indexer| indexer.start_members(self.limit.timeout()));
-        let mut visit = |path: &[String], content: &[u8], is_archive: bool| {
-            members.iter_mut().for_each(|members| members.add(content));
-            scan.visit(scanner, path, content, is_archive)
+        let mut scan = MemberScan {
+            container: self,
+            results,
+            detail_budget,
+            hit_budget,
+            hashes,
+            list,
+            room,
+            failures,
+            open_archives,
         };
-        let (mut report, uses_passwords) =
-            archive::unpack_stored(bytes, &file_name(self.path), self.unpack.encoding, &options, &mut visit)?;
+        let mut members = indexer.as_ref().map(|indexer| indexer.start_members(self.limit.timeout()));
+        let mut visit = |member: Visited<'_>| {
+            if member.is_oversized {
+                scan.visit_oversized(member);
+                return Continue(());
+            }
+            members.iter_mut().for_each(|members| members.add(member.content));
+            scan.visit(scanner, member)
+        };
+        let (mut report, uses_passwords) = archive::walk(bytes, &file_name(self.path), &options, extras, &mut visit)?;
+        // A copy of the file may find more space, so this result must not be cached.
+        if report.problems.iter().any(|part| part.problem == ArchiveProblem::TemporarySpace) {
+            scan.results.candidates = None;
+        }
         // The index does not depend on the rules, so their failures do not concern it.
         if let Some((indexer, members)) = indexer.zip(members) {
             indexer.members = members.finish(&report, uses_passwords);
@@ -97,6 +129,8 @@ struct MemberScan<'a> {
     hit_budget: SharedBudget,
     hashes: BTreeSet<Digest>,
     list: MemberList,
+    /// The room that would remain if every member were listed.
+    room: MemberBudget,
     /// The members on which the engine failed, or whose hits were dropped.
     failures: ArchiveReport,
     /// The nested archives that are being unpacked, outermost first, each with its path.
@@ -104,62 +138,99 @@ struct MemberScan<'a> {
 }
 
 impl MemberScan<'_> {
-    fn visit(
-        &mut self,
-        scanner: &mut ProgramScanner<'_>,
-        path: &[String],
-        content: &[u8],
-        is_archive: bool,
-    ) -> ControlFlow<ArchiveProblem> {
-        let Container { owner, unpack, hasher, limit, .. } = self.container;
-        let computed = OnceCell::new();
-        let sha256 = |known: &[FileHash]| *computed.get_or_init(|| hashes::sha256(content, known));
-        if unpack.hash_members && self.hashes.len() < MAX_MEMBER_HASHES {
-            self.hashes.insert(sha256(&[]));
-        }
-
+    fn visit(&mut self, scanner: &mut ProgramScanner<'_>, member: Visited<'_>) -> ControlFlow<ArchiveProblem> {
+        let Container { owner, unpack, hasher, limit, clock, .. } = self.container;
+        let Visited { path, content, .. } = member;
+        clock.start_member();
         let size = content.len() as u64;
-        self.open_archives.retain(|(outer, _)| outer.len() < path.len() && path.starts_with(outer));
-        let enclosing = self.open_archives.len();
-        if is_archive {
-            self.open_archives.push((path.to_vec(), InnerArchive { depth: path.len(), size, sha256: sha256(&[]) }));
-        }
         let mut vars = FileVars::new(&member_path(self.container.path, path), size).with_owner(owner);
-        if !unpack.member_enrichment.is_empty()
-            && let Some(enrichment) = unpack.member_enrichment.get(&sha256(&[]))
-        {
+        let sha256 = (!unpack.member_enrichment.is_empty()).then(|| hashes::sha256(content, &[]));
+        if let Some(enrichment) = sha256.and_then(|sha256| unpack.member_enrichment.get(&sha256)) {
             vars = vars.with_enrichment(enrichment.into());
         }
         let scanned = scanner.scan_mem_within(content, &vars, limit);
         if let Some(candidates) = &mut self.results.candidates {
             candidates.extend(scanner.last_candidates());
         }
-        let known = scanner.take_hashes();
+        let mut known = scanner.take_hashes();
+        known.extend(sha256.map(FileHash::Sha256));
         let is_matched = scanned.as_ref().is_ok_and(|hits| !hits.is_empty());
-        if unpack.list_members.applies(is_matched) {
-            let with_sha256 = || [&known[..], &[FileHash::Sha256(sha256(&known))]].concat();
-            self.list.add(path, size, is_matched, || hasher.hashes(content, &with_sha256(), is_matched));
-        }
+        let sha256 = self.identify(member, *hasher, &known, is_matched);
         let hits = match scanned {
             Ok(hits) => hits,
-            Err(ScanError::TimedOut) => return Break(ArchiveProblem::TimeLimit),
+            Err(ScanError::TimedOut) => return self.time_out(path),
             Err(error) => {
                 let problem = ArchiveProblem::ScanFailed;
                 self.failures.add(Unopened { problem, member: path.to_vec(), detail: error.to_string() });
                 return Continue(());
             }
         };
-        if !hits.is_empty() {
-            let inner_archives = self.open_archives[..enclosing].iter().map(|(_, archive)| *archive).collect();
-            let member = Member { path: path.to_vec(), size, sha256: sha256(&known), inner_archives };
+        if let Some(sha256) = sha256.filter(|_| is_matched) {
+            let inner_archives =
+                self.open_archives.iter().map(|(_, archive)| *archive).filter(|it| it.depth < path.len()).collect();
+            let member = Member { path: path.to_vec(), size, sha256, inner_archives };
             hits.into_iter().for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }, path));
         }
         let failures = scanner.take_rule_failures();
-        // The archive as a whole ran out of time, so do not blame the rules that happened to be running.
+        // The scan as a whole ran out of time, so do not blame the rules that happened to be running.
         if !failures.is_empty() && limit.is_expired() {
-            return Break(ArchiveProblem::TimeLimit);
+            return self.time_out(path);
         }
         failures.into_iter().for_each(|failure| self.add_rule_failure(failure.into(), path));
+        Continue(())
+    }
+
+    /// Hashes and lists a container that is too large for the engines.
+    fn visit_oversized(&mut self, member: Visited<'_>) {
+        let Container { hasher, clock, .. } = self.container;
+        clock.report();
+        self.identify(member, hasher.without_deadline(), &[], false);
+    }
+
+    /// Records a member in the requested lists, and hashes it at most once. `known` has the hashes that the scan
+    /// computed. Returns the SHA-256 if it is needed, as it is for a member with hits.
+    fn identify(
+        &mut self,
+        member: Visited<'_>,
+        hasher: Hasher<'_>,
+        known: &[FileHash],
+        is_matched: bool,
+    ) -> Option<Digest> {
+        let (Visited { path, content, is_archive, .. }, unpack) = (member, self.container.unpack);
+        // Every member counts, so that the report does not depend on the lists that this scan returns.
+        if unpack.has_containers() && !self.room.take(path) {
+            let detail = "too many members to list".to_owned();
+            self.failures.add(Unopened { problem: ArchiveProblem::MemberLimit, member: Vec::new(), detail });
+        }
+        let mut listed = None;
+        if unpack.list_members.applies(is_matched) {
+            self.list.add(member, is_matched, || {
+                let hashes = hasher.hashes(content, known, is_matched);
+                listed = Some(hashes.sha256);
+                hashes
+            });
+        }
+        self.open_archives.retain(|(outer, _)| outer.len() < path.len() && path.starts_with(outer));
+        let is_collected = unpack.hash_members && self.hashes.len() < MAX_MEMBER_HASHES;
+        let sha256 =
+            listed.or_else(|| (is_collected || is_archive || is_matched).then(|| hashes::sha256(content, known)))?;
+        if is_collected {
+            self.hashes.insert(sha256);
+        }
+        if is_archive {
+            let archive = InnerArchive { depth: path.len(), size: content.len() as u64, sha256 };
+            self.open_archives.push((path.to_vec(), archive));
+        }
+        Some(sha256)
+    }
+
+    /// Records that a member's scan timed out. Unpacking continues if the next member gets its own timeout.
+    fn time_out(&mut self, path: &[String]) -> ControlFlow<ArchiveProblem> {
+        let problem = ArchiveProblem::TimeLimit;
+        if !self.container.clock.has_extra_time() {
+            return Break(problem);
+        }
+        self.failures.add(Unopened { problem, member: path.to_vec(), detail: String::new() });
         Continue(())
     }
 

@@ -7,6 +7,7 @@
 //!                     └────► read or map a file ──► libyara or YARA-X ──► results
 //! ```
 
+mod clock;
 mod file;
 mod hashes;
 mod known_content;
@@ -28,8 +29,8 @@ use crate::{
     Passwords,
     sandbox::{self, Sandbox},
     wire::{
-        self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, ProgramId, Progress,
-        Reply, Request, ScanOutcome, Settings,
+        self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, Position, ProgramId,
+        Progress, Reply, Request, ScanOutcome, Settings,
     },
 };
 
@@ -50,8 +51,8 @@ enum Error {
 }
 
 /// Runs this process as a scanner and returns its exit code. Errors go to standard error, which the supervisor reads.
-pub(crate) fn serve(sandbox: &Sandbox, yara_x: bool) -> ExitCode {
-    match run(sandbox, yara_x) {
+pub(crate) fn serve(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> ExitCode {
+    match run(sandbox, yara_x, may_spill) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let mut cause = Some(&error as &dyn std::error::Error);
@@ -65,12 +66,12 @@ pub(crate) fn serve(sandbox: &Sandbox, yara_x: bool) -> ExitCode {
 }
 
 /// Serves one supervisor until it closes the socket.
-fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
+fn run(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> Result<(), Error> {
     let socket = rustix::io::fcntl_dupfd_cloexec(std::io::stdin(), 3).map_err(Error::NoSocket)?;
     rustix::net::sockopt::socket_type(&socket).map_err(Error::NoSocket)?;
     let users = UserNames::read();
     sandbox::die_with_parent()?;
-    sandbox.enter_as_scanner(yara_x)?;
+    sandbox.enter_to_scan(yara_x, may_spill)?;
     let mut socket = BlockingConnection::new(socket);
     let Some(request) = socket.receive()? else { return Ok(()) };
     let Request::Hello { file_timeout_ms, settings } = request else {
@@ -108,6 +109,8 @@ fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
         signatures: content_index::Builder::default(),
         users,
         passwords: Arc::default(),
+        position: None,
+        spill: None,
     };
 
     let mut programs: BTreeMap<ProgramId, LoadedProgram> = BTreeMap::new();
@@ -126,6 +129,15 @@ fn run(sandbox: &Sandbox, yara_x: bool) -> Result<(), Error> {
             }
             Request::SetPasswords(passwords) => {
                 context.passwords = passwords;
+                context.socket.receive()?
+            }
+            Request::EnableContainers => {
+                context.position = Some(Position(Arc::new(context.socket.descriptor()?.into())));
+                context.socket.allow_container_replies();
+                context.socket.receive()?
+            }
+            Request::SetSpill => {
+                context.spill = Some(Rc::new(context.socket.descriptor()?.into()));
                 context.socket.receive()?
             }
             Request::Unload { program } => {
@@ -191,6 +203,9 @@ struct ScanContext {
     signatures: content_index::Builder,
     users: UserNames,
     passwords: Arc<Passwords>,
+    position: Option<Position>,
+    /// The temporary file for oversized nested containers.
+    spill: Option<Rc<File>>,
 }
 
 impl ScanContext {
@@ -219,12 +234,15 @@ impl ScanContext {
                 let open = File::from(descriptor);
                 let owner = if loaded.uses_owner { self.users.name_of(file.owner) } else { String::new() };
                 let tracing = loaded.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
+                let send_position = |offset: u64| self.position.iter().for_each(|it| it.report(file.sequence, offset));
                 let scan = FileScan {
                     file: &open,
                     request: file,
                     owner: &owner,
                     passwords: &self.passwords,
                     limit: &self.time_limit(),
+                    spill: self.spill.as_ref(),
+                    send_position: &send_position,
                 };
                 let mut outcome = scan.run(&mut scanner, &mut self.buffer, &mut self.signatures);
                 if let Some((tracer, started)) = tracing {

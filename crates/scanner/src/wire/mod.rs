@@ -9,6 +9,7 @@
 //! frame's first byte, one per file and in order. Both ends are the same binary, so the protocol is not versioned.
 
 mod content_cache;
+mod position;
 mod progress;
 mod socket;
 mod trace;
@@ -16,8 +17,10 @@ mod unpack;
 
 pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, KnownContent, KnownContents};
 pub use engine::{Hit, MetadataValue, PatternMatch};
+pub(crate) use position::Position;
 pub use progress::Progress;
 pub use socket::{BlockingConnection, Connection, Error, Received};
+pub(crate) use socket::{receive_file, send_file};
 pub use trace::{ModuleData, Trace};
 pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
@@ -47,8 +50,11 @@ const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One
 /// file scanned with thousands of rules produces about 1% of this size. An archive's member list takes up to 20 MiB,
-/// and the signature of its members up to 32 MiB.
-const MAX_REPLY_BYTES: usize = ((64 + 20) << 20) + content_index::MAX_MEMBERS_BYTES;
+/// their hashes up to 34 MiB, and their signature up to 32 MiB.
+const MAX_REPLY_BYTES: usize = ((48 + 20 + 34) << 20) + content_index::MAX_MEMBERS_BYTES;
+
+/// Maximum size of a reply after [`Request::EnableContainers`]. It fits a list of [`corpus::MemberBudget::CONTAINER`].
+const MAX_CONTAINER_REPLY_BYTES: usize = 512 << 20;
 
 /// Size threshold for partial replies. Once a scanner's results exceed this size, it sends them without waiting for the
 /// rest of the batch.
@@ -76,6 +82,11 @@ pub enum Request {
     },
     /// Sets the passwords for the files that follow.
     SetPasswords(Arc<Passwords>),
+    /// Precedes the first file with a container limit. It raises the limit for replies, and carries the descriptor
+    /// through which the scanner reports its position in a file.
+    EnableContainers,
+    /// Carries the temporary file for nested containers.
+    SetSpill,
     Unload {
         program: ProgramId,
     },

@@ -18,7 +18,7 @@ use rustix::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{MAX_FILES_PER_BATCH, MAX_FRAME_BYTES};
+use super::{MAX_CONTAINER_REPLY_BYTES, MAX_FILES_PER_BATCH, MAX_FRAME_BYTES};
 
 const HEADER_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
@@ -145,6 +145,11 @@ impl BlockingConnection {
         self.max_reply_bytes = max_bytes;
     }
 
+    /// Raises the maximum reply size to fit the result of a large container.
+    pub(crate) fn allow_container_replies(&mut self) {
+        self.max_reply_bytes = self.max_reply_bytes.max(MAX_CONTAINER_REPLY_BYTES);
+    }
+
     /// Returns the next frame, or `None` if the supervisor has closed the socket.
     pub fn receive<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
         loop {
@@ -211,6 +216,11 @@ impl Connection {
         Self { socket, inbox: Inbox::new(max_reply_bytes), outbox: VecDeque::new() }
     }
 
+    /// Raises the maximum reply size to fit the result of a large container.
+    pub(crate) fn allow_container_replies(&mut self) {
+        self.inbox.max_frame_bytes = self.inbox.max_frame_bytes.max(MAX_CONTAINER_REPLY_BYTES);
+    }
+
     /// Queues a frame for sending. The queue stays bounded because the caller limits the number of batches in flight.
     pub fn queue<T: Serialize>(&mut self, value: &T, descriptors: Vec<Arc<File>>) -> Result<(), Error> {
         self.outbox.push_back(Outgoing { bytes: encode(value, MAX_FRAME_BYTES)?.into(), sent: 0, descriptors });
@@ -265,6 +275,21 @@ impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
+}
+
+/// Sends one byte on an unused socket, together with `file` if there is one.
+pub(crate) fn send_file(socket: BorrowedFd<'_>, file: Option<File>) -> Result<(), Errno> {
+    let descriptors = file.into_iter().map(Arc::new).collect();
+    send_some(socket, &Outgoing { bytes: Arc::new(vec![0]), sent: 0, descriptors }).map(drop)
+}
+
+/// Receives the byte and the file that [`send_file`] has sent.
+pub(crate) fn receive_file(socket: BorrowedFd<'_>) -> Result<Option<File>, Errno> {
+    let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    recvmsg(socket, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    let Some(RecvAncillaryMessage::ScmRights(mut descriptors)) = control.drain().next() else { return Ok(None) };
+    Ok(descriptors.next().map(File::from))
 }
 
 fn send_some(socket: BorrowedFd<'_>, frame: &Outgoing) -> Result<usize, Errno> {

@@ -1,6 +1,6 @@
 //! The messages that make a scanner look inside archives.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use corpus::MemberIdentity;
 use serde::{Deserialize, Serialize};
@@ -9,8 +9,10 @@ use types::{ArchiveLimits, ArchiveReport, ContentEncoding, Digest};
 use super::{EnrichmentVars, HashPolicy};
 use crate::Passwords;
 
-/// Maximum number of [`Unpacked::member_hashes`]. This many hashes take 17 MB in a reply.
-pub const MAX_MEMBER_HASHES: usize = 500_000;
+/// Maximum number of [`Unpacked::member_hashes`]. This many hashes take 36 MB in a reply.
+pub const MAX_MEMBER_HASHES: usize = 1 << 20;
+/// A large archive gets one more timeout for each of these amounts.
+const BYTES_PER_TIMEOUT: u64 = 32 << 20;
 
 /// The settings for unpacking a file if it is an archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +20,8 @@ pub struct Unpack {
     pub limits: ArchiveLimits,
     /// Size limit for each member, in bytes.
     pub max_member_bytes: u64,
+    /// The space that nested containers leave free in the temporary directory. Default: 1 GiB.
+    pub min_free_bytes: u64,
     /// The encoding with which the file was downloaded.
     pub encoding: ContentEncoding,
     /// The passwords to try. They are sent to the scanner in a separate request, and only when the list changes from
@@ -37,12 +41,29 @@ impl Unpack {
         Self {
             limits,
             max_member_bytes,
+            min_free_bytes: 1 << 30,
             encoding: ContentEncoding::default(),
             passwords,
             hash_members: false,
             list_members: HashPolicy::Never,
             member_enrichment: BTreeMap::new(),
         }
+    }
+
+    /// Returns whether a file of `size` bytes is only opened as a container, and not scanned itself.
+    pub fn is_oversized(&self, size: u64) -> bool {
+        archive::is_oversized(size, &self.limits, self.max_member_bytes)
+    }
+
+    pub(crate) fn has_containers(&self) -> bool {
+        self.limits.max_container_bytes > 0
+    }
+
+    /// Returns the time that an archive of `size` bytes gets in addition to `timeout`, or `None` if it is not large.
+    pub(crate) fn extra_time(&self, size: u64, timeout: Duration) -> Option<Duration> {
+        let is_large = self.is_oversized(size) || (self.has_containers() && size >= BYTES_PER_TIMEOUT);
+        is_large
+            .then(|| timeout.saturating_mul(u16::try_from(size.div_ceil(BYTES_PER_TIMEOUT)).unwrap_or(u16::MAX).into()))
     }
 
     /// See [`archive::is_format_hint`].
@@ -57,7 +78,7 @@ pub struct Unpacked {
     pub report: ArchiveReport,
     /// The first [`MAX_MEMBER_HASHES`] distinct hashes of the members, if [`Unpack::hash_members`] was set.
     pub member_hashes: Vec<Digest>,
-    /// The members that [`Unpack::list_members`] selects, up to [`corpus::MemberBudget::SCAN`]. Members with hits come
-    /// first. The list is partial if `report` counts more members.
+    /// The members that [`Unpack::list_members`] selects, up to [`corpus::MemberBudget::of_archive`]. Members with hits
+    /// come first. The list is partial if `report` counts more members.
     pub members: Vec<MemberIdentity>,
 }

@@ -25,7 +25,7 @@ use super::{PROGRAM, next_event};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn launcher() -> Launcher {
+pub(super) fn launcher() -> Launcher {
     Launcher {
         executable: "/proc/self/exe".into(),
         name: "scanner",
@@ -36,7 +36,7 @@ fn launcher() -> Launcher {
     }
 }
 
-fn file_with(content: &[u8]) -> File {
+pub(super) fn file_with(content: &[u8]) -> File {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(content).unwrap();
     file
@@ -46,7 +46,7 @@ fn sha256_of(content: &[u8]) -> ContentHashes {
     ContentHashes::new(Digest::of(content))
 }
 
-fn hashes_of(content: &[u8]) -> ContentHashes {
+pub(super) fn hashes_of(content: &[u8]) -> ContentHashes {
     let (md5, sha1) = (Some(Md5::digest(content).into()), Some(Sha1::digest(content).into()));
     ContentHashes { sha256: Digest::of(content), md5, sha1 }
 }
@@ -117,12 +117,14 @@ fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {
         name: "sample".to_owned(),
         encoding: ContentEncoding::default(),
         member: None,
+        member_path: Vec::new(),
         details: true,
         format: true,
         strings_from: Some(0),
         windows: Vec::new(),
         archives: None,
         max_member_bytes: 0,
+        min_free_bytes: 0,
         passwords: Arc::default(),
         time_limit: TIMEOUT,
     };

@@ -53,7 +53,7 @@ fn identity(bytes: &[u8]) -> Option<Identity> {
 
 fn member(bytes: &[u8]) -> MemberIdentity {
     let path = String::from_utf8_lossy(bytes).split('/').map(str::to_owned).collect();
-    MemberIdentity { path, size: bytes.len() as u64, hashes: hashes(bytes[0]) }
+    MemberIdentity { path, size: bytes.len() as u64, hashes: hashes(bytes[0]), modified_at: None }
 }
 
 fn hashes(byte: u8) -> ContentHashes {

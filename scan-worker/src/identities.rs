@@ -131,7 +131,12 @@ mod tests {
     /// Returns the rows of a segment whose only file is an incomplete archive.
     fn archive(first_seen: u64, names: &[&str]) -> Identities {
         let hashes = ContentHashes::new(SHA256);
-        let members = names.iter().map(|name| MemberIdentity { path: vec![(*name).to_owned()], size: 1, hashes });
+        let members = names.iter().map(|name| MemberIdentity {
+            path: vec![(*name).to_owned()],
+            size: 1,
+            hashes,
+            modified_at: None,
+        });
         let contents =
             Contents::Archive { settings: 1, is_complete: false, expanded_bytes: 2, members: members.collect() };
         Identities::new(vec![Some(Identity {

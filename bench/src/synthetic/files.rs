@@ -84,7 +84,12 @@ impl Files {
     pub(super) fn identity(&self, number: u32, settings: u64) -> Identity {
         let contents = if is_archive(number) {
             let size = FILE_BYTES as u64;
-            let member = MemberIdentity { path: vec![MEMBER.to_owned()], size, hashes: self.hashes(number, true) };
+            let member = MemberIdentity {
+                path: vec![MEMBER.to_owned()],
+                size,
+                hashes: self.hashes(number, true),
+                modified_at: None,
+            };
             Contents::Archive { settings, is_complete: true, expanded_bytes: size, members: vec![member] }
         } else {
             Contents::NOT_ARCHIVE

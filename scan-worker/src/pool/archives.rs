@@ -72,7 +72,7 @@ impl MemberBudgets {
     /// Drops the `members` of an archive that do not fit, and shortens the others' paths like those of its `hits`.
     pub(super) fn fit(&mut self, members: &mut Vec<MemberIdentity>, hits: &[Hit]) {
         let matched: BTreeSet<_> = hits.iter().filter_map(|hit| Some(hit.member.as_ref()?.sha256)).collect();
-        members.retain_mut(|MemberIdentity { path, hashes, size: _ }| {
+        members.retain_mut(|MemberIdentity { path, hashes, .. }| {
             shorten_path(path, MAX_PATH_BYTES);
             let is_matched = matched.contains(&hashes.sha256);
             !path.is_empty() && ((is_matched && self.matched.take(path)) || self.others.take(path))
@@ -191,6 +191,7 @@ mod tests {
             path: vec![name.to_owned()],
             size: 1,
             hashes: ContentHashes::new(Digest::of(name.as_bytes())),
+            modified_at: None,
         };
         let FileOutcome::Scanned { hits, .. } = outcome(vec!["x".to_owned()], None) else { unreachable!() };
         let one = MemberBudget { members: 1, path_bytes: 100 };

@@ -2,12 +2,14 @@
 //! concatenation of the places of several segments.
 //!
 //! ```text
-//! block = length of the zstd frame, u32 | checksum, u64 | places as zstd | padding to a multiple of 32 bytes
+//! block = length of the frames, u32 | checksum, u64 | places as zstd | times, if any | padding to 32 bytes
+//! times = magic, 4 bytes | length, u32 | Unix milliseconds or 0, u64, per member
 //! place = ordinal, u32 | length | key | size, u64 | hashes | optional(first seen, u64) | flags, u8
 //!       | modified, u64, if flagged | (1 | member) per member | 0
 //! ```
 //!
 //! The fields are encoded as in an identities object. The checksum is an XXH3 that is seeded with the block's address.
+//! The members' times are a zstd skippable frame, which release 0.5 ignores.
 
 use types::{ContentHashes, Timestamp};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -16,8 +18,12 @@ use super::{Row, key_of};
 use crate::{
     Error, FileEntry, Identities, Identity, Manifest, MemberIdentity,
     frame::FieldReader,
-    identities::encoding::{
-        push_hashes, push_len, push_member, push_optional, read_hashes, read_len, read_member, read_optional, read_u64,
+    identities::{
+        encoding::{
+            push_hashes, push_len, push_member, push_optional, read_hashes, read_len, read_member, read_optional,
+            read_u64,
+        },
+        member_times::{self, MemberTimes},
     },
 };
 
@@ -32,6 +38,7 @@ const ALIGNMENT: usize = 32;
 /// Limit on block numbers, for which a row has 3 bytes. It allows 512 MiB per segment.
 const MAX_BLOCKS: u32 = 1 << 24;
 const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u64>();
+const TIMES_HEADER_BYTES: usize = 2 * size_of::<u32>();
 const LEVEL: i32 = 1;
 /// The flags of a place.
 const IS_CONTINUED: u8 = 1;
@@ -85,6 +92,9 @@ impl Block {
         while !fields.is_empty() {
             places.push(read_place(&mut fields).ok_or(INVALID)?);
         }
+        let places_end = zstd::zstd_safe::find_frame_compressed_size(frame).ok().ok_or(INVALID)?;
+        let times = frame.get(places_end + TIMES_HEADER_BYTES..).unwrap_or_default();
+        member_times::assign(places.iter_mut().flat_map(|place| &mut place.members), times);
         Ok(places)
     }
 
@@ -123,6 +133,7 @@ impl SegmentPlaces {
             block: Block { pack, segment, number: 0 },
             compressor: zstd::bulk::Compressor::new(LEVEL).ok()?,
             payload: Vec::new(),
+            times: MemberTimes::default(),
             written: Self::default(),
         };
         for (ordinal, (entry, identity)) in (0..).zip(manifest.files.iter().zip(&identities.files)) {
@@ -142,6 +153,8 @@ struct Writer {
     block: Block,
     compressor: zstd::bulk::Compressor<'static>,
     payload: Vec<u8>,
+    /// The times of the members in `payload`.
+    times: MemberTimes,
     written: SegmentPlaces,
 }
 
@@ -163,6 +176,7 @@ impl Writer {
             }
             self.payload.push(1);
             push_member(&mut self.payload, member);
+            self.times.push(member);
             self.add_rows(member.hashes);
         }
         self.payload.push(0);
@@ -190,7 +204,12 @@ impl Writer {
         if self.payload.is_empty() {
             return Some(());
         }
-        let frame = self.compressor.compress(&self.payload).ok()?;
+        let mut frame = self.compressor.compress(&self.payload).ok()?;
+        if let Some(times) = std::mem::take(&mut self.times).finish() {
+            frame.extend(member_times::SKIPPABLE_MAGIC.to_le_bytes());
+            push_len(&mut frame, times.len());
+            frame.extend(times);
+        }
         if frame.len().max(self.payload.len()) > MAX_BLOCK_BYTES {
             return None;
         }

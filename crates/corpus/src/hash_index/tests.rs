@@ -52,7 +52,12 @@ fn any_corrupt_byte_of_a_run_is_detected() {
 
 #[test]
 fn each_row_leads_to_its_file_or_member() {
-    let member = |number| MemberIdentity { path: vec![format!("m{number}")], size: 1, hashes: hashes(number) };
+    let member = |number: u32| MemberIdentity {
+        path: vec![format!("m{number}")],
+        size: 1,
+        hashes: hashes(number),
+        modified_at: (number > 200 && number.is_multiple_of(3)).then(|| Timestamp(number.into())),
+    };
     let members = (100..400).map(member).collect();
     let archive = Contents::Archive { settings: 0, is_complete: true, expanded_bytes: 0, members };
     let identity = |number| {

@@ -10,12 +10,14 @@
 //! ```
 //!
 //! `optional` is the byte 0, or the byte 1 and a value. Numbers and lengths are `u32`. Integers are little-endian.
-//! [`modified_times`] describes the frame that may follow.
+//! [`member_times`], [`versions`] and [`modified_times`] describe the frames that may follow.
 
 use bytes::Bytes;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
-use super::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, modified_times, versions};
+use super::{
+    Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, member_times, modified_times, versions,
+};
 use crate::{
     Error,
     frame::{self, FieldReader, Kind},
@@ -56,7 +58,9 @@ impl Identities {
         }
         let mut object = Summary::of(self).encode(manifest);
         let (digest, rows) = frame::pack(KIND, &payload);
+        drop(payload);
         object.extend_from_slice(&rows);
+        object.extend(member_times::encode(&digest, &self.files));
         object.extend(versions::encode(&digest, &self.versions));
         object.extend(modified_times::encode(&digest, &self.files));
         object.into()
@@ -71,8 +75,9 @@ impl Identities {
         let (digest, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, &object[Summary::encoded_len(object)?..])?;
         let rows = payload.strip_prefix(manifest.as_bytes());
         let mut identities = rows.and_then(parse).ok_or(Error::Corrupt { reason: "invalid list of identities" })?;
-        let before_times = modified_times::decode_into(&mut identities.files, &digest, object);
-        identities.versions = versions::decode(&digest, before_times).unwrap_or_default();
+        let mut rest = modified_times::decode_into(&mut identities.files, &digest, object);
+        identities.versions = versions::take(&digest, &mut rest).unwrap_or_default();
+        member_times::decode_into(&mut identities.files, &digest, rest);
         Ok(identities)
     }
 }
@@ -188,6 +193,7 @@ pub(crate) fn read_member(fields: &mut FieldReader<'_>) -> Option<MemberIdentity
         size: read_u64(fields)?,
         hashes: read_hashes(fields)?,
         path: (0..read_len(fields)?).map(|_| read_name(fields)).collect::<Option<_>>()?,
+        modified_at: None,
     })
 }
 

@@ -80,6 +80,7 @@ fn merge_contents(older: Contents, newer: Contents) -> Contents {
         (&mut kept, &mut other)
     {
         copy_hashes(members, others);
+        copy_times(members, others);
         if !*is_complete {
             add_missing(members, mem::take(others));
         }
@@ -109,6 +110,18 @@ fn copy_hashes(members: &mut [MemberIdentity], others: &[MemberIdentity]) {
         if let Some(other) = known.get(&member.hashes.sha256) {
             member.hashes = combine(member.hashes, other);
         }
+    }
+}
+
+/// Gives each of `members` without a time the one that `others` has for the same path and content.
+fn copy_times(members: &mut [MemberIdentity], others: &[MemberIdentity]) {
+    if members.iter().all(|member| member.modified_at.is_some()) {
+        return;
+    }
+    let known: HashMap<_, _> =
+        others.iter().filter_map(|it| Some(((it.path.as_slice(), &it.hashes.sha256), it.modified_at?))).collect();
+    for member in members.iter_mut().filter(|member| member.modified_at.is_none()) {
+        member.modified_at = known.get(&(member.path.as_slice(), &member.hashes.sha256)).copied();
     }
 }
 

@@ -1,18 +1,21 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has up to four parts. Most look-ups read only the first.
+//! The stored object has up to five parts. Most look-ups read only the first.
 //!
 //! ```text
-//! summary (counts and hash prefixes) | frame with one row per file | version IDs, if any | modification times, if any
+//! summary (counts and hash prefixes) | frame with one row per file
+//!     | members' times, if any | version IDs, if any | modification times, if any
 //! ```
 
 mod budget;
 pub(crate) mod encoding;
+pub(crate) mod member_times;
 mod merge;
 mod modified_times;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod trailer;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -70,6 +73,8 @@ pub struct MemberIdentity {
     /// Unpacked size in bytes.
     pub size: u64,
     pub hashes: ContentHashes,
+    /// The modification time that the archive records for the member. It is untrusted.
+    pub modified_at: Option<Timestamp>,
 }
 
 impl Identities {

@@ -17,7 +17,7 @@ fn all_hashes(id: u8) -> ContentHashes {
 }
 
 fn member(hashes: ContentHashes) -> MemberIdentity {
-    MemberIdentity { path: vec!["a.tar".to_owned(), "é".to_owned()], size: 5, hashes }
+    MemberIdentity { path: vec!["a.tar".to_owned(), "é".to_owned()], size: 5, hashes, modified_at: None }
 }
 
 fn archive(settings: u64, is_complete: bool, members: &[ContentHashes]) -> Contents {
@@ -277,4 +277,43 @@ fn version_id_stays_with_the_content_that_was_read_from_it() {
         merged.merge(versioned(newer.0, newer.1));
         assert_eq!(merged.versions, versioned(None, expected).versions, "{older:?} {newer:?}");
     }
+}
+
+/// Returns a segment with one archive, whose members have equal content and these names and times.
+fn dated_members(members: &[(&str, Option<u64>)]) -> Identities {
+    let members = members.iter().map(|(name, time)| MemberIdentity {
+        path: vec![(*name).to_owned()],
+        modified_at: time.map(Timestamp),
+        ..member(sha256_only(1))
+    });
+    let contents =
+        Contents::Archive { settings: SETTINGS, is_complete: true, expanded_bytes: 9, members: members.collect() };
+    Identities::new(vec![file(sha256_only(9), None, contents)])
+}
+
+#[test]
+fn member_times_lie_between_the_rows_and_the_frames_of_earlier_releases() {
+    let mut dated = dated_members(&[("a", Some(5)), ("b", None), ("c", Some(7))]);
+    let mut undated = dated_members(&[("a", None), ("b", None), ("c", None)]);
+    assert_eq!(Identities::decode(&MANIFEST, &dated.encode(&MANIFEST)).unwrap(), dated);
+
+    let rows_end = undated.encode(&MANIFEST).len();
+    for identities in [&mut dated, &mut undated] {
+        identities.versions.insert(FileOrdinal(0), "v1".to_owned());
+        identities.files[0].as_mut().unwrap().modified_at = Some(Timestamp(3));
+    }
+    let (object, old) = (dated.encode(&MANIFEST), undated.encode(&MANIFEST));
+    assert_eq!(Identities::decode(&MANIFEST, &object).unwrap(), dated);
+    assert!(object.starts_with(&old[..rows_end]) && object.ends_with(&old[rows_end..]));
+
+    let mut damaged = object.to_vec();
+    damaged[rows_end + 20] ^= 1;
+    assert_eq!(Identities::decode(&MANIFEST, &damaged).unwrap(), undated);
+}
+
+#[test]
+fn merge_gives_each_copy_of_a_member_its_own_time() {
+    let mut merged = dated_members(&[("a", None), ("b", None), ("c", None)]);
+    merged.merge(dated_members(&[("c", Some(7)), ("a", Some(5))]));
+    assert_eq!(merged, dated_members(&[("a", Some(5)), ("b", None), ("c", Some(7))]));
 }

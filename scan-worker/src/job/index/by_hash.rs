@@ -66,7 +66,7 @@ mod tests {
     }
 
     fn archive(settings: u64, is_complete: bool, hashes: ContentHashes) -> Contents {
-        let members = vec![MemberIdentity { path: vec!["member".to_owned()], size: 1, hashes }];
+        let members = vec![MemberIdentity { path: vec!["member".to_owned()], size: 1, hashes, modified_at: None }];
         Contents::Archive { settings, is_complete, expanded_bytes: 1, members }
     }
 

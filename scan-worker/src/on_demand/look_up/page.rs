@@ -118,6 +118,7 @@ impl Page {
             }
             let mut place = v1::FilePlace { member: member.path, size: member.size, ..stored.clone() };
             place.set_hashes(&member.hashes);
+            place.modified_at_ms = member.modified_at.map(|time| time.0);
             self.push(place);
         }
     }
@@ -145,7 +146,12 @@ mod tests {
 
     /// Returns the page for a segment whose 3 files have keys of `key_bytes` and this many matching members each.
     fn report(key_bytes: usize, members: usize) -> v1::LookUpFilesReport {
-        let member = MemberIdentity { path: Vec::new(), size: 0, hashes: ContentHashes::new(Digest::of(b"")) };
+        let member = MemberIdentity {
+            path: Vec::new(),
+            size: 0,
+            hashes: ContentHashes::new(Digest::of(b"")),
+            modified_at: None,
+        };
         let file = |ordinal| Match {
             ordinal,
             key: vec![b'a'; key_bytes],

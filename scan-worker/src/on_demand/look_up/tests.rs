@@ -24,7 +24,12 @@ fn identity(name: &str) -> Identity {
 }
 
 fn archive(name: &str, members: &[String]) -> Identity {
-    let member = |name: &String| MemberIdentity { path: vec![name.clone()], size: 3, hashes: hashes_of(name) };
+    let member = |name: &String| MemberIdentity {
+        path: vec![name.clone()],
+        size: 3,
+        hashes: hashes_of(name),
+        modified_at: None,
+    };
     let members = members.iter().map(member).collect();
     Identity {
         contents: Contents::Archive { settings: 0, is_complete: false, expanded_bytes: 0, members },

@@ -63,15 +63,26 @@ impl StoredIdentities {
 
     /// Adds `newer` to the object, and gives each of the segment's `hashes` a row. Writes nothing if the object already
     /// has all of that. Returns whether it wrote the object, and the members that the object now has.
-    pub(crate) async fn update(mut self, newer: Identities, hashes: Hashes) -> Result<(bool, v1::MemberCounts), Error> {
-        let additions = Arc::new((newer, hashes));
+    pub(crate) async fn update(
+        mut self,
+        mut newer: Identities,
+        hashes: Hashes,
+    ) -> Result<(bool, v1::MemberCounts), Error> {
+        let hashes = Arc::new(hashes);
         for _ in 0..MAX_ATTEMPTS {
-            let (stored, additions, manifest) = (self.rows.take(), Arc::clone(&additions), self.manifest);
+            let (stored, hashes, manifest) = (self.rows.take(), Arc::clone(&hashes), self.manifest);
             let encode = move || {
-                let merged = merge(stored.as_deref(), &additions.0, &additions.1);
-                ((stored.as_deref() != Some(&merged)).then(|| merged.encode(&manifest)), count_members(&merged))
+                let is_new: Vec<_> = newer.files.iter().map(Option::is_some).collect();
+                let versions = newer.versions.clone();
+                let merged = merge(stored.as_deref(), newer, &hashes);
+                let is_changed = stored.is_none_or(|stored| *stored != merged);
+                let (bytes, counts) = (is_changed.then(|| merged.encode(&manifest)), count_members(&merged));
+                // Another attempt takes the new rows from the result, because a copy can need hundreds of megabytes.
+                let files = merged.files.into_iter().zip(is_new).map(|(row, is_new)| row.filter(|_| is_new)).collect();
+                (bytes, counts, Identities { files, versions })
             };
-            let (bytes, counts) = spawn_blocking(encode).await?;
+            let (bytes, counts, rows) = spawn_blocking(encode).await?;
+            newer = rows;
             let Some(bytes) = bytes else { return Ok((false, counts)) };
             if self.replace(bytes).await? {
                 debug!(key = self.key, "identities written");
@@ -92,9 +103,9 @@ impl StoredIdentities {
     }
 }
 
-fn merge(stored: Option<&Identities>, newer: &Identities, hashes: &Hashes) -> Identities {
+fn merge(stored: Option<&Identities>, newer: Identities, hashes: &Hashes) -> Identities {
     let mut merged = stored.cloned().unwrap_or_default();
-    merged.merge(newer.clone());
+    merged.merge(newer);
     merged.align_with(hashes);
     // Each scan replaces the members of an incomplete archive, in an order that depends on its hits.
     for row in merged.files.iter_mut().flatten() {

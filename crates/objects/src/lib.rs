@@ -8,7 +8,7 @@ pub mod pool;
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
-use corpus::{Ctimes, Hashes, Identities, Manifest};
+use corpus::{Ctimes, Hashes, Identities, Manifest, Summary};
 use findings::Finding;
 use store::{Store, keys};
 use tokio::time::timeout;
@@ -52,6 +52,7 @@ pub fn ctimes(manifest: Digest) -> Object<Ctimes> {
 
 pub fn identities(tenant: &Tenant, manifest: Digest) -> Object<Identities> {
     Object::new(keys::identities(tenant, &manifest), move |bytes| Identities::decode(&manifest, &bytes))
+        .weighing(|bytes| pool::weight(bytes.len()).max(Summary::member_bytes(bytes)))
 }
 
 pub fn findings(key: String) -> Object<Vec<Finding>, findings::Error> {

@@ -1,6 +1,6 @@
 //! Limits the size of member lists.
 
-use types::SegmentDescriptor;
+use types::{ArchiveLimits, SegmentDescriptor};
 
 use super::{Contents, Identities, MemberIdentity};
 
@@ -15,9 +15,16 @@ pub struct MemberBudget {
 impl MemberBudget {
     /// The limit for one archive in a scanner, and for one job in a worker per 256 MiB of its segment.
     pub const SCAN: Self = Self { members: 1 << 16, path_bytes: 8 << 20 };
+    /// Replaces [`Self::SCAN`] in a corpus with a size limit for containers, for a segment of any size.
+    pub const CONTAINER: Self = Self { members: 1 << 20, path_bytes: 192 << 20 };
     /// The limit for a stored object, which may combine several scans and compacted segments. It fits the members with
     /// and without findings that one job lists in the largest segment.
     pub const OBJECT: Self = Self::SCAN.times(2 * SegmentDescriptor::MAX_SCALE);
+
+    /// Returns the limit for one archive that is unpacked with these `limits`.
+    pub fn of_archive(limits: &ArchiveLimits) -> Self {
+        if limits.max_container_bytes > 0 { Self::CONTAINER } else { Self::SCAN }
+    }
 
     #[must_use]
     pub const fn times(self, factor: usize) -> Self {

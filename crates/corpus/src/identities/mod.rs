@@ -97,9 +97,9 @@ impl Contents {
     /// A file that is in none of this release's archive formats.
     pub const NOT_ARCHIVE: Self = Self::NotArchive { formats: ARCHIVE_FORMATS_VERSION };
 
-    /// Describes an unpacked archive. It is complete if `report` has no problem and `members` has all that it counts.
+    /// Describes an unpacked archive. It is complete if `report` lacks no member and `members` has all that it counts.
     pub fn archive(settings: u64, report: &ArchiveReport, members: Vec<MemberIdentity>) -> Self {
-        let is_complete = report.problems.is_empty() && members.len() as u64 == report.members;
+        let is_complete = report.has_all_members() && members.len() as u64 == report.members;
         Self::Archive { settings, is_complete, expanded_bytes: report.expanded_bytes, members }
     }
 
@@ -125,8 +125,9 @@ impl Contents {
 /// Returns a fingerprint of the limits and archive formats with which this release unpacks a file.
 ///
 /// It omits the passwords: an archive that they did not open is incomplete, and others have the same members with any.
+/// It omits the size limit for containers for the same reason.
 pub fn unpack_settings(limits: &ArchiveLimits, max_member_bytes: u64) -> u64 {
-    let &ArchiveLimits { max_depth, max_members, max_total_bytes } = limits;
+    let &ArchiveLimits { max_depth, max_members, max_total_bytes, max_container_bytes: _ } = limits;
     let fields = [ARCHIVE_FORMATS_VERSION.into(), max_depth.into(), max_members, max_total_bytes, max_member_bytes];
     xxh3_64(fields.map(u64::to_le_bytes).as_flattened())
 }

@@ -12,7 +12,7 @@ use types::{ContentHashes, Digest, FileHash, HashKind};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
-    Contents, Identities,
+    Contents, Identities, MemberBudget,
     encoding::{KIND, push_len, read_len},
 };
 use crate::{Error, frame::FieldReader};
@@ -23,6 +23,8 @@ const FORMAT: u8 = 1;
 const LENGTH_AT: usize = MAGIC.len() + size_of::<u8>();
 const HEADER_BYTES: usize = LENGTH_AT + size_of::<u32>();
 const CHECKSUM_BYTES: usize = size_of::<u64>();
+/// Estimated memory for a decoded member with a path of 100 bytes.
+const MEMBER_BYTES: usize = 320;
 const INVALID: Error = Error::Corrupt { reason: "the summary is truncated or invalid" };
 
 /// The counts and hash prefixes of a segment's [`Identities`]. Index its arrays with [`HashKind::index`].
@@ -83,6 +85,14 @@ impl Summary {
     pub fn encoded_len(start: &[u8]) -> Result<usize, Error> {
         let length = start.strip_prefix(MAGIC).and_then(|rest| read_len(&mut FieldReader(rest.get(1..)?)));
         length.filter(|length| *length >= HEADER_BYTES + CHECKSUM_BYTES).ok_or(INVALID)
+    }
+
+    /// Estimates the memory for the decoded members, in bytes, from the unverified start of an object.
+    ///
+    /// The object's size is no guide, because similar members compress to almost nothing.
+    pub fn member_bytes(start: &[u8]) -> usize {
+        let members = start.get(HEADER_BYTES + size_of::<u32>()..).and_then(|rest| read_len(&mut FieldReader(rest)));
+        members.unwrap_or(0).min(MemberBudget::OBJECT.members) * MEMBER_BYTES
     }
 
     /// Decodes the summary at the start of the identities object of the segment with this `manifest`.

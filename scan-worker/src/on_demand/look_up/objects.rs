@@ -188,9 +188,10 @@ impl<'r> SegmentObjects<'r> {
         select: impl FnOnce(Identities) -> T + Send + 'static,
     ) -> Result<T, Failure> {
         let (manifest, key) = (self.manifest, self.identities_key());
-        let permits = u32::try_from(size).unwrap_or(u32::MAX).min(MAX_BUFFERED_BYTES);
+        let weight = size.max(Summary::member_bytes(&start) as u64);
+        let permits = u32::try_from(weight).unwrap_or(u32::MAX).min(MAX_BUFFERED_BYTES);
         let _permit = self.reader.buffer.acquire_many(permits).await.map_err(|error| Failure::internal(&error))?;
-        let _shared = self.reader.budget.reserve(size).await;
+        let _shared = self.reader.budget.reserve(weight).await;
         let bytes = if start.len() as u64 == size { start } else { self.reader.store.get(&key).await? };
         let decode =
             move || Identities::decode(&manifest, &bytes).map(select).map_err(|error| Failure::decoding(&key, &error));

@@ -84,6 +84,42 @@ impl Downloader {
         }
     }
 
+    /// Like [`Self::download`], but into `file`, and repeats only the ranges that fail.
+    ///
+    /// A server that contradicts its listing gives [`Failure::Gone`].
+    pub async fn download_into(&self, entry: &Entry, file: File, usage: &Usage) -> Result<Downloaded, Failure> {
+        let version = OnceLock::new();
+        let (target, first) = (&file, &version);
+        let read_range = |range: Range<u64>| {
+            self.try_twice(&entry.key, move |_| self.read_range(entry, range.clone(), target, first, usage))
+        };
+        stream::iter(ranges(entry.bytes, RANGE_BYTES))
+            .map(Ok)
+            .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
+            .await?;
+        Ok(Downloaded { file: memfd::seal(file), size: entry.bytes, version: version.into_inner().unwrap_or_default() })
+    }
+
+    /// Returns up to `bytes` bytes from the start of the listed version of an object.
+    pub async fn read_head(&self, entry: &Entry, bytes: usize, usage: &Usage) -> Result<Vec<u8>, Failure> {
+        let attempt = |is_first: bool| async move {
+            let _permit = self.concurrency.acquire().await;
+            // The second attempt sends no range, in case the server does not support ranges.
+            let range = (is_first && entry.bytes > bytes as u64).then_some(0..bytes as u64);
+            let (_, read) = self.store.read_range_if_unchanged(entry, range, Some(self.observer(usage))).await?;
+            let (mut content, mut head) = (content(read)?, Vec::new());
+            while head.len() < bytes
+                && let Some(chunk) = content.try_next().await?
+            {
+                usage.record(0, chunk.len() as u64);
+                head.extend_from_slice(&chunk);
+            }
+            head.truncate(bytes);
+            Ok::<_, AttemptError>(head)
+        };
+        self.try_twice(&entry.key, attempt).await
+    }
+
     /// Downloads whichever version of an object exists now.
     pub async fn download_current(&self, key: &str, max_bytes: u64, usage: &Usage) -> Result<Downloaded, Failure> {
         let attempt = |_| async move {
@@ -132,8 +168,7 @@ impl Downloader {
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
-        memfd::seal(&file);
-        Ok(Downloaded { file, size: entry.bytes, version: version.into_inner().unwrap_or_default() })
+        Ok(Downloaded { file: memfd::seal(file), size: entry.bytes, version: version.into_inner().unwrap_or_default() })
     }
 
     async fn read_range(
@@ -211,8 +246,7 @@ pub(crate) async fn save(
     if bytes.is_some_and(|bytes| bytes != size) {
         return Err(AttemptError::Final(Failure::Gone));
     }
-    memfd::seal(&file);
-    Ok(Downloaded { file, size, version })
+    Ok(Downloaded { file: memfd::seal(file), size, version })
 }
 
 /// Writes `content` to `range` of `file`. Content of another length belongs to another version.
@@ -282,6 +316,11 @@ mod tests {
         let modified_secs = objects.head(&key).await.unwrap().last_modified.timestamp();
         assert_eq!(version.modified_ms(), Some(modified_secs.cast_unsigned() * 1000));
         assert_eq!(usage.bytes(), 11 << 20);
+
+        assert_eq!(downloader.read_head(&entry, 3, &usage).await.unwrap(), b"012");
+        let on_disk = downloader.download_into(&entry, memfd::create_on_disk().unwrap(), &usage).await.unwrap().file;
+        assert!(on_disk.write_all_at(b"x", 0).is_err(), "a scanner could change the file");
+        assert!(read_all(on_disk) == old);
 
         objects.put(&key, vec![0; old.len()].into()).await.unwrap();
         assert_eq!(downloader.download(&entry, &usage).await.err(), Some(Failure::Gone));

@@ -7,6 +7,7 @@
 //!
 //! A process has one [`Buffer`], and one [`Downloader`] per bucket. The caller decides which objects to download and in
 //! which order, and starts as many as its share of the buffer admits.
+//! An object of many gigabytes takes its room from [`TempSpace`] instead.
 
 mod buffer;
 mod concurrency;
@@ -14,8 +15,10 @@ mod downloader;
 mod hedge;
 pub mod memfd;
 mod settle;
+mod temp_space;
 mod usage;
 
 pub use buffer::{Buffer, Reservation, Share};
 pub use downloader::{Downloaded, Downloader, Failure, RANGE_BYTES};
+pub use temp_space::{Allocation, TempSpace};
 pub use usage::Usage;

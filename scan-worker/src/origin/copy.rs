@@ -51,8 +51,7 @@ fn copy_file(source: &Source, entry: &FileEntry, max_bytes: u64) -> io::Result<(
     let mut copy = memfd::create(size)?;
     // The file may still grow or shrink.
     let size = io::copy(&mut file.take(size), &mut copy)?;
-    memfd::seal(&copy);
-    Ok((copy, Copied { size, is_same_file, encoding: ContentEncoding::default() }))
+    Ok((memfd::seal(copy), Copied { size, is_same_file, encoding: ContentEncoding::default() }))
 }
 
 async fn copy_object(bucket: &Bucket, entry: &FileEntry, max_bytes: u64) -> io::Result<(File, Copied)> {

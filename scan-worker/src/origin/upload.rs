@@ -42,7 +42,6 @@ impl Upload {
     }
 
     pub fn finish(self) -> UploadedFile {
-        memfd::seal(&self.file);
-        UploadedFile(Arc::new(self.file))
+        UploadedFile(Arc::new(memfd::seal(self.file)))
     }
 }

@@ -60,6 +60,11 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_MEMORY_LIMIT_MIB", value_name = "MIB")]
     pub memory_limit_mib: Option<NonZeroU32>,
 
+    /// Space to leave free in TMPDIR when large containers are downloaded or unpacked
+    #[arg(long, env = "DRAGNET_MIN_FREE_TEMP", value_name = "SIZE")]
+    #[arg(default_value = "1GiB", value_parser = parse::size)]
+    pub min_free_temp: u64,
+
     /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a
     /// restart
     #[arg(long, env = "DRAGNET_ARCHIVE_PASSWORDS", value_name = "FILE")]
@@ -211,6 +216,8 @@ pub struct Config {
     pub scanners: u32,
     pub file_timeout: Duration,
     pub sandbox: Sandbox,
+    /// Number of bytes that containers leave free in the temporary directory.
+    pub min_free_temp: u64,
     pub password_file: Option<PathBuf>,
     /// The content of `password_file` at start-up.
     pub passwords: Passwords,
@@ -247,6 +254,7 @@ impl Config {
             scanners,
             file_timeout,
             memory_limit_mib,
+            min_free_temp,
             archive_passwords,
             storage_profiles,
             no_prefilter,
@@ -291,6 +299,7 @@ impl Config {
             scanners: scanners.map_or_else(cpus, |scanners| Ok(scanners.get()))?,
             file_timeout,
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
+            min_free_temp,
             passwords: archive_passwords.as_deref().map(passwords::read).transpose()?.unwrap_or_default(),
             password_file: archive_passwords,
             profiles: storage_profiles.as_deref().map(Profiles::read).transpose()?.unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time::Duration};
 
-use download::Buffer;
+use download::{Buffer, TempSpace};
 use enrichment::Datasets;
 use futures::FutureExt as _;
 use protocol::{
@@ -82,6 +82,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         cache_dir,
         buckets_only,
         range_files,
+        min_free_temp,
         datasets: sources,
         dataset_wait,
         candidates,
@@ -116,6 +117,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let costs = Arc::new(Costs::default());
     let limits = Limits::for_file_timeout(file_timeout);
     let buffer = Buffer::new(Buffer::default_bytes(scanners));
+    let temp_space = TempSpace::new(min_free_temp, scanners as usize);
     let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs, &buffer)?;
     // The scanner for on-demand scans starts with its first file, then stays running.
     let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs, &buffer)?;
@@ -131,7 +133,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         launcher: launcher.clone(),
         rulesets: Arc::clone(&rulesets),
         datasets: Arc::clone(&datasets),
-        buckets: Arc::new(Buckets::new(buckets_only, profiles.clone())),
+        buckets: Arc::new(Buckets::new(buckets_only, profiles.clone()).with_temp_space(temp_space.with_own_limit(1))),
         passwords: passwords.clone(),
         metrics: metrics.clone(),
     };
@@ -161,6 +163,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         buckets_only,
         profiles,
         range_files,
+        temp_space,
         datasets,
         passwords,
         costs,
@@ -208,6 +211,7 @@ struct Worker {
     buckets_only: bool,
     profiles: CurrentProfiles,
     range_files: u64,
+    temp_space: TempSpace,
     datasets: Arc<Datasets>,
     passwords: CurrentPasswords,
     costs: Arc<Costs>,
@@ -400,7 +404,8 @@ impl Worker {
             })?;
         let datasets = Arc::clone(&self.datasets);
         let metrics = self.metrics.clone();
-        let buckets = Arc::new(Buckets::new(self.buckets_only, self.profiles.clone()));
+        let buckets =
+            Arc::new(Buckets::new(self.buckets_only, self.profiles.clone()).with_temp_space(self.temp_space.clone()));
         let inputs = Inputs::new(store.clone(), Arc::clone(&self.rulesets));
         let leader = Arc::clone(&self.client);
         let runner = Runner {

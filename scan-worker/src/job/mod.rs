@@ -181,7 +181,7 @@ impl Runner {
             scanned.superseded.extend(versions::replaced(&identities.known, &scanned));
         }
         Box::pin(unsettled::record_reasons(&scanned, prepared)).await;
-        scanned.excluded_archives = index.excluded_archives(&identities.known);
+        scanned.excluded_archives = index.excluded_archives(&scanned.files, &identities.known);
         // The leader requests identities only once every member reads log format 12.
         scanned.follows_moves = !job.corpus.identity_level.is_none();
         scanned.result.signatures.retain(|file, _| !scanned.superseded.contains(file));

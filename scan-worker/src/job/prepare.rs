@@ -84,7 +84,8 @@ impl Runner {
         let Some(limits) = limits else { return };
         let list = Arc::clone(&self.passwords.borrow());
         files.password_id = list.id(self.inputs.store().marker().unwrap_or_default()).await;
-        files.unpack = Some(Unpack::new(limits, files.max_file_bytes, Arc::clone(&list.passwords)));
+        let unpack = Unpack::new(limits, files.max_file_bytes, Arc::clone(&list.passwords));
+        files.unpack = Some(Unpack { min_free_bytes: self.buckets.temp_space().min_free_bytes(), ..unpack });
     }
 
     /// Loads the manifest and opens the corpus.

@@ -145,6 +145,16 @@ impl ScanJob {
 }
 
 impl Corpus {
+    /// Returns the size of the largest file that may be opened.
+    pub fn max_stored_bytes(&self) -> u64 {
+        self.archives.map_or(self.max_file_bytes, |limits| limits.max_stored_bytes(self.max_file_bytes))
+    }
+
+    /// Returns the sizes at which a file is opened only if it is a container. The range may be empty.
+    pub fn oversized(&self) -> std::ops::RangeInclusive<u64> {
+        self.max_file_bytes.saturating_add(1)..=self.max_stored_bytes()
+    }
+
     pub fn from_wire(corpus: v1::CorpusRef) -> Result<Self, ConvertError> {
         let v1::CorpusRef {
             id,

@@ -29,7 +29,7 @@ impl Runner {
         let pass = passes.iter().find(|pass| pass.pass_targets.iter().all(|it| !it.full))?;
         let may_stay_unread = |file: &FileOrdinal| {
             let has_exception = prepared.iter().any(|it| it.target.kept.contains_key(file));
-            files.is_opened(*file)
+            files.is_scanned_whole(*file)
                 && !has_exception
                 && is_verifiable(job, files, *file)
                 && !may_be_decoded(files, identities, *file)

@@ -178,12 +178,14 @@ fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
         | ArchiveProblem::DepthLimit
         | ArchiveProblem::MemberLimit
         | ArchiveProblem::TotalSizeLimit
-        | ArchiveProblem::MemberSizeLimit => same_passwords,
+        | ArchiveProblem::MemberSizeLimit
+        | ArchiveProblem::ContainerBytes => same_passwords,
         // These depend on the worker's settings and load.
         ArchiveProblem::MemoryLimit
         | ArchiveProblem::TimeLimit
         | ArchiveProblem::FindingsLimit
-        | ArchiveProblem::ScanFailed => false,
+        | ArchiveProblem::ScanFailed
+        | ArchiveProblem::TemporarySpace => false,
     };
     archive.truncated_parts.is_empty() && archive.report.problems.iter().all(|unopened| is_shared(unopened.problem))
 }

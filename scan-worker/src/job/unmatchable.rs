@@ -79,7 +79,9 @@ fn is_bucket(files: &SegmentFiles) -> bool {
 /// have no members, whose sizes and names differ from its own.
 fn is_known(files: &SegmentFiles, file: FileOrdinal) -> bool {
     files.hashes.as_ref().is_some_and(|hashes| {
-        hashes.get(file).is_some() && files.is_opened(file) && (files.unpack.is_none() || hashes.is_non_archive(file))
+        hashes.get(file).is_some()
+            && files.is_scanned_whole(file)
+            && (files.unpack.is_none() || hashes.is_non_archive(file))
     })
 }
 

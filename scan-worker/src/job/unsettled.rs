@@ -50,6 +50,11 @@ pub(super) async fn record_reasons(scanned: &ScannedSegment, prepared: &[Prepare
         warn!(error = error.summary(), "failed to list missing objects again");
         Vec::new()
     });
+    // A container is too large to download again for this check.
+    let (large, listed): (Vec<&FileEntry>, Vec<_>) = listed.into_iter().partition(|it| it.size > files.max_file_bytes);
+    for entry in large {
+        bucket.record_reason(entry, reasons[&entry.key].to_owned());
+    }
     for batch in listed.chunks(CONCURRENT_DOWNLOADS) {
         let checks: Vec<_> = batch.iter().map(|it| record_unless_restored(bucket, it, reasons[&it.key])).collect();
         join_all(checks).await;

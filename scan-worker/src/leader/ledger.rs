@@ -88,6 +88,7 @@ impl Ledger {
                 large_segments: true,
                 object_versions: true,
                 compares: true,
+                containers: true,
             }),
         })
     }

@@ -217,7 +217,7 @@ impl Check<'_> {
         // A lost manifest must not stop the listing. Scan jobs report the loss.
         let Ok(manifest) = objects::manifest(digest).read(self.store).await? else { return Ok(Vec::new()) };
         let (origin, cancel, ctimes) = (self.origin.clone(), self.cancel.clone(), ctimes.clone());
-        let max_bytes = self.corpus.max_file_bytes;
+        let (max_bytes, oversized) = (self.corpus.max_file_bytes, self.corpus.oversized());
         let compare = move || {
             let mut compared = Vec::with_capacity(suspects.len());
             for touched in suspects {
@@ -226,6 +226,8 @@ impl Check<'_> {
                 }
                 let Some(entry) = manifest.files.get(touched.file.0 as usize) else { continue };
                 let content = match (hashes.get(touched.file), ctimes.get(touched.file)) {
+                    // Hashing a container would hold up the listing.
+                    (Some(_), _) if oversized.contains(&entry.size) => Content::Different,
                     (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes)?,
                     (None, _) if unread.contains(&touched.file) => Content::Unknown,
                     // The file was touched after its scan, and there is no hash to show that its content is unchanged.

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use corpus::{FileEntry, Hashes, Manifest, Presence};
+use corpus::{FileEntry, Hashes, Identities, Manifest, Presence};
 use futures::{StreamExt as _, stream};
 use objects::Loss;
 use protocol::{client::LeaderClient, v1};
@@ -187,6 +187,29 @@ pub(super) async fn find_path(
     }
     let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key, candidates).await?;
     Ok(entry.map(|entry| (source, entry)))
+}
+
+/// Returns the recorded path of the `member` in the stored `file`, if one of `segments` lists it and can be read.
+pub(super) async fn find_member_path(
+    runner: &Runner,
+    corpus: &Corpus,
+    segments: Vec<u32>,
+    file: Digest,
+    member: Digest,
+) -> Option<Vec<String>> {
+    let select = move |identities: Identities| {
+        let row = identities.files.iter().flatten().find(|row| row.hashes.sha256 == file)?;
+        row.contents.members().iter().find(|it| it.hashes.sha256 == member).map(|it| it.path.clone())
+    };
+    for page in list_selected(&runner.leader, corpus, segments).await.ok()? {
+        for segment in page.segments {
+            let object = objects::identities(&corpus.key.tenant, segment.manifest().ok()?).map(select);
+            if let Ok(Ok(Some(path))) = object.read(runner.inputs.store()).await {
+                return Some(path);
+            }
+        }
+    }
+    None
 }
 
 /// Searches a segment without listing the others. Errors are left to the search of the corpus.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use corpus::FileEntry;
+use download::Allocation;
 use protocol::{
     files::DOWNLOAD_CHUNK_BYTES,
     v1::{self, read_file_order::Action, scan_done_report::Result as Outcome, scan_report::Report},
@@ -19,13 +20,16 @@ use tokio::{
     sync::{Semaphore, mpsc},
     task::spawn_blocking,
 };
-use types::{Digest, Exception};
+use types::{ArchiveProblem, ArchiveReport, Digest, Exception};
 
-use super::find::find_path;
+use super::find::{find_member_path, find_path};
 use crate::{
     job::{Corpus, Runner},
-    origin::{OpenError, Origin},
+    origin::{OpenError, Origin, require_container},
 };
+
+/// Maximum number of segments that are searched for the path of a member.
+const MAX_LIKELY_SEGMENTS: usize = 4;
 
 /// The destination of a download.
 pub(super) struct ChunkSender {
@@ -53,6 +57,10 @@ enum Failure {
 impl Failure {
     fn changed() -> Self {
         Self::Missing("no longer has the requested SHA-256".to_owned())
+    }
+
+    fn too_slow() -> Self {
+        Self::Missing("is a container that is too large to inspect within the time limit".to_owned())
     }
 }
 
@@ -134,6 +142,27 @@ struct OpenFile {
     file: Arc<File>,
     /// The expected hash, which has not been verified yet.
     sha256: Digest,
+    /// The segments that probably list the file.
+    likely_segments: Vec<u32>,
+    _allocation: Option<Allocation>,
+}
+
+/// Opens a listed file. An oversized download also holds temporary space.
+async fn open_entry(
+    corpus: &Corpus,
+    source: &Origin,
+    entry: &FileEntry,
+) -> Result<(Arc<File>, Option<Allocation>), OpenError> {
+    let is_oversized = corpus.oversized().contains(&entry.size);
+    if is_oversized && let Origin::Bucket(bucket) = source {
+        return bucket.download_container(entry).await.map(|(file, allocation)| (Arc::new(file), Some(allocation)));
+    }
+    let (source, entry, max_bytes) = (source.clone(), entry.clone(), corpus.max_stored_bytes());
+    let opened = spawn_blocking(move || {
+        let open = source.opener(max_bytes)(&entry)?;
+        if is_oversized { require_container(open) } else { Ok(open) }
+    });
+    opened.await.map_err(|error| OpenError::Transient(chain(&error)))?.map(|open| (open.file, None))
 }
 
 impl OpenFile {
@@ -147,13 +176,14 @@ impl OpenFile {
         let found = find_path(runner, &corpus, &stored.path, stored.segment, candidates).await?;
         let missing = || Failure::Missing(format!("is not in corpus {} at present", corpus.key.name));
         let (source, entry) = found.ok_or_else(missing)?;
-        let (origin, listed, max_bytes) = (source.clone(), entry.clone(), corpus.max_file_bytes);
-        let opened = spawn_blocking(move || origin.opener(max_bytes)(&listed)).await;
-        match opened.map_err(|error| chain(&error))? {
-            Ok(open) => Ok(Self { corpus, source, entry, file: open.file, sha256 }),
+        let others = candidates.map_or(&[][..], |it| &it.ordinals[..]).iter().copied();
+        let likely_segments = stored.segment.into_iter().chain(others).take(MAX_LIKELY_SEGMENTS).collect();
+        let opened = open_entry(&corpus, &source, &entry).await;
+        match opened {
+            Ok((file, _allocation)) => Ok(Self { corpus, source, entry, file, sha256, likely_segments, _allocation }),
             Err(OpenError::Outcome(Exception::Gone)) => Err(Failure::Missing("has changed or was deleted".to_owned())),
             Err(OpenError::Outcome(Exception::TooLarge)) => {
-                Err(Failure::Missing(format!("is larger than its corpus's limit of {max_bytes} bytes")))
+                Err(Failure::Missing(format!("is larger than its corpus's limit of {} bytes", corpus.max_file_bytes)))
             }
             Err(OpenError::Outcome(_)) => Err("the worker cannot open it; check its permissions".to_owned().into()),
             Err(OpenError::Transient(reason)) => Err(reason.into()),
@@ -162,6 +192,7 @@ impl OpenFile {
 
     async fn inspect(&self, runner: &Runner, launcher: &Launcher, parts: Parts) -> Result<Outcome, Failure> {
         let Parts { member, details, format, strings_from, windows } = parts;
+        let member_path = Box::pin(self.member_path(runner, member)).await.unwrap_or_default();
         let name = self.entry.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         let request = inspector::Request {
             sha256: self.sha256,
@@ -176,11 +207,16 @@ impl OpenFile {
             max_member_bytes: self.corpus.max_file_bytes,
             passwords: Arc::clone(&runner.passwords.borrow().passwords),
             time_limit: launcher.file_timeout,
+            min_free_bytes: runner.buckets.temp_space().min_free_bytes(),
+            member_path,
         };
         let outcome = inspector::inspect(launcher, &self.file, &request).await;
         // The file could have changed after the inspector verified its hash, so check it again.
         if !self.source.is_unchanged(&self.entry, &self.file) {
             return Err(Failure::changed());
+        }
+        if self.is_oversized() && matches!(outcome, Err(inspector::Error::TimedOut)) {
+            return Err(Failure::too_slow());
         }
         match outcome.map_err(|error| chain(&error))? {
             inspector::Outcome::Inspected(report) => {
@@ -188,12 +224,31 @@ impl OpenFile {
                 Ok(Outcome::Inspected(v1::InspectFileResponse { modified_at_ms, ..response(*report) }))
             }
             inspector::Outcome::Changed => Err(Failure::changed()),
-            inspector::Outcome::NoSuchMember(report) => Err(Failure::Missing(match report.problems.first() {
-                _ if self.corpus.archives.is_none() => "is in a corpus with archive scanning off".to_owned(),
-                Some(unopened) => format!("could not be unpacked far enough to find the member: {}", unopened.problem),
-                None => "has no member with the requested SHA-256".to_owned(),
-            })),
+            inspector::Outcome::NoSuchMember(report) => Err(self.missing_member(&report)),
         }
+    }
+
+    fn is_oversized(&self) -> bool {
+        self.corpus.oversized().contains(&self.entry.size)
+    }
+
+    /// Returns the path of a container's `member`, so that the inspector can skip the other entries.
+    async fn member_path(&self, runner: &Runner, member: Option<Digest>) -> Option<Vec<String>> {
+        let member = member.filter(|_| self.is_oversized())?;
+        find_member_path(runner, &self.corpus, self.likely_segments.clone(), self.sha256, member).await
+    }
+
+    /// Explains why the inspector did not find a member.
+    fn missing_member(&self, report: &ArchiveReport) -> Failure {
+        let problems = || report.problems.iter().map(|unopened| unopened.problem);
+        if self.is_oversized() && problems().any(|problem| problem == ArchiveProblem::TimeLimit) {
+            return Failure::too_slow();
+        }
+        Failure::Missing(match problems().find(|problem| *problem != ArchiveProblem::ContainerBytes) {
+            _ if self.corpus.archives.is_none() => "is in a corpus with archive scanning off".to_owned(),
+            Some(problem) => format!("could not be unpacked far enough to find the member: {problem}"),
+            None => "has no member with the requested SHA-256".to_owned(),
+        })
     }
 
     /// Returns the modification time of a file in a directory. An object's local copy has only the download's time.
@@ -204,9 +259,9 @@ impl OpenFile {
     }
 
     /// Sends the file to the leader. First reads the file once to verify its hash, so that a file that has already
-    /// changed is not sent.
+    /// changed is not sent. For a container, that would take longer than the leader waits.
     async fn download(&self, sender: &ChunkSender) -> Result<Outcome, Failure> {
-        let size = self.read_verified(None).await?;
+        let size = if self.is_oversized() { self.entry.size } else { self.read_verified(None).await? };
         if size == 0 {
             sender.send(v1::FileChunk::default()).await?;
         }
@@ -216,7 +271,8 @@ impl OpenFile {
 
     /// Reads the whole file, verifies its hash and returns its size.
     ///
-    /// If `destination` is `Some((sender, expected_size))`, also streams the content to `sender`.
+    /// If `destination` is `Some((sender, expected_size))`, also streams the content to `sender`. The last chunk is
+    /// withheld if the hash differs.
     async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
         // The listed size of a pseudo-file is wrong, and its content may be endless.
         let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);
@@ -233,6 +289,9 @@ impl OpenFile {
             }
             hasher.update(&data);
             if let Some((sender, size)) = destination {
+                if offset == size && hasher.clone().finalize()[..] != self.sha256.as_bytes()[..] {
+                    return Err(Failure::changed());
+                }
                 sender.send(v1::FileChunk { size, data }).await?;
             }
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use corpus::{Ctime, FileEntry, ListingSummary};
-use download::{Downloaded, Downloader, Failure, Usage};
+use download::{Downloaded, Downloader, Failure, TempSpace, Usage};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::BoxStream};
 use serde::{Deserialize, Serialize};
 use store::{Entry, Store, Version};
@@ -46,6 +46,7 @@ pub struct Bucket {
     pub(super) store: Store,
     pub(super) downloader: Downloader,
     pub(super) usage: Usage,
+    pub(super) temp_space: Arc<TempSpace>,
     pub(crate) runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
     pub(super) storage_prefix: Option<String>,
@@ -78,6 +79,7 @@ impl Bucket {
             downloader,
             usage,
             runtime,
+            temp_space: Arc::default(),
             storage_prefix: None,
             unreadable,
             reads,
@@ -108,12 +110,20 @@ impl Bucket {
         if entry.size > max_bytes {
             return Err(OpenError::Outcome(Exception::TooLarge));
         }
+        let listed = self.listed_entry(entry)?;
+        let downloaded = self.downloader.download(&listed, &self.usage).await;
+        Ok(self.record_download(entry, downloaded.map_err(|failure| self.record_failure(entry, failure))?))
+    }
+
+    pub(super) fn listed_entry(&self, entry: &FileEntry) -> Result<Entry, OpenError> {
         let Ok(key) = String::from_utf8(entry.key.clone()) else {
             return Err(self.record_unreadable(entry, "the key is not UTF-8".to_owned()));
         };
-        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
-        let downloaded = self.downloader.download(&listed, &self.usage).await;
-        let Downloaded { file, version, size: _ } = downloaded.map_err(|failure| match failure {
+        Ok(Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 })
+    }
+
+    pub(super) fn record_failure(&self, entry: &FileEntry, failure: Failure) -> OpenError {
+        match failure {
             Failure::Gone => OpenError::Outcome(Exception::Gone),
             // The scan reads a copy, as for a replaced object, so that matches are still found.
             Failure::Unsettled(reason) => {
@@ -123,11 +133,14 @@ impl Bucket {
             Failure::TooLarge => OpenError::Outcome(Exception::TooLarge),
             Failure::Unreadable(reason) => self.record_unreadable(entry, reason),
             Failure::Transient(reason) => OpenError::Transient(reason),
-        })?;
+        }
+    }
+
+    pub(super) fn record_download(&self, entry: &FileEntry, Downloaded { file, version, size: _ }: Downloaded) -> File {
         let modified_at = version.modified_ms().map(Timestamp);
         let reads = ObjectReads { modified_at, version_ids: [version.id].into(), encoding: version.encoding };
         self.record_reads(entry, reads);
-        Ok(file)
+        file
     }
 
     /// Returns whether another download of the listed version fails because of the object. Records no read.

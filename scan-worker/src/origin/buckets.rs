@@ -7,7 +7,7 @@ use std::{
 };
 
 use corpus::Source;
-use download::Downloader;
+use download::{Downloader, TempSpace};
 use store::{Store, profiles::Profile};
 use tokio::time::Instant;
 use types::Tenant;
@@ -34,11 +34,22 @@ pub struct Buckets {
     profiles: CurrentProfiles,
     /// Whether directory corpora are rejected.
     buckets_only: bool,
+    temp_space: Arc<TempSpace>,
 }
 
 impl Buckets {
     pub fn new(buckets_only: bool, profiles: CurrentProfiles) -> Self {
-        Self { downloaders: Mutex::default(), profiles, buckets_only }
+        Self { downloaders: Mutex::default(), profiles, buckets_only, temp_space: Arc::default() }
+    }
+
+    /// Sets the space for containers that exceed the size limit for files.
+    #[must_use]
+    pub fn with_temp_space(self, temp_space: TempSpace) -> Self {
+        Self { temp_space: Arc::new(temp_space), ..self }
+    }
+
+    pub fn temp_space(&self) -> &TempSpace {
+        &self.temp_space
     }
 
     /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
@@ -76,7 +87,9 @@ impl Buckets {
                 downloader
             }
         };
-        Ok(Origin::Bucket(Bucket::new(downloader)))
+        let mut bucket = Bucket::new(downloader);
+        bucket.temp_space = Arc::clone(&self.temp_space);
+        Ok(Origin::Bucket(bucket))
     }
 }
 

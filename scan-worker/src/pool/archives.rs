@@ -1,18 +1,18 @@
 //! Limits the size of archive scan results. The results come from scanner processes or, through work stealing, from
 //! other workers. Neither source is trusted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corpus::{MemberBudget, MemberIdentity};
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, Unpack, Unpacked};
-use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Digest, Exception, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Digest, Exception, FileOrdinal, Unopened};
 
 use super::FileOutcome;
 
 /// Maximum total length of the names in a finding's member path. It is twice the longest path that Linux accepts.
 const MAX_PATH_BYTES: usize = 8 << 10;
-/// Maximum length of an archive problem's member path, and also of its detail. This caps a segment's problems at 88
-/// MiB: 4,096 files × 11 kinds of problem × 2 KiB.
+/// Maximum length of an archive problem's member path, and also of its detail. This caps a segment's problems at 104
+/// MiB: 4,096 files × 13 kinds of problem × 2 KiB.
 const MAX_PROBLEM_BYTES: usize = 1 << 10;
 /// Maximum number of names in a member path. This is the depth limit plus 1, so that a member that is nested too deeply
 /// can still be reported.
@@ -55,23 +55,53 @@ impl ScannedArchive {
 pub(super) struct MemberBudgets {
     matched: MemberBudget,
     others: MemberBudget,
+    has_container_limit: bool,
+    /// The best list that has been kept of each archive.
+    listed: BTreeMap<FileOrdinal, ListExtent>,
 }
 
-impl Default for MemberBudgets {
-    fn default() -> Self {
-        Self::new(1)
-    }
+/// The part of an archive that a list covers. A greater value is a better list.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct ListExtent {
+    members: usize,
+    has_all: bool,
 }
 
 impl MemberBudgets {
     /// Creates the budgets for a segment of this [scale](types::SegmentDescriptor::scale).
-    pub(super) fn new(scale: usize) -> Self {
-        Self { matched: MemberBudget::SCAN.times(scale), others: MemberBudget::SCAN.times(scale) }
+    pub(super) fn new(scale: usize, has_container_limit: bool) -> Self {
+        let matched = MemberBudget::SCAN.times(scale);
+        let others = if has_container_limit { MemberBudget::CONTAINER } else { matched };
+        Self { matched, others, has_container_limit, listed: BTreeMap::new() }
+    }
+
+    /// Charges the budgets for one scan of an archive.
+    ///
+    /// With a size limit for containers, a truncated list is a problem, because look-ups would miss the other members.
+    pub(super) fn charge(&mut self, file: FileOrdinal, archive: &mut ScannedArchive, hits: &[Hit]) {
+        let ScannedArchive { report, members, .. } = archive;
+        if !self.has_container_limit {
+            return self.fit(members, hits);
+        }
+        let extent = ListExtent { members: members.len(), has_all: report.has_all_members() };
+        // A retry with each ruleset lists the same members again.
+        if self.listed.get(&file).is_some_and(|earlier| extent <= *earlier) {
+            let matched = matched_members(hits);
+            members.retain(|member| matched.contains(&member.hashes.sha256));
+            return self.fit(members, hits);
+        }
+        self.fit(members, hits);
+        if members.len() == extent.members {
+            self.listed.insert(file, extent);
+        } else {
+            let detail = "the segment has too many members to list".to_owned();
+            report.add(Unopened { problem: ArchiveProblem::MemberLimit, member: Vec::new(), detail });
+        }
     }
 
     /// Drops the `members` of an archive that do not fit, and shortens the others' paths like those of its `hits`.
-    pub(super) fn fit(&mut self, members: &mut Vec<MemberIdentity>, hits: &[Hit]) {
-        let matched: BTreeSet<_> = hits.iter().filter_map(|hit| Some(hit.member.as_ref()?.sha256)).collect();
+    fn fit(&mut self, members: &mut Vec<MemberIdentity>, hits: &[Hit]) {
+        let matched = matched_members(hits);
         members.retain_mut(|MemberIdentity { path, hashes, .. }| {
             shorten_path(path, MAX_PATH_BYTES);
             let is_matched = matched.contains(&hashes.sha256);
@@ -79,6 +109,10 @@ impl MemberBudgets {
         });
         members.shrink_to_fit();
     }
+}
+
+fn matched_members(hits: &[Hit]) -> BTreeSet<Digest> {
+    hits.iter().filter_map(|hit| Some(hit.member.as_ref()?.sha256)).collect()
 }
 
 /// Sanitizes the archive data that a scanner returned by capping its names, counts and lists. An outcome that is
@@ -195,12 +229,29 @@ mod tests {
         };
         let FileOutcome::Scanned { hits, .. } = outcome(vec!["x".to_owned()], None) else { unreachable!() };
         let one = MemberBudget { members: 1, path_bytes: 100 };
-        let mut budgets = MemberBudgets { matched: one, others: one };
+        let mut budgets = MemberBudgets { matched: one, others: one, ..MemberBudgets::new(1, false) };
         let mut first = vec![MemberIdentity { path: Vec::new(), ..member("") }, member("a"), member("b")];
         budgets.fit(&mut first, &[]);
         let mut second = vec![member("c"), member("x")];
         budgets.fit(&mut second, &hits);
         assert_eq!((first, second), (vec![member("a")], vec![member("x")]));
+    }
+
+    #[test]
+    fn container_lists_more_members_once_and_reports_a_truncated_list() {
+        let charge = |budgets: &mut MemberBudgets, file| {
+            let hashes = ContentHashes::new(Digest::of(b""));
+            let member = MemberIdentity { path: vec!["m".to_owned()], size: 0, hashes, modified_at: None };
+            let mut archive = ScannedArchive { members: vec![member; 70_000], ..ScannedArchive::default() };
+            budgets.charge(FileOrdinal(file), &mut archive, &[]);
+            (archive.members.len(), archive.report.problems.first().map(|it| it.problem))
+        };
+        assert_eq!(charge(&mut MemberBudgets::new(1, false), 0), (65_536, None));
+        let mut budgets = MemberBudgets::new(1, true);
+        assert_eq!(charge(&mut budgets, 0), (70_000, None));
+        budgets.others.members = 5;
+        assert_eq!(charge(&mut budgets, 0), (0, None));
+        assert_eq!(charge(&mut budgets, 1), (5, Some(ArchiveProblem::MemberLimit)));
     }
 
     #[test]

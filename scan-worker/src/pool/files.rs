@@ -17,7 +17,7 @@ use types::{ContentEncoding, Digest, Exception, FileOrdinal, SegmentDescriptor, 
 
 use super::Reuse;
 use crate::{
-    origin::{Copied, ObjectReads, OpenError, Origin},
+    origin::{Copied, ObjectReads, OpenError, Origin, require_container},
     passwords,
 };
 
@@ -33,6 +33,8 @@ pub struct SegmentFiles {
     /// that match a rule.
     pub hashes: Option<Hashes>,
     pub max_file_bytes: u64,
+    /// Whether to leave every file above `max_file_bytes` unopened, even if `unpack` allows larger containers.
+    pub skips_oversized: bool,
     /// Enrichment variables by file. Files without an entry get the defaults.
     pub enrichment: BTreeMap<FileOrdinal, engine::EnrichmentVars>,
     /// The settings for unpacking archives, or `None` if unpacking is disabled. Enrichment variables are stored
@@ -74,6 +76,7 @@ impl SegmentFiles {
             manifest,
             hashes,
             max_file_bytes,
+            skips_oversized: false,
             enrichment: BTreeMap::new(),
             unpack: None,
             password_id: 0,
@@ -109,7 +112,7 @@ impl SegmentFiles {
 
     /// Returns the size of the file's signature as a percentage of its own, or `None` if the scan builds none.
     pub(super) fn signature_percent(&self, file: FileOrdinal) -> Option<u8> {
-        self.index_percent.or_else(|| self.reindexed.get(&file).copied())
+        self.index_percent.or_else(|| self.reindexed.get(&file).copied()).filter(|_| !self.is_oversized(file))
     }
 
     /// Returns the segment's [scale](SegmentDescriptor::scale).
@@ -161,8 +164,29 @@ impl SegmentFiles {
         }
     }
 
+    /// Returns whether the corpus has a size limit for containers.
+    pub fn has_container_limit(&self) -> bool {
+        self.unpack.as_ref().is_some_and(|unpack| unpack.limits.max_container_bytes > 0)
+    }
+
+    /// Returns the size of the largest file that a scan opens.
+    pub fn max_opened_bytes(&self) -> u64 {
+        let unpack = self.unpack.as_ref().filter(|_| !self.skips_oversized);
+        unpack.map_or(self.max_file_bytes, |unpack| unpack.limits.max_stored_bytes(self.max_file_bytes))
+    }
+
+    /// Returns whether the file's size allows only a scan of its members. It is `too_large` unless it is a container.
+    pub fn is_oversized(&self, file: FileOrdinal) -> bool {
+        self.size(file) > self.max_file_bytes && self.size(file) <= self.max_opened_bytes()
+    }
+
     /// Returns whether a scan would open the file. A file that is not opened has the outcome `gone` or `too_large`.
     pub fn is_opened(&self, file: FileOrdinal) -> bool {
+        !self.gone.contains(&file) && self.size(file) <= self.max_opened_bytes()
+    }
+
+    /// Returns whether a scan would cover the file's own bytes. Only such a file has a signature or a cached result.
+    pub fn is_scanned_whole(&self, file: FileOrdinal) -> bool {
         !self.gone.contains(&file) && self.size(file) <= self.max_file_bytes
     }
 
@@ -173,13 +197,14 @@ impl SegmentFiles {
 
     /// Returns a function that opens files. It blocks.
     pub(super) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<WatchedFile, OpenError> {
-        let mut open = self.source.opener(self.max_file_bytes);
+        let mut open = self.source.opener(self.max_opened_bytes());
         move |file| {
             // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
-            if self.gone.contains(&file) && self.size(file) <= self.max_file_bytes {
+            if self.gone.contains(&file) && self.size(file) <= self.max_opened_bytes() {
                 return Err(OpenError::Outcome(Exception::Gone));
             }
-            open(&self.manifest.files[file.0 as usize])
+            let opened = open(&self.manifest.files[file.0 as usize])?;
+            if self.is_oversized(file) { require_container(opened) } else { Ok(opened) }
         }
     }
 
@@ -201,14 +226,14 @@ impl SegmentFiles {
         self.ctimes.as_ref().and_then(|ctimes| ctimes.get(file)).is_some_and(|verified| ctime != verified)
     }
 
-    pub(super) fn size(&self, file: FileOrdinal) -> u64 {
+    pub fn size(&self, file: FileOrdinal) -> u64 {
         self.manifest.files[file.0 as usize].size
     }
 
     /// Estimates the work for a file, as a number of scanned bytes.
     pub(super) fn weight(&self, file: FileOrdinal) -> u64 {
         let size = self.size(file);
-        FILE_WEIGHT.saturating_add(if size <= self.max_file_bytes { size } else { 0 })
+        FILE_WEIGHT.saturating_add(if size <= self.max_opened_bytes() { size } else { 0 })
     }
 
     pub(super) fn path(&self, file: FileOrdinal) -> Vec<u8> {

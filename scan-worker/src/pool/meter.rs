@@ -4,7 +4,7 @@
 //! waiting for downloads, compiling rules and waiting for a hung scanner.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -25,6 +25,8 @@ struct Totals {
     /// The files that have a result. A file can get several, for example one per ruleset after a timeout.
     scanned: BTreeSet<FileOrdinal>,
     scanned_bytes: u64,
+    /// The furthest position in each container that has no result yet.
+    positions: BTreeMap<FileOrdinal, u64>,
 }
 
 impl Meter {
@@ -40,14 +42,24 @@ impl Meter {
     pub(super) fn record_scanned(&self, file: FileOrdinal, size: u64) {
         let mut totals = self.0.locked();
         if totals.scanned.insert(file) {
+            totals.positions.remove(&file);
             totals.scanned_bytes = totals.scanned_bytes.saturating_add(size);
         }
     }
 
-    /// Returns the number of files that have a result, and their total size.
+    pub(super) fn record_position(&self, file: FileOrdinal, bytes: u64) {
+        let mut totals = self.0.locked();
+        if !totals.scanned.contains(&file) {
+            let position = totals.positions.entry(file).or_default();
+            *position = bytes.max(*position);
+        }
+    }
+
+    /// Returns the number of files that have a result, and their total size plus the scanned parts of containers.
     pub fn scanned(&self) -> (u32, u64) {
         let totals = self.0.locked();
-        (u32::try_from(totals.scanned.len()).unwrap_or(u32::MAX), totals.scanned_bytes)
+        let bytes = totals.positions.values().copied().fold(totals.scanned_bytes, u64::saturating_add);
+        (u32::try_from(totals.scanned.len()).unwrap_or(u32::MAX), bytes)
     }
 
     /// Returns the scanner time to charge for a job that took `elapsed`.
@@ -85,6 +97,17 @@ mod tests {
             meter.record_scanned(FileOrdinal(file), size);
         }
         assert_eq!(meter.scanned(), (2, 15));
+    }
+
+    #[test]
+    fn position_in_a_container_counts_until_its_result_and_never_decreases() {
+        let (meter, file) = (Meter::default(), FileOrdinal(3));
+        meter.record_position(file, 6);
+        meter.record_position(file, 2);
+        assert_eq!(meter.scanned(), (0, 6));
+        meter.record_scanned(file, 10);
+        meter.record_position(file, 4);
+        assert_eq!(meter.scanned(), (1, 10));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use download::Usage;
+use download::{Allocation, Usage};
 use scanner::{
     Launcher,
     driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
@@ -214,8 +214,9 @@ impl ScannerThread {
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
+            let allocation = downloads.get_mut(&file).and_then(|downloaded| downloaded.allocation.take());
             match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file.and_then(watch)) {
-                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse)),
+                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse, allocation)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
                 Err(OpenError::Transient(reason)) => {
@@ -227,7 +228,7 @@ impl ScannerThread {
         drop(open);
         for (file, copy) in changed.iter().copied().zip(task.files.copy_current(&changed)) {
             match copy.and_then(|(copy, copied)| Some((WatchedFile::new(copy).ok()?, copied))) {
-                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied), None)),
+                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied), None, None)),
                 None => results.push(excepted(file, pass_targets, Exception::Gone)),
             }
         }
@@ -274,7 +275,20 @@ impl ScannerThread {
                 Event::Exited(exit) => self.on_exit(exit),
             }
         }
+        self.record_position();
         self.abort_cancelled();
+    }
+
+    /// Reports how far the scanner has come in a large container.
+    fn record_position(&mut self) {
+        let bytes = self.scanner.driver.progress_bytes();
+        // A file that is only hashed is scanned later.
+        if bytes > 0
+            && let Some(InFlight { task, file, pass_targets, .. }) = self.scanner.driver.current_file()
+            && !pass_targets.is_empty()
+        {
+            task.owner.meter.record_position(*file, bytes.min(task.files.size(*file)));
+        }
     }
 
     /// Kills the scanner if it is still busy with a rule test that has ended, or stays busy with a cancelled job. Slow
@@ -336,7 +350,7 @@ impl ScannerThread {
             // Only now, because a file that changed between the two scans of a self-check can also give different results.
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
             let reused = self.consult_cache(&mut context, &outcome);
-            let InFlight { task, pass, pass_targets, file, copied, open: _, program: _, probe: _ } = context;
+            let InFlight { task, pass, pass_targets, file, copied, .. } = context;
             let outcome = reused.map_or_else(|| file_outcome(&task, file, copied, outcome), |it| task.reuse(it));
             let result = FileResult { file, pass_targets, outcome };
             match grouped.last_mut() {
@@ -466,6 +480,7 @@ fn scan_input(
     open: WatchedFile,
     copied: Option<Copied>,
     reuse: Option<&Reuse>,
+    allocation: Option<Allocation>,
 ) -> ScanInput<InFlight> {
     let files = &batch.task.files;
     // The stored hash may not describe a file that has changed or was touched.
@@ -480,6 +495,7 @@ fn scan_input(
     let encoding = copied.map_or_else(|| files.object_reads(file).encoding, |copied| copied.encoding);
     // The cache's key covers only the bytes.
     let reuse = reuse.filter(|_| !(files.decodes_objects() && encoding.is_encoded()));
+    let reuse = reuse.filter(|_| !files.is_oversized(file));
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
     let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
     let context = InFlight {
@@ -491,6 +507,7 @@ fn scan_input(
         open: open.clone(),
         copied,
         probe,
+        _allocation: allocation,
     };
     ScanInput {
         context,

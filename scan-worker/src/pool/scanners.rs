@@ -60,6 +60,8 @@ pub(super) struct InFlight {
     pub(super) copied: Option<crate::origin::Copied>,
     /// Set if the file may reuse a cached result, or add its own.
     pub(super) probe: Option<Probe>,
+    /// The temporary space that `open` occupies, if it is an oversized download.
+    pub(super) _allocation: Option<download::Allocation>,
 }
 
 /// A thread's idle scanners, least recently used first.

@@ -58,6 +58,10 @@ impl Runner {
         let needs_versions = job.corpus.is_gated && files.source.usage().is_some() && job.identity_level.is_none();
         let is_wanted = |file: &FileOrdinal| match hashes.get(*file) {
             Some(_) if needs_versions && !known.versions.contains_key(file) => files.is_opened(*file),
+            // An incomplete list does not record the size limit for containers, which may have been lower.
+            Some(_) if files.has_container_limit() => {
+                files.is_opened(*file) && is_incomplete(known.get(*file), all_hashes(file), settings)
+            }
             Some(_) => files.is_opened(*file) && may_gain(known.get(*file), all_hashes(file), settings),
             None => unscanned.contains(file),
         };

@@ -110,7 +110,7 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
                 let members = mem::take(&mut archive.members);
                 // A complete list from before the object's `Content-Encoding` was known would let other rulesets skip
                 // the object. An incomplete list replaces it only if their settings differ.
-                let is_undecoded = !archive.report.problems.is_empty() && files.is_encoded(*file);
+                let is_undecoded = !archive.report.has_all_members() && files.is_encoded(*file);
                 Contents::archive(if is_undecoded { !settings } else { settings }, &archive.report, members)
             }
         };

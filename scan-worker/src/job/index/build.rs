@@ -95,7 +95,10 @@ impl Runner {
                 to_read.extend(&archives);
                 files.reindexed = archives.into_iter().filter_map(|file| Some((file, percent?))).collect();
             }
-            None if writes_index => (files.index_percent, to_read) = (percent, files.ordinals().collect()),
+            None if writes_index => {
+                files.index_percent = percent;
+                to_read.extend(files.ordinals().filter(|file| !files.is_oversized(*file)));
+            }
             None => {}
         }
         let to_read = to_read.into_iter().collect();
@@ -194,7 +197,7 @@ impl IndexPlan {
     /// A file may lack its signature, for example after a rule timed out. An index job then builds the index later.
     pub(in crate::job) fn take_signatures(&self, scanned: &mut ScannedSegment) -> Option<NewSignatures> {
         let (files, signatures) = (&scanned.files, std::mem::take(&mut scanned.result.signatures));
-        let is_missing = |file| files.is_opened(file) && !signatures.contains_key(&file);
+        let is_missing = |file| files.is_scanned_whole(file) && !signatures.contains_key(&file);
         if self.percent_to_build().is_some() && files.ordinals().any(is_missing) {
             return None;
         }

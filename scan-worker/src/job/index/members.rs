@@ -16,9 +16,9 @@ use crate::{
     pool::SegmentFiles,
 };
 
-/// Returns the files that a scan would open, and that may have members that `index` does not cover.
+/// Returns the files that can have a signature, and that may have members that `index` does not cover.
 pub(super) fn unindexed_archives(files: &SegmentFiles, index: &Index) -> BTreeSet<FileOrdinal> {
-    let is_unindexed = |file: &FileOrdinal| files.is_opened(*file) && index.lacks_members(file.0 as usize);
+    let is_unindexed = |file: &FileOrdinal| files.is_scanned_whole(*file) && index.lacks_members(file.0 as usize);
     files.ordinals().filter(|file| files.unpack.is_some() && is_unindexed(file)).collect()
 }
 

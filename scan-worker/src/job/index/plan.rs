@@ -11,7 +11,7 @@ use rules::Units;
 use telemetry::chain;
 use tokio::task::spawn_blocking;
 use tracing::warn;
-use types::{ArchiveReport, Digest, FileOrdinal, LeaseId};
+use types::{ArchiveProblem, ArchiveReport, Digest, FileOrdinal, LeaseId, Unopened};
 
 use super::{Error, by_hash, members::unindexed_archives, read};
 use crate::{
@@ -89,8 +89,11 @@ impl Runner {
         units: Vec<Arc<Units>>,
     ) -> Vec<BTreeSet<FileOrdinal>> {
         let Some(hashes) = files.hashes.as_ref().filter(|_| self.pool.uses_prefilter()) else { return Vec::new() };
-        let hashed: Vec<_> =
-            files.ordinals().filter(|file| files.is_opened(*file) && hashes.get(*file).is_some()).collect();
+        // The identities may have been recorded under higher size limits.
+        let fits = |file| largest_part(files, identities, file) <= files.max_opened_bytes();
+        let has_members = |file| identities.get(file).is_some_and(|it| !it.contents.members().is_empty());
+        let is_opened = |file| files.is_opened(file) && fits(file) && (!files.is_oversized(file) || has_members(file));
+        let hashed: Vec<_> = files.ordinals().filter(|file| is_opened(*file) && hashes.get(*file).is_some()).collect();
         let (identities, settings) = (Arc::clone(identities), files.unpack_fingerprint());
         let select = move || {
             units.iter().map(|units| by_hash::excluded(units, &hashed, &identities, settings)).collect::<Vec<_>>()
@@ -120,6 +123,12 @@ impl Runner {
         };
         Ok(Some((prepared.iter().zip(candidates).map(excluded).collect(), index)))
     }
+}
+
+/// Returns the size of the file, or of its largest known member if that is greater and archives are opened.
+fn largest_part(files: &SegmentFiles, identities: &Identities, file: FileOrdinal) -> u64 {
+    let identity = identities.get(file).filter(|_| files.unpack.is_some());
+    identity.into_iter().flat_map(|it| it.contents.members()).map(|it| it.size).fold(files.size(file), u64::max)
 }
 
 fn lacks_result(target: &Target, file: FileOrdinal) -> bool {
@@ -166,13 +175,25 @@ impl IndexPlan {
     }
 
     /// Returns the report of each archive that was excluded, so that receipts count it as if it had been read.
-    pub(in crate::job) fn excluded_archives(&self, identities: &Identities) -> BTreeMap<FileOrdinal, ArchiveReport> {
+    pub(in crate::job) fn excluded_archives(
+        &self,
+        files: &SegmentFiles,
+        identities: &Identities,
+    ) -> BTreeMap<FileOrdinal, ArchiveReport> {
         let report = |file: &FileOrdinal| {
             let Contents::Archive { members, expanded_bytes, .. } = &identities.get(*file)?.contents else {
                 return None;
             };
             let (members, expanded_bytes) = (members.len() as u64, *expanded_bytes);
-            Some((*file, ArchiveReport { members, expanded_bytes, problems: Vec::new() }))
+            let mut report = ArchiveReport { members, expanded_bytes, problems: Vec::new() };
+            if largest_part(files, identities, *file) > files.max_file_bytes {
+                report.add(Unopened {
+                    problem: ArchiveProblem::ContainerBytes,
+                    member: Vec::new(),
+                    detail: String::new(),
+                });
+            }
+            Some((*file, report))
         };
         self.by_hash.iter().flatten().filter_map(report).chain(self.archives.clone()).collect()
     }

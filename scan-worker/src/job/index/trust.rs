@@ -29,7 +29,8 @@ pub(super) async fn untrusted_files(
     for file in files.ordinals() {
         let (position, sha256) = (file.0 as usize, files.hashes.as_ref().and_then(|hashes| hashes.get(file)));
         let lacks_members = files.unpack.is_some() && index.lacks_members(position);
-        if !files.is_opened(file) || lacks_members || sha256.is_some_and(|it| !index.has_content(position, &it)) {
+        if !files.is_scanned_whole(file) || lacks_members || sha256.is_some_and(|it| !index.has_content(position, &it))
+        {
             untrusted.insert(file);
         } else if sha256.is_none() && !matches!(files.source, Origin::Bucket(_)) {
             without_hash.push(file);

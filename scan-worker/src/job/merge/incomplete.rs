@@ -85,7 +85,12 @@ impl Incomplete {
 
     /// Records the archives that were not fully unpacked.
     pub(super) fn add_archives(&mut self, archives: &SegmentArchives) {
-        let interruptions = [ArchiveProblem::TimeLimit, ArchiveProblem::ScanFailed, ArchiveProblem::FindingsLimit];
+        let interruptions = [
+            ArchiveProblem::TimeLimit,
+            ArchiveProblem::ScanFailed,
+            ArchiveProblem::FindingsLimit,
+            ArchiveProblem::TemporarySpace,
+        ];
         for (file, archive) in archives.incomplete() {
             self.files.extend(archive.problems.first().map(|problem| (file, problem.exception())));
             if interruptions.iter().any(|problem| archive.problems.contains(problem)) {

@@ -141,6 +141,7 @@ impl Runner {
             (round, rest) = size.split(rest, corpus.max_file_bytes);
             let mut files = segment_files(&source, round, corpus.max_file_bytes);
             self.enable_archives(&mut files, corpus.archives).await;
+            files.skips_oversized = true; // one container would use up the budget
             let (meter, started) = (Meter::default(), Instant::now());
             let scanned = timeout_at(allowance.abort_at, self.scan_round(draft, files, &corpus.datasets, &meter)).await;
             tally.set_bucket_reads(&source);

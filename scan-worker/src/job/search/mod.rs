@@ -162,7 +162,7 @@ impl Search<'_> {
     async fn read(&self, candidates: &[SampledFile], size: &mut RoundSize, page: &mut Page) -> Result<usize, Failure> {
         let mut rest = candidates;
         while !rest.is_empty() {
-            let count = size.split(rest, self.corpus.max_file_bytes).0.len().max(self.min_batch(rest));
+            let count = size.split(rest, self.corpus.max_stored_bytes()).0.len().max(self.min_batch(rest));
             let round;
             (round, rest) = rest.split_at(count);
             let mut files = segment_files(self.source, round, self.corpus.max_file_bytes);

@@ -41,16 +41,20 @@ impl Page {
 
     /// Adds the results of one scanned batch of files.
     pub(super) fn add(&mut self, source: &Origin, round: &[SampledFile], merged: Merged) {
-        let incomplete = incomplete_files(&merged);
+        let mut incomplete = incomplete_files(&merged);
+        let archives = merged.done.archives.clone().and_then(|archives| SegmentArchives::try_from(archives).ok());
+        for (file, archive) in archives.iter().flat_map(SegmentArchives::incomplete) {
+            let kind = if archive.has_all_members() && merged.rule_failures.iter().all(|it| it.file != file.0) {
+                incomplete.remove(&file.0);
+                v1::CoverageGapKind::ContainerBytes
+            } else {
+                v1::CoverageGapKind::IncompleteArchives
+            };
+            self.response.gaps.get_or_insert_default().add(v1::CoverageGap::new(kind, &self.corpus, 1));
+        }
         self.counts.read_files += round.len().saturating_sub(incomplete.len()) as u64;
         self.counts.read_bytes += merged.done.scanned_bytes;
         self.counts.matched_files += u64::from(merged.done.matched);
-        let archives = merged.done.archives.clone().and_then(|archives| SegmentArchives::try_from(archives).ok());
-        let unopened = archives.iter().flat_map(SegmentArchives::incomplete).count() as u64;
-        if unopened > 0 {
-            let gap = v1::CoverageGap::new(v1::CoverageGapKind::IncompleteArchives, &self.corpus, unopened);
-            self.response.gaps.get_or_insert_default().add(gap);
-        }
         for (index, exception) in incomplete {
             if let Some(file) = round.get(index as usize) {
                 self.add_unreadable(source, file, exception);

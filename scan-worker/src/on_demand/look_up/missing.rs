@@ -17,6 +17,7 @@ pub(super) struct Requirements {
     stores_all_hashes: bool,
     pub(super) opens_archives: bool,
     max_file_bytes: u64,
+    max_stored_bytes: u64,
 }
 
 /// Something that one stored file lacks.
@@ -46,6 +47,7 @@ impl Requirements {
             stores_all_hashes: corpus.identity_level.contains(IdentityLevel::ALL_HASHES),
             opens_archives: corpus.archives.is_some(),
             max_file_bytes: corpus.max_file_bytes,
+            max_stored_bytes: corpus.max_stored_bytes(),
         }
     }
 
@@ -106,9 +108,17 @@ impl Requirements {
             let cause = match kind {
                 _ if segment.gone.binary_search(&file).is_ok() => Kind::DeletedFiles,
                 Kind::HashNotStored | Kind::UnopenedArchives => kind,
-                _ if size > self.max_file_bytes => Kind::TooLarge,
+                _ if size > self.max_stored_bytes => Kind::TooLarge,
                 _ if has_exception(segment, file, [FileException::Unreadable, FileException::Abandoned]) => {
                     Kind::UnreadableFiles
+                }
+                // Only the file's first bytes show that it is not a container.
+                Kind::NotHashed
+                    if hash.is_none()
+                        && size > self.max_file_bytes
+                        && (is_finished || has_exception(segment, file, [FileException::TooLarge])) =>
+                {
+                    Kind::TooLarge
                 }
                 _ if is_finished || has_exception(segment, file, [FileException::TimedOut, FileException::Crashed]) => {
                     Kind::ScanFailed
@@ -131,7 +141,7 @@ pub(super) fn lacking_files(missing: &[Missing], segment: &v1::SearchSegment) ->
     (files.len() <= MAX_LACKING_FILES && !depends_on_all).then_some(files)
 }
 
-fn has_exception(segment: &v1::SearchSegment, file: u32, wanted: [FileException; 2]) -> bool {
+fn has_exception<const N: usize>(segment: &v1::SearchSegment, file: u32, wanted: [FileException; N]) -> bool {
     let from_file = &segment.excepted[segment.excepted.partition_point(|it| it.file < file)..];
     from_file.iter().take_while(|it| it.file == file).any(|it| wanted.contains(&it.exception()))
 }

@@ -176,6 +176,12 @@ async fn file_without_a_hash_is_counted_by_its_cause() {
     assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1", "scan_failed 2", "unreadable_files 1"]);
     fixture.corpus.max_file_bytes = 8;
     assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1", "too_large 3"]);
+
+    let limits = types::ArchiveLimits { max_container_bytes: 100, ..types::ArchiveLimits::DEFAULT };
+    fixture.corpus.archives = Some(limits.into());
+    fixture.segments[0].hashed_without_hunt = false;
+    fixture.segments[0].excepted = vec![(FileOrdinal(1), Exception::TooLarge).into()];
+    assert_eq!(gaps(&fixture.page(&absent).await), ["deleted_files 1", "too_large 1", "not_hashed 2"]);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use download::{Reservation, Share};
+use download::{Allocation, Reservation, Share};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -55,6 +55,8 @@ enum Slot {
 #[derive(Debug)]
 pub(in crate::pool) struct Downloaded {
     pub(in crate::pool) file: Result<File, OpenError>,
+    /// The temporary space of an oversized file, which must be held until the file has been scanned.
+    pub(in crate::pool) allocation: Option<Allocation>,
     at: Instant,
     _reservation: Reservation,
 }
@@ -143,7 +145,8 @@ impl Task {
         for (position, file) in queue.iter().flat_map(Work::files).enumerate().skip(*started_prefix) {
             let slot = &mut slots[file.0 as usize];
             if matches!(slot, Slot::NotStarted) {
-                let size = self.files.size(file);
+                // An oversized file waits for temporary space instead.
+                let size = if self.files.is_oversized(file) { 0 } else { self.files.size(file) };
                 let reserved = if position == 0 { Some(share.force(size)) } else { share.try_reserve(size) };
                 let Some(reservation) = reserved else { return };
                 let download = Arc::clone(self).download(bucket.clone(), file, reservation, Arc::downgrade(pool));
@@ -154,16 +157,26 @@ impl Task {
     }
 
     async fn download(self: Arc<Self>, bucket: Bucket, file: FileOrdinal, reservation: Reservation, pool: Weak<Queue>) {
-        let entry = &self.files.manifest.files[file.0 as usize];
         // Nothing joins this task, so a panic would leave the job waiting forever.
-        let download = AssertUnwindSafe(Box::pin(bucket.download(entry, self.files.max_file_bytes))).catch_unwind();
-        let opened = download.await.unwrap_or_else(|_| Err(OpenError::Transient("a download panicked".to_owned())));
+        let download = AssertUnwindSafe(Box::pin(self.fetch(&bucket, file))).catch_unwind();
+        let mut opened = download.await.unwrap_or_else(|_| Err(OpenError::Transient("a download panicked".to_owned())));
         if let Err(OpenError::Transient(reason)) = &opened {
             self.fail_transient(format!("failed to read the corpus: {reason}"));
         }
-        self.lock().downloads.finish(file, Downloaded { file: opened, at: Instant::now(), _reservation: reservation });
+        let allocation = opened.as_mut().ok().and_then(|(_, allocation)| allocation.take());
+        let opened = opened.map(|(file, _)| file);
+        let downloaded = Downloaded { file: opened, allocation, at: Instant::now(), _reservation: reservation };
+        self.lock().downloads.finish(file, downloaded);
         if let Some(pool) = pool.upgrade() {
             pool.download_ended(&self);
         }
+    }
+
+    async fn fetch(&self, bucket: &Bucket, file: FileOrdinal) -> Result<(File, Option<Allocation>), OpenError> {
+        let entry = &self.files.manifest.files[file.0 as usize];
+        if self.files.is_oversized(file) {
+            return bucket.download_container(entry).await.map(|(file, allocation)| (file, Some(allocation)));
+        }
+        Box::pin(bucket.download(entry, self.files.max_file_bytes)).await.map(|file| (file, None))
     }
 }

@@ -51,13 +51,14 @@ pub struct TaskResult {
     unstable: BTreeSet<FileOrdinal>,
     /// The budget that remains for further findings.
     budget: FindingsBudget,
-    member_budgets: MemberBudgets,
+    /// `None` until the first archive.
+    member_budgets: Option<MemberBudgets>,
 }
 
 impl TaskResult {
     /// Creates a result without any files.
     pub fn new(budget: FindingsBudget) -> Self {
-        Self { member_budgets: MemberBudgets::new(budget.scale), budget, ..Self::default() }
+        Self { budget, ..Self::default() }
     }
 
     /// Returns whether a job may hold this result without reserving a findings budget.
@@ -203,7 +204,9 @@ impl State {
                 if !self.admit_member_hashes(archive.member_hashes.len()) {
                     return;
                 }
-                self.result.member_budgets.fit(&mut archive.members, hits);
+                let scale = self.result.budget.scale;
+                let unused = || MemberBudgets::new(scale, task.files.has_container_limit());
+                self.result.member_budgets.get_or_insert_with(unused).charge(result.file, archive, hits);
                 archive.truncated_parts = self.result.budget.fit_members(hits);
             }
             let budget = &mut self.result.budget;

@@ -14,7 +14,7 @@ use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
 use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal};
 
-use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
+use super::{Batch, Downloads, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
 use crate::{
     origin::{ObjectReads, Origin},
     pool::ScannedArchive,
@@ -66,6 +66,11 @@ pub struct StolenFileResult {
 }
 
 impl Task {
+    /// Returns whether another worker may scan a queued file. A container's members would not fit in the response.
+    fn may_be_stolen(&self, downloads: &Downloads, file: FileOrdinal) -> bool {
+        !self.files.is_oversized(file) && downloads.may_be_stolen(file)
+    }
+
     /// Returns the number of bytes to scan in the queued files. Excludes files that are being scanned or have been
     /// stolen, and downloads that are not worth repeating.
     pub(in crate::pool) fn queued_weight(&self) -> u64 {
@@ -76,7 +81,7 @@ impl Task {
         });
         files
             .flatten()
-            .filter(|file| state.downloads.may_be_stolen(**file))
+            .filter(|file| self.may_be_stolen(&state.downloads, **file))
             .map(|file| self.files.weight(*file))
             .fold(0, u64::saturating_add)
     }
@@ -94,7 +99,7 @@ impl Task {
         let Work::Files { pass, files: queued } = queue.back_mut()? else { return None };
         let (pass, mut files, mut taken) = (*pass, VecDeque::new(), 0_u64);
         while taken < weight
-            && let Some(file) = queued.pop_back_if(|file| downloads.may_be_stolen(*file))
+            && let Some(file) = queued.pop_back_if(|file| self.may_be_stolen(downloads, *file))
         {
             downloads.take(file);
             taken = taken.saturating_add(self.files.weight(file));

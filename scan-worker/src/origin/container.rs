@@ -1,0 +1,40 @@
+//! Opens files that exceed the size limit for files, if they start like a container. Others stay `too_large`.
+
+use std::{fs::File, os::unix::fs::FileExt as _};
+
+use corpus::FileEntry;
+use download::{Allocation, Failure};
+use scanner::{CONTAINER_HEAD_BYTES, driver::WatchedFile, may_be_container};
+use store::Entry;
+use types::Exception;
+
+use super::{Bucket, OpenError};
+
+/// Returns an open file if it may be a container. Blocks.
+pub(crate) fn require_container(open: WatchedFile) -> Result<WatchedFile, OpenError> {
+    let mut head = vec![0; usize::try_from(open.opened.len()).unwrap_or(usize::MAX).min(CONTAINER_HEAD_BYTES)];
+    let exception = match open.file.read_exact_at(&mut head, 0) {
+        Ok(()) if may_be_container(&head) => return Ok(open),
+        _ if open.has_changed() => Exception::Gone,
+        Ok(()) => Exception::TooLarge,
+        Err(_) => Exception::Unreadable,
+    };
+    Err(OpenError::Outcome(exception))
+}
+
+impl Bucket {
+    /// Downloads an object to the temporary directory if it may be a container. Any other costs one small request.
+    pub(crate) async fn download_container(&self, entry: &FileEntry) -> Result<(File, Allocation), OpenError> {
+        let listed = self.listed_entry(entry)?;
+        self.fetch_container(entry, &listed).await.map_err(|failure| self.record_failure(entry, failure))
+    }
+
+    async fn fetch_container(&self, entry: &FileEntry, listed: &Entry) -> Result<(File, Allocation), Failure> {
+        if !may_be_container(&Box::pin(self.downloader.read_head(listed, CONTAINER_HEAD_BYTES, &self.usage)).await?) {
+            return Err(Failure::TooLarge);
+        }
+        let (file, allocation) = self.temp_space.allocate(entry.size).await?;
+        let downloaded = Box::pin(self.downloader.download_into(listed, file, &self.usage)).await?;
+        Ok((self.record_download(entry, downloaded), allocation))
+    }
+}

@@ -100,6 +100,7 @@ impl Runner {
         if !is_intact || (segment.files.hashes.is_none() && has_marker) {
             scan_in_full(target);
         }
+        target.reuse_containers(&prior, &segment.files);
         let reused = parts.as_ref().map(|parts| parts.delta.reused_units.as_slice()).unwrap_or_default();
         let adjusted = self.adjust_to_prior(target, &prior, reused).await;
         if !target.repeat_hindered_files(&prior, segment) {

@@ -16,6 +16,7 @@ mod analysis;
 mod bucket_reads;
 mod cache;
 mod changes;
+mod containers;
 mod disabled;
 mod disk_cache;
 mod enrich;

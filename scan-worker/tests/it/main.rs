@@ -5,6 +5,7 @@
 mod archives;
 mod bucket_reads;
 mod buckets;
+mod containers;
 mod content_encoding;
 mod content_index;
 mod costs;

@@ -1,0 +1,98 @@
+//! Tests hosts whose collections exceed the size limit for files.
+
+use std::{collections::BTreeSet, process::Command};
+
+use serde_json::Value;
+use types::Digest;
+
+use crate::{
+    cluster::{eventually, stderr, stdout},
+    corpus_fixture::CorpusFixture,
+};
+
+/// Writes an encrypted `data.zip` in a ZIP file, a tar.gz file and a zipped VHDX image. Each has a `proxy.log`.
+const COLLECT: &str = r#"
+export TZ=UTC
+collect() {
+    mkdir "$1" "files/$1"
+    for n in 1 2 3; do head -c 3000 /dev/urandom > "$1/$n.bin"; done
+    printf 'needle relay.lantern.example %s' "$1" > "$1/proxy.log"
+    touch -d "$2" "$1/proxy.log"
+}
+collect velo '2024-01-02 03:04:06'
+zip -qr data.zip velo
+zip -q -P infected files/velo/collection.zip data.zip
+collect uac '2024-02-02 03:04:06'
+tar czf files/uac/uac.tar.gz uac
+collect kape '2024-03-02 03:04:06'
+mformat -C -f 360 -i disk.img ::
+mcopy -m -i disk.img kape/* ::
+qemu-img convert -f raw -O vhdx -o block_size=1M disk.img kape.vhdx
+zip -q files/kape/kape.zip kape.vhdx
+"#;
+/// Each host, and the modification time of its log.
+const HOSTS: [(&str, &str); 3] =
+    [("kape", "2024-03-02T03:04:06"), ("uac", "2024-02-02T03:04:06"), ("velo", "2024-01-02T03:04:06")];
+
+/// Returns the JSON lines of a command, whatever its exit code.
+fn lines(fixture: &CorpusFixture, args: &[&str]) -> Vec<Value> {
+    let output = fixture.run(&[args, &["--json"]].concat());
+    assert!(!output.stdout.is_empty(), "{args:?}: {}", stderr(&output));
+    stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Returns the verdicts for the domain in the logs, and for an absent one.
+fn verdicts(answer: &[Value]) -> [&str; 2] {
+    ["relay.lantern.example", "absent.lantern.example"].map(|value| {
+        answer.iter().find(|line| line["result"]["value"] == value).unwrap()["result"]["verdict"].as_str().unwrap()
+    })
+}
+
+#[test]
+fn collections_are_unknown_until_containers_are_opened() {
+    let fixture = CorpusFixture::start();
+    let collected = Command::new("sh").args(["-ec", COLLECT]).current_dir(fixture.path("")).output().unwrap();
+    assert!(collected.status.success(), "{}", stderr(&collected));
+    let _worker = fixture.worker_with_env("worker-a", &[("DRAGNET_MIN_FREE_TEMP", "1KiB".to_owned())]);
+    fixture.ok(&["corpus", "add", "files", "files", "--host-pattern", "{host}/", "--max-file-size", "4KiB", "--index"]);
+    fixture.hunt("first");
+    assert_eq!(fixture.counts("first"), [3, 0, 0]);
+
+    fixture.write("report.txt", "relay.lantern[.]example\nabsent.lantern[.]example\n");
+    let unknown = lines(&fixture, &["report", "add", "report.txt"]);
+    let summary = &unknown.last().unwrap()["summary"];
+    assert_eq!(verdicts(&unknown), ["unknown"; 2]);
+    let named = summary["unsearched_hosts"].as_array().unwrap().iter().map(|it| it["host"].as_str().unwrap());
+    assert_eq!(named.collect::<BTreeSet<_>>(), BTreeSet::from(HOSTS.map(|(host, _)| host)));
+
+    fixture.ok(&["corpus", "set", "files", "--max-container-size", "1GiB"]);
+    eventually("the containers are scanned", || fixture.counts("first") == [3, 3, 0]);
+    eventually("the report has searched them", || {
+        let answer = lines(&fixture, &["report", "refresh", summary["report"]["name"].as_str().unwrap()]);
+        if verdicts(&answer) == ["seen", "not_seen"] { Ok(()) } else { Err(Value::from(answer)) }
+    });
+
+    members_have_their_own_times_and_pages(&fixture);
+    second_version_adds_to_the_findings(&fixture);
+}
+
+fn members_have_their_own_times_and_pages(fixture: &CorpusFixture) {
+    let by_name = lines(fixture, &["lookup", "--path", "proxy.log"]);
+    for (host, time) in HOSTS {
+        let place = &by_name.iter().find(|line| line["place"]["host"] == host).unwrap()["place"];
+        assert!(place["modified_at"].as_str().unwrap().starts_with(time), "{place}");
+
+        let text = format!("needle relay.lantern.example {host}");
+        let sha256 = Digest::of(text.as_bytes()).to_string();
+        let by_hash = fixture.ok(&["lookup", &sha256, "--json"]);
+        assert!(by_hash.contains(time), "{by_hash}");
+        assert_eq!(fixture.ok(&["file", "strings", &sha256]), format!("0x00000000  ascii  {text}\n"));
+    }
+}
+
+fn second_version_adds_to_the_findings(fixture: &CorpusFixture) {
+    let rule = |name: &str| format!("rule {name} {{ strings: $a = \"{name}\" condition: $a }}\n");
+    fixture.write("first.yar", &["needle", "lantern"].map(rule).concat());
+    fixture.ok(&["rules", "push", "first.yar"]);
+    eventually("both rules have matched each log", || fixture.objects(&["findings"]).len() == 6);
+}

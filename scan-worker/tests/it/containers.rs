@@ -1,0 +1,97 @@
+//! Tests containers that exceed the size limit for files.
+
+use protocol::v1::{self, FileException};
+use testbucket::s3::S3;
+use types::{ArchiveLimits, ArchiveProblem};
+
+use crate::{
+    archives::{pack, run, totals},
+    buckets::{MARKER_RULE, listed},
+    fixture::{Fixture, Segment, delta, target},
+    identities::{self, MEMBERS},
+};
+
+/// Returns a job with a size limit of 4 KiB for files.
+fn job(fixture: &Fixture, segment: &Segment, target: v1::ScanTarget) -> v1::ScanJob {
+    let mut job = identities::job(fixture, segment, MEMBERS, vec![target]);
+    let corpus = job.corpus.as_mut().unwrap();
+    corpus.max_file_bytes = 4 << 10;
+    corpus.archives = Some(ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT }.into());
+    job
+}
+
+/// Returns a ZIP file of about 7 KiB with 3 members, of which `text` has the marker.
+fn container(fixture: &Fixture) -> Vec<u8> {
+    pack(fixture.dir.path(), "seq 700 > a; seq 701 > b; zip -q0 c.zip a b text; cat c.zip")
+}
+
+/// Lists a bucket with a container, a large plain file, and a small file with the marker.
+async fn bucket(min_free: &str) -> (Fixture, S3, Segment) {
+    let s3 = S3::start();
+    let mut environment = s3.environment();
+    environment.push(("DRAGNET_MIN_FREE_TEMP", min_free.to_owned()));
+    let fixture = Fixture::with_bucket(environment, "s3://files").await;
+    s3.put("container", container(&fixture));
+    s3.put("plain", "find me ".repeat(1 << 17));
+    s3.put("small", "find me");
+    fixture.list().await;
+    let segment = listed(&fixture, 0).await;
+    (fixture, s3, segment)
+}
+
+#[tokio::test]
+async fn large_object_is_downloaded_only_if_it_is_a_container() {
+    let (fixture, _s3, segment) = bucket("1KiB").await;
+    let mut job = job(&fixture, &segment, target(1, &fixture.rules(1, MARKER_RULE).await));
+    job.corpus.as_mut().unwrap().index_percent = 4;
+    let (_, results) = run(&fixture, job).await;
+
+    assert_eq!(results.excepted(1, &segment), [("plain".to_owned(), FileException::TooLarge)].into());
+    assert_eq!(totals(&results).problems, [(ArchiveProblem::ContainerBytes, 1)].into());
+    let (done, container_bytes) = (results.done(1), segment.manifest.files[0].size);
+    assert_eq!((done.matched, done.index_written), (2, content_index::FORMAT));
+    assert_eq!((done.bucket_requests, done.bucket_bytes), (4, 2 * container_bytes + (64 << 10) + 7));
+    assert_eq!(done.member_counts, Some(v1::MemberCounts { members: 3, incomplete_archives: 0 }));
+}
+
+#[tokio::test]
+async fn container_without_temporary_space_is_unreadable_and_the_rest_is_scanned() {
+    let (fixture, _s3, segment) = bucket("1000000000GiB").await;
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    let (_, results) = run(&fixture, job(&fixture, &segment, target(1, &rules))).await;
+
+    assert_eq!((results.excepted(1, &segment)["container"], results.done(1).matched), (FileException::Unreadable, 1));
+    assert!(results.done(1).reasons[0].reason.starts_with("not enough temporary space in "), "{results:?}");
+}
+
+#[tokio::test]
+async fn later_versions_keep_a_containers_findings_and_its_problem() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("container", container(&fixture));
+    let (segment, first) = (fixture.segment(0).await, fixture.rules(1, MARKER_RULE).await);
+    let (lease, results) = run(&fixture, job(&fixture, &segment, target(1, &first))).await;
+    let next = async |condition: &str| {
+        let added = format!("import \"hash\" rule added {{ condition: {condition} }}");
+        let sources = [("n", MARKER_RULE.to_owned()), ("o", added)];
+        let sources = sources.map(|(namespace, text)| types::RulesetSource { namespace: namespace.to_owned(), text });
+        let (second, archives) = (fixture.ruleset(2, sources.into()).await, results.done(1).archives.clone());
+        job(
+            &fixture,
+            &segment,
+            v1::ScanTarget { excepted: vec![0], archives, ..delta(1, &first, &second, Some(lease)) },
+        )
+    };
+
+    let absent = format!("hash.sha256(0, filesize) == \"{}\"", types::Digest::of(b"absent"));
+    let (_, by_hash) = run(&fixture, next(&absent).await).await;
+    assert_eq!((by_hash.done(1).findings, by_hash.done(1).scanned_bytes), (1, 0));
+    assert_eq!(totals(&by_hash), totals(&results));
+
+    let mut by_size = next("filesize > 0").await;
+    let (_, read) = run(&fixture, by_size.clone()).await;
+    assert_eq!((read.done(1).findings, totals(&read)), (4, totals(&results)));
+
+    by_size.corpus.as_mut().unwrap().archives = Some(ArchiveLimits::DEFAULT.into());
+    let (_, off) = run(&fixture, by_size).await;
+    assert_eq!((off.done(1).findings, off.excepted(1, &segment)["container"]), (1, FileException::TooLarge));
+}

@@ -1,6 +1,6 @@
 //! Lets a new ruleset version run only its new rules on a container whose members have all been scanned.
 //!
-//! The leader asks for all rules on every incomplete archive. Each update of a hash list would then read all containers.
+//! The leader asks for all rules on every incomplete archive. Each update of a hash list would read all containers.
 
 use super::{Target, merge::Prior};
 use crate::pool::SegmentFiles;

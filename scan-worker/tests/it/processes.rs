@@ -170,7 +170,7 @@ async fn a_scanner_has_no_privileges_and_no_way_to_gain_any() {
     let limits = std::fs::read_to_string(format!("/proc/{busy}/limits")).unwrap();
     let limit =
         |name: &str| limits.lines().find(|line| line.starts_with(name)).unwrap().split_whitespace().rev().nth(1);
-    assert_eq!(limit("Max file size"), Some("0"));
+    assert_eq!(limit("Max file size"), Some("1099511627776"), "1 TiB, for nested containers");
     assert_eq!(limit("Max data size"), Some((2_u64 << 30).to_string().as_str()));
     let environment = std::fs::read_to_string(format!("/proc/{busy}/environ")).unwrap();
     // Count the `=` signs instead of comparing the value, because glibc inserts NUL terminators into it.

@@ -11,6 +11,8 @@ use crate::{Command, Coverage, FeedCommand, Ruleset, RulesetState, ruleset::Push
 
 /// The log format that introduced reports.
 pub const REPORTS_FORMAT: u32 = 13;
+/// The log format that introduced the records of reports' hits.
+pub const RECORDS_FORMAT: u32 = 14;
 /// Maximum number of reports per tenant. Each keeps a result for every segment. This crate's tests use a small value.
 pub const MAX_REPORTS: usize = if cfg!(test) { 3 } else { 1_000 };
 /// Maximum size of a title: 200 characters of 4 bytes.
@@ -30,6 +32,19 @@ pub struct Report {
     pub active_since: Option<RulesetVersion>,
     /// Whether the report has ever been active. Its findings then stay listed, because alerts link to them.
     pub is_published: bool,
+    /// The hits that the leader has saved. Added in log format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<ReportRecord>,
+}
+
+/// A reference to the stored object that holds a report's hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportRecord {
+    pub digest: Digest,
+    /// The [`State::report_findings`](crate::State::report_findings) of the last state whose findings were all read.
+    pub findings: Digest,
+    /// The time of that state.
+    pub as_of: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +74,12 @@ pub enum ReportChange {
     Finish,
     /// Removes the report with its results.
     Delete,
+    /// Replaces the record `previous`. Has no effect on another record, or on a later report of the same name.
+    Record {
+        created_at: Timestamp,
+        previous: Option<Digest>,
+        record: ReportRecord,
+    },
 }
 
 /// A stored artifact, and the user who sent it.
@@ -69,6 +90,12 @@ pub struct ReportRules {
     pub units: Vec<Digest>,
     pub source_bytes: u64,
     pub by: String,
+}
+
+impl Report {
+    pub(crate) fn times_mut(&mut self) -> impl Iterator<Item = &mut Timestamp> {
+        [&mut self.created_at].into_iter().chain(self.record.as_mut().map(|record| &mut record.as_of))
+    }
 }
 
 impl Ruleset {
@@ -110,7 +137,11 @@ impl ReportCommand {
                 Err(format!("the title of a report has 1 to {MAX_TITLE_BYTES} bytes"))
             }
             ReportChange::Put { rules, .. } | ReportChange::Activate { rules } => check_user(&rules.by),
-            ReportChange::Deactivate | ReportChange::Refresh | ReportChange::Finish | ReportChange::Delete => Ok(()),
+            ReportChange::Deactivate
+            | ReportChange::Refresh
+            | ReportChange::Finish
+            | ReportChange::Delete
+            | ReportChange::Record { .. } => Ok(()),
         }
     }
 
@@ -122,6 +153,7 @@ impl ReportCommand {
                 64 + title.len() + names.len() * 66 + size(rules)
             }
             ReportChange::Activate { rules } => size(rules),
+            ReportChange::Record { .. } => 256,
             ReportChange::Deactivate | ReportChange::Refresh | ReportChange::Finish | ReportChange::Delete => 0,
         }
     }

@@ -51,6 +51,12 @@ impl Model {
                 Ok(events)
             }
             (ReportChange::Delete, _) => Ok(self.delete_report(id)),
+            (ReportChange::Record { created_at, previous, record }, _) => {
+                if (created_at, previous) == (report.created_at, report.record.map(|it| it.digest)) {
+                    self.set_report(id, Report { record: Some(record), ..report });
+                }
+                Ok(Vec::new())
+            }
             (ReportChange::Activate { .. } | ReportChange::Finish, Some(_)) | (ReportChange::Deactivate, None) => {
                 Ok(Vec::new())
             }
@@ -69,8 +75,16 @@ impl Model {
             return Err(Rejection::TooManyReports);
         }
         let (created_at, created_by) = (self.now, rules.by.clone());
-        let report =
-            Report { title, indicators, needs_scan, created_at, created_by, active_since: None, is_published: false };
+        let report = Report {
+            title,
+            indicators,
+            needs_scan,
+            created_at,
+            created_by,
+            active_since: None,
+            is_published: false,
+            record: None,
+        };
         let state = if needs_scan { RulesetState::Active } else { RulesetState::Paused };
         let events = self.put_ruleset(key, rules.into_push(corpora, state))?;
         self.set_report(RulesetId(self.rulesets_created), report);

@@ -44,7 +44,7 @@ impl Model {
         times.extend(self.expiry.values_mut().map(|row| &mut row.stamped_at));
         times.extend(self.merge_backoffs.values_mut().map(|(_, until)| until));
         times.extend(self.versions.values_mut().map(|row| &mut row.version.put_at));
-        times.extend(self.rulesets.values_mut().flat_map(|row| &mut row.report).map(|it| &mut it.created_at));
+        times.extend(self.rulesets.values_mut().flat_map(|row| &mut row.report).flat_map(crate::Report::times_mut));
         times.extend(self.attempts.values_mut().map(|row| &mut row.not_before));
         times.extend(self.reset_at.values_mut().chain(self.ended.values_mut()));
         times.extend(self.sessions.values_mut().map(|row| &mut row.opened_at));

@@ -12,16 +12,20 @@ const MAX_CORPORA: usize = 1_000;
 
 impl State {
     /// Returns the next command for expiring the records of deleted or changed files, or `None` if there is nothing to
-    /// do. `after_ms` is the retention period.
+    /// do. `after_ms` is the retention period. A file also stays until reports have recorded its findings.
     ///
     /// Listings do not record when a file disappeared. A file's retention period therefore starts with the first expiry
     /// command that sees the file as gone. Takes one pass over the segments that have gone files.
     pub fn next_expiry_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
-        let before = Timestamp(now.0.saturating_sub(after_ms));
-        let due = self.corpora().filter(|(_, corpus)| corpus.due_for_expiry(before).next().is_some());
-        let corpora: Vec<_> =
-            due.map(|(id, _)| id).filter(|id| self.is_corpus_writable(*id)).take(MAX_CORPORA).collect();
-        (!corpora.is_empty()).then_some(Command::Compaction(CompactionCommand::Expire { corpora, before }))
+        let (cutoff, unrecorded) = (Timestamp(now.0.saturating_sub(after_ms)), self.unrecorded_since());
+        let due = self.corpora().filter_map(|(id, corpus)| {
+            let before = unrecorded.get(&id).map_or(cutoff, |since| cutoff.min(*since));
+            (self.is_corpus_writable(id) && corpus.due_for_expiry(before).next().is_some()).then_some((id, before))
+        });
+        let due: Vec<_> = due.collect();
+        let before = due.iter().map(|(_, before)| *before).max()?;
+        let corpora = due.into_iter().filter(|(_, own)| *own == before).map(|(id, _)| id).take(MAX_CORPORA).collect();
+        Some(Command::Compaction(CompactionCommand::Expire { corpora, before }))
     }
 
     pub(super) fn expire(&mut self, id: CorpusId, before: Timestamp, events: &mut Vec<Event>) {

@@ -1,12 +1,13 @@
 //! Applies the commands for reports.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use types::{CorpusId, RulesetId, RulesetKey, Tenant};
+use types::{CorpusId, Digest, RulesetId, RulesetKey, Tenant, Timestamp};
 
 use super::{State, malformed};
 use crate::{
-    Command, Event, MAX_REPORTS, Rejection, Report, ReportChange, ReportCommand, RescanScope, Ruleset, RulesetState,
+    Command, Event, MAX_REPORTS, RECORDS_FORMAT, Rejection, Report, ReportChange, ReportCommand, RescanScope, Ruleset,
+    RulesetState,
 };
 
 impl State {
@@ -20,6 +21,37 @@ impl State {
         let id = self.ruleset_id(key)?;
         let ruleset = self.ruleset(id)?;
         Some((id, ruleset, ruleset.report.as_ref()?))
+    }
+
+    /// Returns a digest of a report's findings objects. A move to another cell does not change it.
+    pub fn report_findings(&self, id: RulesetId) -> Digest {
+        let mut leases = BTreeMap::<&str, Vec<u8>>::new();
+        for (_, corpus, coverage) in self.hunted_corpora(id) {
+            for (segment, object) in coverage.findings() {
+                let bytes = leases.entry(corpus.key.name.as_str()).or_default();
+                bytes.extend(segment.0.to_le_bytes());
+                bytes.extend(object.lease.index.to_le_bytes());
+            }
+        }
+        Digest::of_parts(leases.iter().flat_map(|(name, bytes)| [name.as_bytes(), bytes.as_slice()]))
+    }
+
+    /// Returns the corpora that may have findings which a report's record lacks, each with the time of the oldest such
+    /// record. Files that went later must not expire yet.
+    pub(super) fn unrecorded_since(&self) -> BTreeMap<CorpusId, Timestamp> {
+        let mut times = BTreeMap::new();
+        for (id, ruleset) in self.rulesets().filter(|_| self.format() >= RECORDS_FORMAT) {
+            let Some(report) = &ruleset.report else { continue };
+            if report.record.is_some_and(|record| record.findings == self.report_findings(id)) {
+                continue;
+            }
+            let since = report.record.map_or(report.created_at, |record| record.as_of);
+            for (corpus, ..) in self.hunted_corpora(id).filter(|(.., hunt)| hunt.findings().next().is_some()) {
+                let oldest = times.entry(corpus).or_insert(since);
+                *oldest = since.min(*oldest);
+            }
+        }
+        times
     }
 
     /// Rejects a command that treats a report as an ordinary ruleset.
@@ -53,6 +85,11 @@ impl State {
             }
             ReportChange::Finish if !is_active => self.set_ruleset_state(&key, RulesetState::Paused, events)?,
             ReportChange::Delete => self.delete_report(id, &key, events),
+            ReportChange::Record { created_at, previous, record } => self.update_report(id, |report| {
+                if report.created_at == created_at && report.record.map(|it| it.digest) == previous {
+                    report.record = Some(record);
+                }
+            }),
             ReportChange::Put { .. }
             | ReportChange::Activate { .. }
             | ReportChange::Deactivate
@@ -82,8 +119,16 @@ impl State {
         let id = self.put_ruleset(key, rules.into_push(corpora, state), events)?;
         if let Some(ruleset) = self.rulesets.get_mut(&id).map(Arc::make_mut) {
             let (active_since, is_published) = (None, false);
-            ruleset.report =
-                Some(Report { title, indicators, needs_scan, created_at, created_by, active_since, is_published });
+            ruleset.report = Some(Report {
+                title,
+                indicators,
+                needs_scan,
+                created_at,
+                created_by,
+                active_since,
+                is_published,
+                record: None,
+            });
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ impl State {
         Arc::make_mut(&mut self.access).rewind(to);
         for ruleset in self.rulesets.values_mut().map(Arc::make_mut) {
             ruleset.versions.iter_mut().for_each(|version| clamp(&mut version.put_at));
-            ruleset.report.iter_mut().for_each(|report| clamp(&mut report.created_at));
+            ruleset.report.iter_mut().flat_map(crate::Report::times_mut).for_each(clamp);
         }
         for feed in self.feeds.values_mut().flat_map(|feeds| Arc::make_mut(feeds).values_mut()) {
             clamp(&mut feed.updated_at);

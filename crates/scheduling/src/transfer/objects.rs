@@ -31,6 +31,8 @@ pub enum TenantObject {
     Index(u32, Digest),
     /// The identities of the files in this manifest. Each tenant has its own.
     Identities(Tenant, Digest),
+    /// The recorded hits of a report.
+    ReportRecord(Tenant, Digest),
 }
 
 /// A committed scan of one segment with one ruleset version.
@@ -70,6 +72,8 @@ impl Contents {
     fn objects_since(&self, earlier: Option<&Self>) -> Vec<TenantObject> {
         let known = earlier.map(Self::sources).unwrap_or_default();
         let mut objects: Vec<_> = self.sources().difference(&known).copied().map(TenantObject::Ruleset).collect();
+        let records = &self.report_records() - &earlier.map(Self::report_records).unwrap_or_default();
+        objects.extend(records.into_iter().map(|digest| TenantObject::ReportRecord(self.tenant.clone(), digest)));
         let corpora: BTreeMap<_, _> =
             earlier.into_iter().flat_map(|it| &it.corpora).map(|entry| (&entry.corpus.key, entry)).collect();
         for entry in &self.corpora {
@@ -105,6 +109,10 @@ impl Contents {
                 objects.extend(history.objects().map(|it| findings(&hunt.ruleset, &hunt.corpus, segment, it)));
             }
         }
+    }
+
+    fn report_records(&self) -> BTreeSet<Digest> {
+        self.rulesets.iter().filter_map(|ruleset| Some(ruleset.report.as_ref()?.record?.digest)).collect()
     }
 
     fn sources(&self) -> BTreeSet<Digest> {

@@ -63,6 +63,7 @@ pub(super) fn key(object: &TenantObject) -> String {
         TenantObject::Hashes(digest) => keys::hashes(digest),
         TenantObject::Ctimes(digest) => keys::ctimes(digest),
         TenantObject::Identities(tenant, manifest) => keys::identities(tenant, manifest),
+        TenantObject::ReportRecord(tenant, digest) => keys::report_record(tenant, digest),
         TenantObject::Catalog(digest) => keys::catalog(digest),
         TenantObject::Index(format, manifest) => keys::index(*format, manifest),
         TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease }) => {

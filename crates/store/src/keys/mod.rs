@@ -10,6 +10,7 @@
 //! index/<format>/<2 hex>/<manifest digest>       content index of a segment; can be rebuilt
 //! hash-index/<tenant>/<corpus>/<id>/<name>       a part of a run, or a pack of places; can be rebuilt
 //! rulesets/<digest>.json                         sources and units of a version
+//! reports/<tenant>/<digest>                      the recorded hits of a report
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.parquet
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.unanswered.jsonl
 //! costs/units.json                               accumulated rule costs; updated by workers
@@ -208,6 +209,21 @@ pub fn ruleset(digest: &Digest) -> String {
 pub fn parse_ruleset(key: &str) -> Option<Digest> {
     let digest = key.strip_prefix("rulesets/")?.strip_suffix(".json")?.parse().ok()?;
     (ruleset(&digest) == key).then_some(digest)
+}
+
+/// Prefix of the records of reports' hits.
+pub const REPORT_RECORDS: &str = "reports";
+
+/// Returns the key of a report's record, given the digest of its content.
+pub fn report_record(tenant: &Tenant, digest: &Digest) -> String {
+    format!("{REPORT_RECORDS}/{tenant}/{digest}")
+}
+
+/// Parses a key made by [`report_record`].
+pub fn parse_report_record(key: &str) -> Option<(Tenant, Digest)> {
+    let tenant = key.split('/').nth(1)?.parse().ok()?;
+    let digest = key.rsplit_once('/')?.1.parse().ok()?;
+    (report_record(&tenant, &digest) == key).then_some((tenant, digest))
 }
 
 /// Returns the key of the findings from one attempt to scan a segment.

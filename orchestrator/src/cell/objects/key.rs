@@ -5,14 +5,15 @@ use store::keys;
 use tonic::Status;
 use types::{Digest, Tenant};
 
-/// The parsed storage key of an object that a moving tenant may use. Only `Attempt` and `Identities` keys contain a
-/// tenant name. All other objects can be shared by several tenants.
+/// The parsed storage key of an object that a moving tenant may use. Objects whose keys contain no tenant name
+/// can be shared by several tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ObjectKey {
     /// The findings or rule failures written by one scan attempt.
     Attempt,
     /// The tenant's identities of one segment.
     Identities,
+    ReportRecord,
     Ruleset(Digest),
     Manifest(Digest),
     /// The file hashes of the segment with this manifest.
@@ -34,7 +35,9 @@ impl ObjectKey {
         };
         let attempt = keys::Attempt::parse(key).filter(|attempt| attempt.corpus.tenant == *tenant);
         let identities = keys::parse_identities(key).filter(|(owner, _)| owner == tenant);
-        let parsed = attempt.map(|_| Self::Attempt).or(identities.map(|_| Self::Identities));
+        let parsed = attempt.map(|_| Self::Attempt).or(identities.map(|_| Self::Identities | Self::ReportRecord));
+        let record = keys::parse_report_record(key).filter(|(owner, _)| owner == tenant);
+        let parsed = parsed.or(record.map(|_| Self::ReportRecord));
         let parsed = parsed.or_else(|| keys::parse_ruleset(key).map(Self::Ruleset));
         let parsed = parsed.or_else(|| keys::parse_catalog(key).map(Self::Catalog));
         let parsed = parsed.or_else(|| keys::parse_index(key).map(|(_, manifest)| Self::Index(manifest)));
@@ -57,7 +60,7 @@ impl ObjectKey {
 
     fn has_user(self, state: &State, counts: impl Fn(&Tenant) -> bool) -> bool {
         match self {
-            Self::Attempt | Self::Identities => false,
+            Self::Attempt | Self::Identities | Self::ReportRecord => false,
             Self::Ruleset(digest) => {
                 let is_version = state.rulesets().any(|(_, ruleset)| {
                     counts(&ruleset.key.tenant) && ruleset.versions.iter().any(|version| version.digest == digest)

@@ -182,8 +182,8 @@ fn verify(kind: ObjectKey, sha256: Digest, content: &[u8]) -> Result<(), &'stati
         ObjectKey::Ruleset(digest) => serde_json::from_slice::<RulesetArtifact>(content)
             .is_ok_and(|artifact| artifact.validate().is_ok() && artifact.digest() == digest),
         ObjectKey::Attempt | ObjectKey::Hashes(_) | ObjectKey::Ctimes(_) | ObjectKey::Identities => true,
-        // Workers verify catalogs and indexes when reading them, and rebuild damaged ones.
-        ObjectKey::Catalog(_) | ObjectKey::Index(_) => true,
+        // Readers verify these objects, and rebuild damaged ones.
+        ObjectKey::Catalog(_) | ObjectKey::Index(_) | ObjectKey::ReportRecord => true,
     };
     if matches_key { Ok(()) } else { Err("is corrupt; repair it in the source cell before moving the tenant") }
 }

@@ -147,7 +147,7 @@ fn describe_report(state: &State, ReportCommand { key, change }: &ReportCommand)
         ReportChange::Activate { .. } => "activated".to_owned(),
         ReportChange::Deactivate => "deactivated".to_owned(),
         ReportChange::Delete => "deleted".to_owned(),
-        ReportChange::Finish => String::new(),
+        ReportChange::Finish | ReportChange::Record { .. } => String::new(),
     }
 }
 

@@ -8,8 +8,8 @@ use types::{
 use super::disabled_rules::commit;
 use crate::{
     AttemptResult, BudgetChange, BudgetCommand, Command, Event, FindingsJournal, MAX_REPORTS, ReadPlan, ReadStage,
-    Rejection, ReportChange, ReportCommand, ReportRules, ReportSearches, RescanScope, RulesetState, ScanDone,
-    SearchGaps, WithheldRule,
+    Rejection, ReportChange, ReportCommand, ReportRecord, ReportRules, ReportSearches, RescanScope, RulesetState,
+    ScanDone, SearchGaps, TenantObject, WithheldRule,
     tests::harness::{
         Scenario, clean, corpus_key, destination_spec, disable_only, found, listed_archive, push, put_destination,
         ruleset_key,
@@ -39,6 +39,26 @@ impl Scenario {
 
     pub(in crate::tests) fn activate_report(&mut self, name: &str) {
         commit(self, change(name, ReportChange::Activate { rules: rules("text and hashes", "ada") }));
+    }
+
+    /// Saves the first record of a report, with all of its current findings.
+    pub(in crate::tests) fn record_report(&mut self, name: &str) -> ReportRecord {
+        let (id, _, report) = self.state.report(&ruleset_key(name)).unwrap();
+        let (created_at, findings) = (report.created_at, self.state.report_findings(id));
+        let record = ReportRecord { digest: Digest::of(name.as_bytes()), findings, as_of: self.now() };
+        commit(self, change(name, ReportChange::Record { created_at, previous: None, record }));
+        record
+    }
+
+    /// Sets up a report with a finding and a record, and a later one with only a record.
+    pub(in crate::tests) fn with_recorded_reports() -> Self {
+        let (mut scenario, corpus) = Self::with_report();
+        scenario.scan_first((corpus, REPORT), 0, &found(1, 1, &[]));
+        scenario.record_report("report");
+        scenario.wait_ms(1);
+        scenario.add_report("later", false, "ada");
+        scenario.record_report("later");
+        scenario
     }
 
     /// Sets up a destination, and a report that has yet to search 2 segments of 10 files.
@@ -294,4 +314,42 @@ fn reports_and_rulesets_cannot_replace_each_other() {
     assert_eq!(scenario.rejection(change("rules", ReportChange::Delete)), Rejection::UnknownReport);
     (1..MAX_REPORTS).for_each(|number| scenario.add_report(&number.to_string(), false, "ada"));
     assert_eq!(scenario.rejection(put("more", false, "ada")), Rejection::TooManyReports);
+}
+
+#[test]
+fn record_replaces_only_its_predecessor_and_moves_with_the_tenant() {
+    let (mut scenario, _) = Scenario::with_report();
+    let (first, tenant) = (scenario.record_report("report"), Tenant::default());
+    let report = |scenario: &Scenario| scenario.state.ruleset(REPORT).unwrap().report.clone().unwrap();
+    let (earlier, created_at) = (scenario.state.export(&tenant), report(&scenario).created_at);
+    assert_eq!((scenario.state.format(), earlier.0.format), (14, 14));
+    let record = ReportRecord { digest: Digest::of(b"second"), ..first };
+    for (created_at, previous, expected) in [
+        (created_at, None, first),
+        (created_at.plus_ms(1), Some(first.digest), first),
+        (created_at, Some(first.digest), record),
+    ] {
+        commit(&mut scenario, change("report", ReportChange::Record { created_at, previous, record }));
+        assert_eq!(report(&scenario).record, Some(expected));
+    }
+    let objects = scenario.state.export(&tenant).objects_since(&earlier);
+    assert_eq!(objects, [TenantObject::ReportRecord(tenant, record.digest)]);
+}
+
+#[test]
+fn file_expires_only_after_its_findings_are_recorded() {
+    let (mut scenario, corpus) = Scenario::with_report();
+    scenario.scan_first((corpus, REPORT), 0, &found(1, 1, &[]));
+    scenario.wait_ms(10);
+    scenario.remove_files(corpus, 0, 0..10);
+    let next = |scenario: &Scenario| scenario.state.next_expiry_command(scenario.now(), 5);
+    scenario.accept(next(&scenario).unwrap());
+    scenario.wait_ms(10);
+    assert!(next(&scenario).is_some(), "format 13 has no records to wait for");
+    scenario.accept(Command::EnableFormat14);
+    assert!(next(&scenario).is_none());
+
+    scenario.record_report("report");
+    scenario.accept(next(&scenario).unwrap());
+    assert_eq!(scenario.live(corpus), [(1, 10)]);
 }

@@ -38,6 +38,7 @@ pub mod program;
 mod proposer;
 pub mod raft;
 mod read_budget;
+mod records;
 mod rule_test;
 mod server;
 mod storage;

@@ -30,6 +30,7 @@ use crate::{
     proposer::{Proposer, actions::ActionPreparer, corpus_locks::CorpusLocks},
     raft::Term,
     read_budget::ReadBudgets,
+    records::Records,
     storage::Storage,
 };
 
@@ -67,6 +68,7 @@ pub(crate) struct Node {
     pub(crate) alerts: Alerts,
     pub(crate) feeds: Feeds,
     pub(crate) read_budgets: ReadBudgets,
+    pub(crate) records: Records,
     pub(crate) keyring: Keyring,
     /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
@@ -151,6 +153,7 @@ impl Node {
             ReadBudgets::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone());
 
         let node = Self {
+            records: Records::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone()),
             added_hashes: AddedHashes::new(
                 advances,
                 look_ups,

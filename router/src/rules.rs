@@ -146,6 +146,8 @@ const CONCATENATE: WithoutTenant = WithoutTenant::Merge(|responses| Ok(responses
 
 static ROUTES: &[Route] = routes! {
     "Scan/PutCorpus" => write::<v1::PutCorpusRequest>(Effect::Create),
+    // A preview needs the cell that would get the tenant's first corpus.
+    "Search/PreviewHosts" => write::<v1::PreviewHostsRequest>(Effect::Create),
     "Scan/PutRuleset" => write::<v1::PutRulesetRequest>(Effect::Create),
     "Rules/Save" => write::<v1::SaveRulesetRequest>(Effect::Create),
     "Reports/PutReport" => write::<v1::PutReportRequest>(Effect::Create),
@@ -197,6 +199,7 @@ static ROUTES: &[Route] = routes! {
     "Rules/EstimateReads" => read::<v1::EstimateReadsRequest>(WithoutTenant::Invalid),
     "Reports/ListReports" => read::<v1::ListReportsRequest>(WithoutTenant::Invalid),
     "Reports/GetReport" => read::<v1::GetReportRequest>(WithoutTenant::Invalid),
+    "Reports/ReadReportHits" => read::<v1::ReadReportHitsRequest>(WithoutTenant::Invalid),
     "Search/Find" => read::<v1::SearchRequest>(WithoutTenant::Invalid),
     "Search/LookUp" => read::<v1::LookUpFilesRequest>(WithoutTenant::Invalid),
     "Search/GetVerdict" => read::<v1::GetVerdictRequest>(WithoutTenant::Invalid),

@@ -125,6 +125,8 @@ by_tenant!(
     SearchRequest,
     LookUpFilesRequest,
     ListHostsRequest,
+    PreviewHostsRequest,
+    ReadReportHitsRequest,
     InspectFileRequest,
     DownloadFileRequest,
     ReadContentRequest,

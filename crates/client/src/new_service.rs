@@ -8,7 +8,7 @@ use tonic::{Response, Status};
 use crate::{Cluster, Error, ErrorKind, Result, site::require_all_cells};
 
 /// Request timeout. It leaves time for an election, and for the leader to ask each member which release it runs.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Cluster {
     /// Sends an idempotent request to the leader. Fails with [`Error::Unsupported`] if the leader lacks the service.

@@ -1,5 +1,7 @@
 //! Requests for reports. The `reports` crate builds their rules and answers.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
@@ -7,7 +9,7 @@ use protocol::{
 };
 use types::Name;
 
-use crate::{Cluster, Result, cluster::PUSH_TIMEOUT};
+use crate::{Cluster, Error, Result, cluster::PUSH_TIMEOUT, new_service::TIMEOUT, next_message};
 
 impl Cluster {
     /// Creates a report, or refreshes it if it exists.
@@ -41,6 +43,38 @@ impl Cluster {
                 ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_report(request).await
             };
             self.call_new_service("open the report", request, call).await
+        })
+    }
+
+    /// Returns the recorded hits of the tenant's reports, with one item for each report. Returns `None` if the leader
+    /// runs a release that records none.
+    pub fn report_hits(
+        &self,
+        request: v1::ReadReportHitsRequest,
+    ) -> BoxFuture<'_, Result<Option<Vec<v1::ReportHits>>>> {
+        Box::pin(async move {
+            let timeout = TIMEOUT + Duration::from_millis(request.wait_ms.into());
+            let request = v1::ReadReportHitsRequest { tenant: self.tenant().to_string(), ..request };
+            let call = |channel, request: v1::ReadReportHitsRequest| async move {
+                ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_report_hits(request).await
+            };
+            let response = self.call_new_service_with_timeout(timeout, "read the hits of reports", request, call).await;
+            let mut messages = match response {
+                Err(Error::Unsupported { .. }) => return Ok(None),
+                response => response?,
+            };
+            let mut reports: Vec<v1::ReportHits> = Vec::new();
+            loop {
+                let message: v1::ReportHits =
+                    next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
+                if message.is_last {
+                    return Ok(Some(reports));
+                }
+                match reports.last_mut().filter(|last| last.report == message.report) {
+                    Some(last) => last.hits.extend(message.hits),
+                    None => reports.push(message),
+                }
+            }
         })
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use protocol::{
     ConvertError,
     coverage::Subject,
@@ -18,7 +19,7 @@ use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, RulesetKey, Tena
 use super::{
     coverage, gate,
     outbound::{parse_key, writable_state},
-    scan,
+    records, scan,
 };
 use crate::{
     auth::{Caller, admit},
@@ -58,20 +59,17 @@ impl reports_server::Reports for Service {
         let (_, v1::GetReportRequest { key }) = admit(request)?;
         let key: RulesetKey = parse_key(key)?;
         let (_, state) = gate::read_snapshot(&self.0, key.tenant.0.as_str()).await?;
-        let (id, ruleset, report) = state.report(&key).ok_or_else(|| no_such_report(&key))?;
-        let selected =
-            state.corpora().filter(|(_, it)| it.key.tenant == key.tenant && ruleset.corpora.contains(&it.key.name));
-        let (ids, corpora): (Vec<_>, _) = selected.map(|(id, corpus)| (id, corpus.key.name.to_string())).unzip();
-        let mut response =
-            v1::GetReportResponse { report: Some(message(ruleset, report)), corpora, ..Default::default() };
-        if report.needs_scan {
-            response.searching = state.is_searching(id);
-            response.gaps = Some(coverage::of_listings(&self.0, &state, ids.iter().copied(), Subject::Contents));
-            ids.into_iter().for_each(|corpus| add_search(&mut response, &state, corpus, (id, ruleset)));
-            let disabled = ruleset.disabled_rules(ruleset.current().number).entries().map(|it| it.rule).collect();
-            add_rules_gap(&mut response, disabled, v1::CoverageGap::new(Kind::RuleDisabled, "", 0));
-        }
-        Ok(Response::new(response))
+        Box::pin(status(&self.0, &state, &key)).await.map(Response::new)
+    }
+
+    type ReadReportHitsStream = BoxStream<'static, Result<v1::ReportHits, Status>>;
+
+    async fn read_report_hits(
+        &self,
+        request: Request<v1::ReadReportHitsRequest>,
+    ) -> Result<Response<Self::ReadReportHitsStream>, Status> {
+        let (caller, request) = admit(request)?;
+        Box::pin(records::read(Arc::clone(&self.0), &caller, request)).await.map(Response::new)
     }
 
     async fn change_report(
@@ -124,6 +122,9 @@ impl Service {
         let action = caller.audit_action(call).about(&key.tenant, &key.name);
         let command = Command::Report(Box::new(ReportCommand { key: key.clone(), change }));
         self.0.proposer.propose(command, Some(action)).await?;
+        if let Some(id) = self.0.replica.view.read(|state| state.ruleset_id(&key)) {
+            self.0.records.request(&self.0.jobs, id);
+        }
         self.0.replica.view.read(|state| {
             gate::check_read(state, key.tenant.0.as_str())?;
             Ok(state.report(&key).map(|(_, ruleset, report)| message(ruleset, report)))
@@ -131,7 +132,25 @@ impl Service {
     }
 }
 
-fn no_such_report(key: &RulesetKey) -> Status {
+/// Returns a report with the progress and the gaps of its search.
+pub(super) async fn status(node: &Node, state: &State, key: &RulesetKey) -> Result<v1::GetReportResponse, Status> {
+    let (id, ruleset, report) = state.report(key).ok_or_else(|| no_such_report(key))?;
+    let selected =
+        state.corpora().filter(|(_, it)| it.key.tenant == key.tenant && ruleset.corpora.contains(&it.key.name));
+    let (ids, corpora): (Vec<_>, _) = selected.map(|(id, corpus)| (id, corpus.key.name.to_string())).unzip();
+    let mut response = v1::GetReportResponse { report: Some(message(ruleset, report)), corpora, ..Default::default() };
+    if report.needs_scan {
+        response.searching = state.is_searching(id);
+        response.gaps = Some(coverage::of_listings(node, state, ids.iter().copied(), Subject::Contents));
+        ids.iter().for_each(|&corpus| add_search(&mut response, state, corpus, (id, ruleset)));
+        let disabled = ruleset.disabled_rules(ruleset.current().number).entries().map(|it| it.rule).collect();
+        add_rules_gap(&mut response, disabled, v1::CoverageGap::new(Kind::RuleDisabled, "", 0));
+    }
+    Box::pin(super::unsearched_hosts::add(node, state, id, &ids, &mut response)).await;
+    Ok(response)
+}
+
+pub(super) fn no_such_report(key: &RulesetKey) -> Status {
     Status::not_found(format!("there is no report {}; `dragnet report list` shows all reports", key.name))
 }
 

@@ -91,6 +91,13 @@ impl Jobs {
         }
     }
 
+    /// Runs a job's next step without a pause.
+    pub(crate) fn wake(&self, name: &str) {
+        if let Some(record) = self.0.locked().get(name) {
+            record.wake.notify_one();
+        }
+    }
+
     /// Repeats `job` until `stop` is cancelled.
     pub(crate) async fn run(&self, host: &dyn Host, spec: Spec, job: &mut dyn Job, stop: &CancellationToken) {
         let wake = self.update(spec, |record| Arc::clone(&record.wake));

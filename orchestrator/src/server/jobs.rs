@@ -11,7 +11,7 @@ use crate::{
     leader::watches::tenants_needing_workers,
     maintenance::{hash_index, reports, retention, scrub, shared_segments, too_large},
     node::Node,
-    storage,
+    records, storage,
     verdicts::datasets,
 };
 
@@ -158,6 +158,11 @@ impl List<'_> {
         self.add(leader("reports", SECOND), |node, searches, pass| {
             Box::pin(reports::step(&node.replica, &node.proposer, searches, pass))
         });
+        self.add_with_reset(
+            Spec { stuck_after: HOUR, ..leader(records::JOB, SECOND) },
+            |node, recorder: &mut records::Recorder, pass| Box::pin(recorder.step(&node.records, pass)),
+            |node| node.records.clear(),
+        );
     }
 
     fn add_gate_jobs(&mut self) {

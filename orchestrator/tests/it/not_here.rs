@@ -150,6 +150,8 @@ async fn reads(cell: &Cluster) -> Replies {
         "Search/ListReleases" => SearchClient::new(channel(cell))
             .list_releases(v1::ListReleasesRequest { corpus: Some(key("one")), ..Default::default() }),
         "Search/ListHosts" => SearchClient::new(channel(cell)).list_hosts(of_tenant!(ListHostsRequest)),
+        "Reports/ReadReportHits" =>
+            ReportsClient::new(channel(cell)).read_report_hits(of_tenant!(ReadReportHitsRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),
         "Receipts/ReadExceptions" =>
@@ -200,6 +202,8 @@ async fn writes(cell: &Cluster) -> Replies {
         "Feeds/ApproveFeed" => feeds.approve_feed(v1::ApproveFeedRequest { key: key(), source: url() }),
         "Feeds/PollFeed" => feeds.poll_feed(v1::PollFeedRequest { key: key(), ..Default::default() }),
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
+        "Search/PreviewHosts" =>
+            SearchClient::new(channel(cell)).preview_hosts(v1::PreviewHostsRequest { tenant: tenant(), url: String::new() }),
         "Scan/UpdateCorpus" => scan.update_corpus(v1::UpdateCorpusRequest { key: key(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
         "Discovery/NotifyChanges" =>

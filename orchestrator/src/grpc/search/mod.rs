@@ -137,7 +137,8 @@ impl search_server::Search for Service {
         request: Request<v1::LookUpFilesRequest>,
     ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping, path_match } = request;
+        let v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping, path_match, skipped } =
+            request;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let query = query.unwrap_or_default().parse()?;
@@ -151,6 +152,14 @@ impl search_server::Search for Service {
             if let Some(pending) = segments_at(&self.node.storage.store, corpus, path, wanted).await {
                 position.restrict(*id, pending);
             }
+        }
+        if let (Query::Names(_), Some((id, corpus))) = (&query, snapshot.first_key_value())
+            && cursor.is_empty()
+            && snapshot.len() == 1
+            && !skipped.is_empty()
+            && let Some(pending) = Pending::outside(corpus, &skipped)
+        {
+            position.restrict(*id, pending);
         }
         let may_use_index = matches!(query, Query::Hashes(_)) && can_read_index(&self.node, &tenant);
         let indexed = if may_use_index { Page::of_hash_index(&state, &snapshot, &position) } else { None };
@@ -210,6 +219,14 @@ impl search_server::Search for Service {
     ) -> Result<Response<v1::ListReleasesResponse>, Status> {
         let (_, request) = admit(request)?;
         Box::pin(super::releases::list(&self.node, request)).await.map(Response::new)
+    }
+
+    async fn preview_hosts(
+        &self,
+        request: Request<v1::PreviewHostsRequest>,
+    ) -> Result<Response<v1::PreviewHostsResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        Box::pin(hosts::preview(&self.node, &caller, request)).await.map(Response::new)
     }
 
     type ListHostsStream = BoxStream<'static, Result<v1::ListHostsResponse, Status>>;

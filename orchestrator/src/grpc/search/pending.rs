@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 
+use protocol::v1;
 use scheduling::Corpus;
 use types::SegmentOrdinal;
 
@@ -30,6 +31,15 @@ impl Pending {
             }
         }
         (stretches.len() <= MAX_STRETCHES).then(|| Self { stretches, end: corpus.next_ordinal().0 })
+    }
+
+    /// Lists the live segments that are in none of the `skipped` ranges. Unsorted ranges skip fewer segments.
+    pub(super) fn outside(corpus: &Corpus, skipped: &[v1::RecordedRange]) -> Option<Self> {
+        let is_wanted = |ordinal: &u32| {
+            let next = skipped.get(skipped.partition_point(|range| range.end <= *ordinal));
+            next.is_none_or(|range| !(range.start..range.end).contains(ordinal))
+        };
+        Self::new(corpus, corpus.live().into_iter().filter(is_wanted))
     }
 
     /// Reverses [`Self::to_text`].

@@ -35,7 +35,7 @@ use super::{
 use crate::{low_priority::run_blocking, maintenance::pins};
 
 /// The directories whose objects have a retention period, each with the number of directory levels below it.
-pub(super) const ROOTS: [(&str, u8); 7] = [
+pub(super) const ROOTS: [(&str, u8); 8] = [
     ("findings", 4),
     ("manifests", 1),
     (keys::HASHES, 1),
@@ -43,8 +43,9 @@ pub(super) const ROOTS: [(&str, u8); 7] = [
     ("ctimes", 1),
     ("index", 2),
     ("rulesets", 0),
+    (keys::REPORT_RECORDS, 1),
 ];
-/// Minimum retention period for unreferenced manifests and ruleset sources.
+/// Minimum retention period for unreferenced manifests, ruleset sources and records of reports.
 ///
 /// These objects look like garbage when new, because they are written up to a few minutes before the state references
 /// them. The minimum protects them even if the storage's clock is wrong.
@@ -70,6 +71,7 @@ pub(super) struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     /// The sources of ruleset versions, and of revisions that feeds hold for review.
     rulesets: BTreeSet<Digest>,
+    report_records: BTreeSet<(Tenant, Digest)>,
     /// The findings that alerts need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
     /// The keys of the objects that hold findings on which work has started.
@@ -87,10 +89,13 @@ impl<'a> LiveSet<'a> {
         });
         let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
         let held = state.feeds().filter_map(|(_, feed)| feed.review()).map(|review| review.digest);
+        let records =
+            state.rulesets().filter_map(|(_, it)| Some((it.key.tenant.clone(), it.report.as_ref()?.record?.digest)));
         let mut live = Self {
             segments,
             manifests: BTreeSet::new(),
             rulesets: versions.chain(held).collect(),
+            report_records: records.collect(),
             for_alerts: BTreeSet::new(),
             pinned: BTreeSet::new(),
         };
@@ -218,6 +223,9 @@ impl GarbageCollector<'_> {
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);
         }
+        if let Some(record) = keys::parse_report_record(&object.key) {
+            return !live.report_records.contains(&record);
+        }
         if let Some((format, manifest)) = keys::parse_index(&object.key) {
             return !live.segments_with(manifest).any(|(corpus, it)| corpus.index.format_of(it) == Some(format));
         }
@@ -328,6 +336,23 @@ mod tests {
             .map(|(tenant, segment)| keys::identities(&tenant.parse().unwrap(), &manifest("red", segment)));
         for key in [&held, &own, &foreign, &replaced] {
             store.put(key, "files".into()).await.unwrap();
+        }
+        let collector =
+            GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+        assert_eq!(marked(&collector, &store).await, [foreign, replaced]);
+    }
+
+    #[tokio::test]
+    async fn only_the_current_record_of_a_report_is_kept() {
+        let ((_dir, store), mut state) = (store(), crate::records::tests::state_with_report(1));
+        let (digest, now) = (Digest::of(b"current"), state.now());
+        let record = scheduling::ReportRecord { digest, findings: digest, as_of: now };
+        let change = scheduling::ReportChange::Record { created_at: now, previous: None, record };
+        crate::records::tests::change_report(&mut state, 51, change);
+        let [own, foreign, replaced] = [("red", digest), ("blue", digest), ("red", Digest::of(b"earlier"))]
+            .map(|(tenant, digest)| keys::report_record(&tenant.parse().unwrap(), &digest));
+        for key in [&own, &foreign, &replaced] {
+            store.put(key, "hits".into()).await.unwrap();
         }
         let collector =
             GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };

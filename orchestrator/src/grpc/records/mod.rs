@@ -1,0 +1,163 @@
+//! Answers `Reports/ReadReportHits` from the records of reports.
+
+mod selection;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::{coverage::Subject::Contents, v1};
+use scheduling::{AuditAction, RulesetState, State};
+use tokio::time::timeout;
+use tonic::Status;
+use types::{Digest, RulesetId, RulesetKey, Tenant};
+
+use self::selection::Selection;
+use super::{coverage, gate, outbound::parse_key, reports};
+use crate::{
+    auth::Caller,
+    low_priority::run_blocking,
+    node::Node,
+    records::{Backlog, Record, Subject},
+};
+
+const MAX_WAIT: Duration = Duration::from_secs(10);
+/// Number of reports whose records are loaded concurrently.
+const CONCURRENT_REPORTS: usize = 4;
+
+pub(super) async fn read(
+    node: Arc<Node>,
+    caller: &Caller,
+    request: v1::ReadReportHitsRequest,
+) -> Result<BoxStream<'static, Result<v1::ReportHits, Status>>, Status> {
+    let (_, state) = gate::read_snapshot(&node, &request.tenant).await?;
+    let tenant = request.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if !matches!(request.sha256.len(), 0 | 32) {
+        return Err(Status::invalid_argument("a SHA-256 must have 32 bytes"));
+    }
+    let ids = select(&state, &tenant, &request.report)?;
+    if !request.without_hits {
+        audit(&node, caller, tenant, &request).await?;
+    }
+    let wait = MAX_WAIT.min(Duration::from_millis(request.wait_ms.into()));
+    let updating = request_updates(&node, &state, &ids, !request.report.is_empty());
+    _ = timeout(wait, node.records.wait_for(&updating)).await;
+
+    let (stop, request) = (node.stop.clone(), Arc::new(request));
+    let reports = stream::iter(ids).map(move |id| Box::pin(messages(Arc::clone(&node), Arc::clone(&request), id)));
+    let all = reports.buffered(CONCURRENT_REPORTS).flat_map(|result| {
+        stream::iter(match result {
+            Ok(messages) => messages.into_iter().map(Ok).collect::<Vec<_>>(),
+            Err(status) => vec![Err(status)],
+        })
+    });
+    let last = stream::iter([Ok(v1::ReportHits { is_last: true, ..Default::default() })]);
+    Ok(all.chain(last).take_until(stop.cancelled_owned()).boxed())
+}
+
+/// Returns the named report, or all of the tenant's, newest first.
+fn select(state: &State, tenant: &Tenant, name: &str) -> Result<Vec<RulesetId>, Status> {
+    if name.is_empty() {
+        let mut ids: Vec<_> = state.reports(tenant).filter_map(|(ruleset, _)| state.ruleset_id(&ruleset.key)).collect();
+        ids.reverse();
+        return Ok(ids);
+    }
+    let key: RulesetKey = parse_key(Some(v1::Key { tenant: tenant.to_string(), name: name.to_owned() }))?;
+    state.report(&key).map(|(id, ..)| vec![id]).ok_or_else(|| reports::no_such_report(&key))
+}
+
+/// Audits a read. Its filters may be secret, so only their digest is recorded.
+async fn audit(
+    node: &Node,
+    caller: &Caller,
+    tenant: Tenant,
+    request: &v1::ReadReportHitsRequest,
+) -> Result<(), Status> {
+    let about = if request.report.is_empty() { "every report".to_owned() } else { request.report.clone() };
+    let filters = Digest::of_parts([request.host.as_bytes(), request.sha256.as_slice(), request.value.as_bytes()]);
+    let action = caller.audit_action("Reports/ReadReportHits").about_cluster(about).with_digest(filters);
+    Box::pin(node.read_audit.record_inspection(AuditAction { tenant: Some(tenant), ..action })).await
+}
+
+/// Requests updates of stale records, and returns their reports. An idle report gets one only if it is read by name.
+fn request_updates(node: &Node, state: &State, ids: &[RulesetId], is_named: bool) -> Vec<RulesetId> {
+    let mut requested = Vec::new();
+    for subject in ids.iter().filter_map(|id| Subject::new(state, *id)) {
+        let record = node.records.cached(subject);
+        let is_unsettled = record.as_ref().map_or(subject.report.record.is_none(), |record| !record.is_settled);
+        if (is_named || is_unsettled || subject.ruleset.state == RulesetState::Active)
+            && record.is_none_or(|record| is_unsettled || !node.records.backlog(subject, &record).is_done())
+        {
+            node.records.request(&node.jobs, subject.id);
+            requested.push(subject.id);
+        }
+    }
+    requested
+}
+
+/// Returns the messages of one report, or none if it has just been deleted.
+async fn messages(
+    node: Arc<Node>,
+    request: Arc<v1::ReadReportHitsRequest>,
+    id: RulesetId,
+) -> Result<Vec<v1::ReportHits>, Status> {
+    let (_, state) = node.replica.view.clone_state();
+    let record = match Subject::new(&state, id) {
+        Some(subject) => node.records.get(subject).await.map_err(protocol::client::failing)?,
+        None => Arc::default(),
+    };
+    // This snapshot has every segment that the record knows.
+    let (_, state) = node.replica.view.clone_state();
+    gate::check_read(&state, &request.tenant)?;
+    let Some(subject) = Subject::new(&state, id) else { return Ok(Vec::new()) };
+    let (backlog, now) = (node.records.backlog(subject, &record), node.replica.view.time());
+    let Selection { grade, affected_hosts, batches } =
+        run_blocking(|| Selection::new(subject, &record, &backlog, &request, now));
+    let mut first = describe(subject, &record, &backlog, !request.report.is_empty());
+    let verdict = if grade.is_some() {
+        "seen"
+    } else if first.omitted == 0 && Box::pin(is_complete(&node, subject, &record, &backlog)).await? {
+        "not_seen"
+    } else {
+        "unknown"
+    };
+    (first.verdict, first.affected_hosts) = (verdict.to_owned(), affected_hosts);
+    first.grade = grade.map(|grade| grade.name().to_owned()).unwrap_or_default();
+    let report = first.report.clone();
+    let rest = batches.into_iter().map(|hits| v1::ReportHits { report: report.clone(), hits, ..Default::default() });
+    Ok([first].into_iter().chain(rest).collect())
+}
+
+/// Returns a message that says what a record covers.
+fn describe(subject: Subject<'_>, record: &Record, backlog: &Backlog, with_ranges: bool) -> v1::ReportHits {
+    let mut message = v1::ReportHits {
+        report: subject.ruleset.key.name.to_string(),
+        title: subject.report.title.clone(),
+        is_current: backlog.is_done(),
+        may_have_expired: subject.may_have_expired(record),
+        ..Default::default()
+    };
+    for backlog in &backlog.corpora {
+        let Some(corpus) = subject.state.corpus(backlog.id) else { continue };
+        message.omitted += record.part(corpus).map_or(0, |part| part.omitted.values().sum::<u64>());
+        if with_ranges {
+            message.corpora.push(backlog.to_wire(corpus));
+            message.name_gaps.get_or_insert_default().include(backlog.name_gaps.clone());
+        }
+    }
+    message
+}
+
+/// Returns whether every indicator has been searched for, without an open gap.
+async fn is_complete(node: &Node, subject: Subject<'_>, record: &Record, backlog: &Backlog) -> Result<bool, Status> {
+    if !backlog.is_done() || backlog.corpora.is_empty() || record.header.is_none_or(|header| header.has_problem) {
+        return Ok(false);
+    }
+    let status = reports::status(node, subject.state, &subject.ruleset.key).await?;
+    let listings = coverage::of_listings(node, subject.state, backlog.corpora.iter().map(|it| it.id), Contents);
+    let look_ups = backlog.corpora.iter().flat_map(|it| [&it.name_gaps, &it.hash_gaps]);
+    let gaps = look_ups.chain(&status.gaps).chain([&listings]).flat_map(|coverage| &coverage.gaps);
+    Ok(gaps.chain(status.rule_gaps.iter().filter_map(|it| it.gap.as_ref())).all(|gap| gap.permanent))
+}

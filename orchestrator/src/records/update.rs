@@ -1,0 +1,275 @@
+//! Adds the hits of one snapshot of the state to a record, for a limited time.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures::future::join_all;
+use protocol::{
+    look_up::{MAX_HASHES, Query},
+    v1,
+};
+use scheduling::{Corpus, Coverage};
+use store::keys;
+use tokio::time::Instant;
+use tonic::Status;
+use types::{CorpusId, FileHash, FileOrdinal, SegmentOrdinal};
+
+use super::{
+    Hit, Place, Record, Records, Subject,
+    backlog::{carried, findings_stamp},
+    definition::Definition,
+    hit::Position,
+    look_up::{LookUp, ORDER_KIND},
+    record::{Header, LookedUp, MAX_HIT_BYTES, key_of},
+    stamps::{BLOCK_SEGMENTS, Stamp, block_of},
+};
+use crate::{leader::job, low_priority::run_blocking};
+
+const CONCURRENT_READS: usize = 8;
+
+type Hits = Vec<((Place, u32), Hit)>;
+
+/// The work that has failed, and is skipped until its retry so that the rest can proceed.
+#[derive(Default)]
+pub(super) struct Skipped {
+    /// The keys of lost findings objects.
+    findings: BTreeSet<String>,
+    blocks: BTreeSet<(CorpusId, u32)>,
+}
+
+impl Skipped {
+    pub(super) fn is_empty(&self) -> bool {
+        self.findings.is_empty() && self.blocks.is_empty()
+    }
+}
+
+pub(super) struct Update<'a> {
+    pub(super) records: &'a Records,
+    pub(super) subject: Subject<'a>,
+    pub(super) definition: Arc<Definition>,
+    pub(super) record: Record,
+    pub(super) skipped: &'a mut Skipped,
+    pub(super) deadline: Instant,
+}
+
+impl Update<'_> {
+    /// Reads the new findings, and runs the look-ups if `with_look_ups` is set. Returns false if the time ran out.
+    pub(super) async fn run(&mut self, with_look_ups: bool) -> Result<bool, String> {
+        if self.record.header.is_none() {
+            let (has_look_ups, has_problem) = (!self.definition.queries.is_empty(), self.definition.has_problem);
+            let may_have_expired = self.subject.may_have_expired(&self.record);
+            self.record.header = Some(Header { has_look_ups, has_problem, may_have_expired });
+        }
+        let has_findings = Box::pin(self.read_findings()).await?;
+        let can_look_up =
+            with_look_ups && self.records.dispatcher.supports(&self.subject.ruleset.key.tenant, ORDER_KIND);
+        Ok((!can_look_up || Box::pin(self.look_up_blocks()).await) && has_findings)
+    }
+
+    async fn read_findings(&mut self) -> Result<bool, String> {
+        let (Subject { state, id, .. }, mut has_worked) = (self.subject, false);
+        for backlog in self.records.backlog(self.subject, &self.record).corpora {
+            let Some((corpus, hunt)) = state.corpus(backlog.id).zip(state.coverage(backlog.id, id)) else { continue };
+            let objects = self.findings_objects(corpus, hunt, &backlog.findings);
+            for batch in objects.chunks(CONCURRENT_READS) {
+                if has_worked && Instant::now() >= self.deadline {
+                    return Ok(false);
+                }
+                has_worked = true;
+                let reads: Vec<_> = batch.iter().map(|(segment, key)| self.hits_in(corpus, *segment, key)).collect();
+                let results = join_all(reads).await;
+                for ((segment, key), hits) in batch.iter().zip(results) {
+                    match hits? {
+                        Some(hits) => self.add_findings(corpus, hunt, *segment, hits),
+                        None => _ = self.skipped.findings.insert(key.clone()),
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn findings_objects(&self, corpus: &Corpus, hunt: &Coverage, segments: &[u32]) -> Vec<(SegmentOrdinal, String)> {
+        let objects = segments.iter().filter_map(|&segment| {
+            let segment = SegmentOrdinal(segment);
+            let object = hunt.findings_of(segment)?;
+            Some((
+                segment,
+                keys::findings(&self.subject.ruleset.key, object.version, &corpus.key, segment, object.lease),
+            ))
+        });
+        objects.filter(|(_, key)| !self.skipped.findings.contains(key)).collect()
+    }
+
+    /// Returns the hits in a findings object, or `None` if it is lost.
+    async fn hits_in(&self, corpus: &Corpus, segment: SegmentOrdinal, key: &str) -> Result<Option<Hits>, String> {
+        let Some(manifest) = corpus.segment(segment).map(|it| it.manifest) else { return Ok(None) };
+        let definition = Arc::clone(&self.definition);
+        let object = objects::findings(key.to_owned()).map(move |findings| {
+            let hits = findings.iter().filter_map(|finding| {
+                let id = *definition.by_rule.get(&finding.rule)?;
+                let position = Position { segment, manifest, file: FileOrdinal(finding.file) };
+                Some(((Place::of_finding(finding), id), Hit::of_finding(&definition.entries[&id].0, finding, position)))
+            });
+            hits.collect::<Hits>()
+        });
+        self.records.read(object).await
+    }
+
+    fn add_findings(&mut self, corpus: &Corpus, hunt: &Coverage, segment: SegmentOrdinal, hits: Hits) {
+        let carried = carried(corpus, hunt, segment);
+        let (superseded, hits): (Hits, Hits) =
+            hits.into_iter().partition(|(_, hit)| carried.binary_search(&hit.position.file).is_ok());
+        self.add(corpus, hits);
+        let part = self.record.part_mut(corpus);
+        superseded.iter().for_each(|(key, hit)| part.remove_carried(corpus, key, hit));
+        part.findings.extend(findings_stamp(corpus, hunt, segment).map(|stamp| (segment.0, stamp)));
+    }
+
+    fn add(&mut self, corpus: &Corpus, hits: Hits) {
+        if hits.is_empty() {
+            return;
+        }
+        let (record, entries) = (&mut self.record, &self.definition.entries);
+        let corpora: Vec<_> = self.subject.corpora().into_iter().map(|(_, corpus)| corpus).collect();
+        run_blocking(|| {
+            for (key, hit) in hits {
+                record.indicators.entry(key.1).or_insert_with(|| entries[&key.1].1.clone());
+                record.part_mut(corpus).add(corpus, key, hit);
+            }
+            record.limit(&corpora, MAX_HIT_BYTES);
+        });
+    }
+
+    /// Runs the look-ups of stale blocks, oldest first because new blocks keep changing.
+    async fn look_up_blocks(&mut self) -> bool {
+        let (state, mut has_worked) = (self.subject.state, false);
+        for backlog in self.records.backlog(self.subject, &self.record).corpora {
+            let id = backlog.id;
+            let Some(corpus) = job::corpus_ref(state, id).and(state.corpus(id)) else { continue };
+            let mut blocks = backlog.times;
+            blocks.extend(&backlog.look_ups);
+            blocks.retain(|block| !self.skipped.blocks.contains(&(id, *block)));
+            for block in blocks {
+                if has_worked && Instant::now() >= self.deadline {
+                    return false;
+                }
+                has_worked = true;
+                let found = match backlog.look_ups.binary_search(&block).ok().and(backlog.stamps.get(&block)) {
+                    Some(stamp) => Box::pin(self.look_up_indicators((id, corpus), block, *stamp)).await,
+                    None => Ok(()),
+                };
+                // The live look-ups of an answer report the same failure as a gap.
+                if let Err(status) = found.and(Box::pin(self.look_up_times((id, corpus), block)).await) {
+                    let (report, error) = (&self.subject.ruleset.key, status.message());
+                    tracing::info!(%report, corpus = %id, block, error, "look-up for a report failed");
+                    self.skipped.blocks.insert((id, block));
+                }
+            }
+        }
+        true
+    }
+
+    /// Adds the hits of names and hashes. Keeps those of the readable segments if others fail.
+    async fn look_up_indicators(
+        &mut self,
+        (id, corpus): (CorpusId, &Corpus),
+        block: u32,
+        stamp: Stamp,
+    ) -> Result<(), Status> {
+        let first = block * BLOCK_SEGMENTS;
+        let segments: Vec<_> = (first..=first + (BLOCK_SEGMENTS - 1)).map(SegmentOrdinal).collect();
+        let (definition, mut error) = (Arc::clone(&self.definition), None);
+        let (mut names, mut hashes) = (v1::AnswerCoverage::default(), v1::AnswerCoverage::default());
+        for query in &definition.queries {
+            let gaps = if matches!(query, Query::Names(_)) { &mut names } else { &mut hashes };
+            let mut look_up = LookUp::new(self.records, self.subject.state, (id, corpus), &segments, query);
+            while let Some(page) = look_up.next_page().await? {
+                gaps.add_look_up(corpus.key.name.as_str(), &page, &query.kinds());
+                self.add_places(corpus, &page.places)?;
+                error = error.or(page.errors.into_iter().next());
+            }
+        }
+        if let Some(error) = error {
+            return Err(Status::unavailable(error));
+        }
+        let done = LookedUp { stamp, name_gaps: names.to_bytes(), hash_gaps: hashes.to_bytes() };
+        self.record.part_mut(corpus).look_ups.insert(block, done);
+        Ok(())
+    }
+
+    fn add_places(&mut self, corpus: &Corpus, places: &[v1::FilePlace]) -> Result<(), Status> {
+        let mut hits = Hits::new();
+        for place in places {
+            for id in self.definition.matching(place) {
+                let hit = Hit::of_look_up(&self.definition.entries[&id].0, place, corpus);
+                let hit = hit.ok_or_else(|| Status::internal("a worker reported a file that is in no segment"))?;
+                hits.push(((Place::of_look_up(place), id), hit));
+            }
+        }
+        self.add(corpus, hits);
+        Ok(())
+    }
+
+    /// Dates the hits of findings. A member shares only the first-seen time with its stored file.
+    async fn look_up_times(&mut self, (id, corpus): (CorpusId, &Corpus), block: u32) -> Result<(), Status> {
+        let is_wanted =
+            |hit: &Hit| !hit.is_dated && block_of(hit.position.segment) == block && hit.position.is_live(corpus);
+        let (mut segments, mut times) = (BTreeSet::new(), BTreeMap::<Place, Vec<(Option<u64>, Option<u64>)>>::new());
+        for ((place, _), hit) in self.record.part(corpus).into_iter().flat_map(|part| &part.hits) {
+            if is_wanted(hit) {
+                segments.insert(hit.position.segment);
+                times.extend([(place.clone(), Vec::new()), (place.stored_file(), Vec::new())]);
+            }
+        }
+        if times.is_empty() {
+            return Ok(());
+        }
+        let hashes: BTreeSet<_> = times.keys().filter_map(|place| place.sha256).map(FileHash::Sha256).collect();
+        let (hashes, segments, mut error) = (Vec::from_iter(hashes), Vec::from_iter(segments), None);
+        for hashes in hashes.chunks(MAX_HASHES) {
+            let query = Query::Hashes(hashes.to_vec());
+            let mut look_up = LookUp::new(self.records, self.subject.state, (id, corpus), &segments, &query);
+            while let Some(page) = look_up.next_page().await? {
+                for found in &page.places {
+                    let own = (found.first_seen_ms, found.modified_at_ms);
+                    times.entry(Place::of_look_up(found)).and_modify(|all| all.push(own));
+                }
+                error = error.or(page.errors.into_iter().next());
+            }
+        }
+        for ((place, _), hit) in self.record.part_mut(corpus).hits.iter_mut().filter(|(_, hit)| is_wanted(hit)) {
+            times[place].iter().for_each(|(first_seen, modified_at)| hit.date(*first_seen, *modified_at));
+            times[&place.stored_file()].iter().for_each(|(first_seen, _)| hit.date(*first_seen, None));
+            hit.is_dated = error.is_none();
+        }
+        error.map_or(Ok(()), |error| Err(Status::unavailable(error)))
+    }
+
+    /// Notes how far the record has come, and removes the stamps of dropped segments and the removed corpora.
+    pub(super) fn finish(mut self) -> Record {
+        let Subject { state, id, .. } = self.subject;
+        let backlog = self.records.backlog(self.subject, &self.record);
+        let has_findings = backlog.corpora.iter().all(|it| {
+            let hunted = state.corpus(it.id).zip(state.coverage(it.id, id));
+            hunted.is_none_or(|(corpus, hunt)| self.findings_objects(corpus, hunt, &it.findings).is_empty())
+        });
+        let (record, findings) = (&mut self.record, state.report_findings(id));
+        if has_findings && record.findings_read.is_none_or(|(read, _)| read != findings) {
+            record.findings_read = Some((findings, state.now()));
+        }
+        record.is_settled = !state.is_searching(id) && (record.is_settled || backlog.is_done());
+        let mut parts = std::mem::take(&mut record.corpora);
+        for backlog in &backlog.corpora {
+            let Some(corpus) = state.corpus(backlog.id) else { continue };
+            let Some((key, mut part)) = parts.remove_entry(&key_of(corpus)) else { continue };
+            part.findings.retain(|segment, _| corpus.segment(SegmentOrdinal(*segment)).is_some());
+            part.look_ups.retain(|block, _| backlog.stamps.contains_key(block));
+            part.hits.values_mut().for_each(|hit| hit.is_expired = backlog.has_expired(corpus, hit));
+            record.corpora.insert(key, part);
+        }
+        self.record
+    }
+}

@@ -47,6 +47,7 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let lacks_fragments = generate::lacks_fragments(&definition, &artifact.sources);
     drop(artifact);
     let entries: Vec<_> = definition.hunted().collect();
+    let stored: Vec<_> = definition.hunted().map(Entry::to_stored).collect();
     let policy = cluster.policy().await?;
     let suppressions = Suppressions::new(name, &policy.matcher);
     let mut evidence = if status.corpora.is_empty() {
@@ -56,13 +57,8 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
         let max_places = if extent.max_places == 0 { 0 } else { usize::MAX };
         let options =
             LookUpOptions { corpora: corpora.collect(), max_places, is_bounded: extent.is_bounded, cursor: None };
-        let query = Query {
-            report: name,
-            entries: &entries,
-            options,
-            host_patterns: policy.hosts,
-            suppressions: &suppressions,
-        };
+        let query =
+            Query { report: name, entries: &stored, options, host_patterns: policy.hosts, suppressions: &suppressions };
         Box::pin(Evidence::collect(cluster, &query)).await?
     };
     let places = std::mem::take(&mut evidence.places);
@@ -72,8 +68,8 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let gaps = Gaps::new(name, &entries, evidence, &mut status);
     let (hosts, places_without_host) = hosts::summarize(&entries, &places);
     let numbered = definition.entries.iter().enumerate().filter(|(_, entry)| entry.indicator.is_hunted());
-    let results = numbered.zip(places).map(|((id, entry), places)| IndicatorResult {
-        dismissed: suppressions.dismisses(entry),
+    let results = numbered.zip(&stored).zip(places).map(|(((id, entry), stored), places)| IndicatorResult {
+        dismissed: suppressions.dismisses(stored),
         ..result(id, entry, places, &gaps, extent.max_places)
     });
     let mut indicators: Vec<_> = results.collect();
@@ -342,7 +338,8 @@ mod tests {
         let json = format!(r#"{{"kind":"md5","value":"{}","label":"","excluded":null}}"#, "ab".repeat(16));
         let stored: Entry = serde_json::from_str(&json).unwrap();
         assert_eq!(serde_json::to_string(&stored).unwrap(), json);
-        assert_eq!(stored.grade_look_up(), (HitKind::FileHash, Grade::Strong));
+        assert_eq!(stored.to_stored(), serde_json::from_str::<types::report::StoredIndicator>(&json).unwrap());
+        assert_eq!(stored.to_stored().of_look_up(), (HitKind::FileHash, Grade::Strong));
         assert!(notes(&[&stored], &[], &[], false)[0].contains("contents were not searched for hashes"));
     }
 

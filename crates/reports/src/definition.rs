@@ -6,12 +6,13 @@ use std::fmt::Write as _;
 
 use client::Cluster;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use types::{Name, RulesetArtifact, RulesetSource};
+use types::{
+    Name, RulesetArtifact, RulesetSource,
+    report::{DEFINITION_NAMESPACE, ENTRY_PREFIX, StoredIndicator},
+};
 
 use crate::{Error, ReportIndicator};
 
-const NAMESPACE: &str = "report";
-const ENTRY_PREFIX: &str = "// indicator ";
 const NOTE_PREFIX: &str = "// note ";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +38,13 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Returns the entry as the leader reads it, which grades and dismisses hits.
+    pub(crate) fn to_stored(&self) -> StoredIndicator {
+        let Self { indicator, rule, possible_rule, problem } = self.clone();
+        let ReportIndicator { kind, value, label, excluded, possible, .. } = indicator;
+        StoredIndicator { kind: kind.name().to_owned(), value, label, excluded, possible, rule, possible_rule, problem }
+    }
+
     /// Returns the names of the entry's rules in the pass.
     pub(crate) fn rules(&self) -> impl Iterator<Item = &str> {
         self.rule.iter().chain(&self.possible_rule).map(String::as_str)
@@ -52,8 +60,9 @@ impl Definition {
     }
 
     pub(crate) fn parse(artifact: &RulesetArtifact) -> serde_json::Result<Self> {
-        let source = artifact.sources.iter().find(|source| source.namespace == NAMESPACE);
-        let text = &source.ok_or_else(|| <serde_json::Error as serde::de::Error>::missing_field(NAMESPACE))?.text;
+        let source = artifact.sources.iter().find(|source| source.namespace == DEFINITION_NAMESPACE);
+        let text =
+            &source.ok_or_else(|| <serde_json::Error as serde::de::Error>::missing_field(DEFINITION_NAMESPACE))?.text;
         Ok(Self { entries: decode(text, ENTRY_PREFIX)?, notes: decode(text, NOTE_PREFIX)? })
     }
 
@@ -61,7 +70,7 @@ impl Definition {
         let mut text = "// The indicators of this report, as they were reviewed.\n".to_owned();
         encode(&mut text, ENTRY_PREFIX, &self.entries);
         encode(&mut text, NOTE_PREFIX, &self.notes);
-        RulesetSource { namespace: NAMESPACE.to_owned(), text }
+        RulesetSource { namespace: DEFINITION_NAMESPACE.to_owned(), text }
     }
 
     pub(crate) fn hunted(&self) -> impl Iterator<Item = &Entry> {

@@ -14,14 +14,10 @@ use client::{
     text::{error_chain, plural},
 };
 use findings::{Finding, HostPatterns, Presence};
-use indicators::IndicatorKind;
 use protocol::v1;
-use types::{Digest, FileHash, Name};
+use types::{Digest, FileHash, Name, report::StoredIndicator};
 
-use crate::{
-    Error, Grade, MAX_INDICATORS, ReportMatch, ReportPlace, definition::Entry, places::Places,
-    suppressions::Suppressions,
-};
+use crate::{Error, Grade, MAX_INDICATORS, ReportMatch, ReportPlace, places::Places, suppressions::Suppressions};
 
 /// Number of strong hits in findings after which a bounded answer keeps only each indicator's first on a host.
 const MAX_BOUNDED_STRONG: u64 = 100_000;
@@ -31,7 +27,7 @@ const MAX_BOUNDED_WEAK: u64 = 20_000;
 /// The report whose evidence to collect.
 pub(crate) struct Query<'a> {
     pub(crate) report: &'a Name,
-    pub(crate) entries: &'a [&'a Entry],
+    pub(crate) entries: &'a [StoredIndicator],
     pub(crate) options: LookUpOptions,
     pub(crate) host_patterns: Arc<HostPatterns>,
     pub(crate) suppressions: &'a Suppressions<'a>,
@@ -64,7 +60,7 @@ impl Evidence {
     }
 
     fn add_found(&mut self, query: &Query<'_>, at: usize, found: Vec<FilePlace>, is_capped: bool) {
-        let (entry, places) = (query.entries[at], &mut self.places[at]);
+        let (entry, places) = (&query.entries[at], &mut self.places[at]);
         for place in found {
             places.add(query.suppressions.apply(entry, ReportPlace::of_look_up(entry, place)));
         }
@@ -73,7 +69,7 @@ impl Evidence {
 
     async fn look_up_hashes(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
         let Query { entries, options, .. } = query;
-        let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.indicator.hash()?)));
+        let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.hash()?)));
         let (positions, hashes): (Vec<_>, Vec<_>) = wanted.unzip();
         if hashes.is_empty() {
             return Ok(());
@@ -92,9 +88,8 @@ impl Evidence {
 
     async fn look_up_names(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
         let Query { entries, options, .. } = query;
-        let wanted = entries.iter().enumerate().filter(|(_, entry)| entry.indicator.kind == IndicatorKind::FileName);
-        let (positions, names): (Vec<_>, Vec<_>) =
-            wanted.map(|(at, entry)| (at, entry.indicator.value.clone())).unzip();
+        let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.file_name()?.to_owned())));
+        let (positions, names): (Vec<_>, Vec<_>) = wanted.unzip();
         if names.is_empty() {
             return Ok(());
         }
@@ -126,7 +121,7 @@ impl Evidence {
             }
             let hit = |finding: &Finding| {
                 let at = *positions.get(finding.rule.as_str())?;
-                let entry = query.entries[at];
+                let entry = &query.entries[at];
                 Some((at, query.suppressions.apply(entry, ReportPlace::of_finding(entry, finding, presence))))
             };
             self.add_hits(findings.iter().filter_map(hit).collect(), &mut quota);

@@ -3,12 +3,16 @@
 use std::{collections::HashSet, fmt::Write as _};
 
 use indicators::IndicatorKind;
-use types::{Digest, RulesetSource, lifecycle::IDENTITY_NAMESPACE};
+use types::{
+    RulesetSource,
+    lifecycle::IDENTITY_NAMESPACE,
+    report::{FRAGMENT_PREFIX, rule_suffix},
+};
 
 use crate::{
     ReportIndicator,
     definition::{Definition, Entry},
-    grade::{FRAGMENT_PREFIX, POSSIBLE_PREFIX},
+    grade::POSSIBLE_PREFIX,
     indicator::one_line,
     token::{self, Sides},
 };
@@ -34,22 +38,9 @@ pub(crate) fn possible_rule_name(indicator: &ReportIndicator) -> Option<String> 
     is_needed.then(|| format!("{POSSIBLE_PREFIX}{}", text_rule_name(indicator)))
 }
 
-/// Returns a pattern for the names of all rules of an entry, including those that activation adds.
-pub(crate) fn rule_pattern(Entry { indicator, rule, .. }: &Entry) -> Option<String> {
-    match indicator.kind {
-        IndicatorKind::YaraRule => rule.clone(),
-        kind if kind.is_hash() => Some(format!("*{}_{}", kind.name(), indicator.value)),
-        _ => Some(format!("*_{}", short_digest(&indicator.value))),
-    }
-}
-
 fn rule_name(prefix: &str, ReportIndicator { kind, value, possible, .. }: &ReportIndicator) -> String {
     let readable = words(token::searched_text(*kind, value), "_", 60);
-    format!("{}{prefix}_{readable}_{}", if *possible { POSSIBLE_PREFIX } else { "" }, short_digest(value))
-}
-
-fn short_digest(value: &str) -> String {
-    Digest::of(value.as_bytes()).to_string()[..12].to_owned()
+    format!("{}{prefix}_{readable}_{}", if *possible { POSSIBLE_PREFIX } else { "" }, rule_suffix(value))
 }
 
 /// Returns the boundaries of the fragments that have the same grade as the whole token, and so share its rule.

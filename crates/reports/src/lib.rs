@@ -35,7 +35,7 @@ pub use context::{HitContext, HitContextRequest, context};
 pub use draft::{LIMITS, ReportDraft};
 pub use error::Error;
 pub use export::ReportExportFormat;
-pub use grade::{Grade, HitKind};
+pub use grade::{GradeSchema, HitKindSchema};
 pub use indicator::{MAX_INDICATORS, NewReport, ReportIndicator};
 pub use prepare::{Prepared, prepare};
 pub use schema::{
@@ -43,3 +43,4 @@ pub use schema::{
     ReportSummary,
 };
 pub use suppressions::{ReportDismissal, dismiss};
+pub use types::report::{Grade, HitKind};

@@ -5,9 +5,12 @@ use std::collections::HashMap;
 use client::look_up::FilePlace;
 use corpus::display_key;
 use findings::{Finding, Presence};
-use types::Digest;
+use types::{
+    Digest,
+    report::{FRAGMENT_PREFIX, StoredIndicator},
+};
 
-use crate::{Grade, HitKind, HitLocation, ReportMatch, ReportPlace, definition::Entry, grade::FRAGMENT_PREFIX};
+use crate::{Grade, HitKind, HitLocation, ReportMatch, ReportPlace};
 
 /// The places of one indicator.
 #[derive(Debug, Default)]
@@ -37,8 +40,8 @@ impl Places {
 }
 
 impl ReportPlace {
-    pub(crate) fn of_look_up(entry: &Entry, place: FilePlace) -> Self {
-        let (evidence, grade) = entry.grade_look_up();
+    pub(crate) fn of_look_up(entry: &StoredIndicator, place: FilePlace) -> Self {
+        let (evidence, grade) = entry.of_look_up();
         Self {
             corpus: place.corpus,
             path: place.path,
@@ -60,11 +63,11 @@ impl ReportPlace {
         }
     }
 
-    pub(crate) fn of_finding(entry: &Entry, finding: &Finding, presence: Presence) -> Self {
+    pub(crate) fn of_finding(entry: &StoredIndicator, finding: &Finding, presence: Presence) -> Self {
         let (member, gone) = (finding.member.as_ref(), presence != Presence::Current);
         let matches = finding.matches.iter().map(|it| (it.pattern.starts_with(FRAGMENT_PREFIX), it.offset, it.length));
         let best = matches.min();
-        let (evidence, grade) = entry.grade_finding(&finding.rule, best.is_some_and(|(is_fragment, ..)| is_fragment));
+        let (evidence, grade) = entry.of_finding(&finding.rule, finding.matches.iter().map(|it| it.pattern.as_str()));
         let (file_sha256, segment) = (finding.sha256, finding.segment);
         Self {
             corpus: finding.corpus.clone(),

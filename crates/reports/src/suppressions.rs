@@ -1,21 +1,17 @@
 //! Stores a report's dismissals, and its choice of alerts, as suppressions of its ruleset.
 //!
-//! Only a suppression with exactly the target that is built here counts, so that a broad one never clears a host.
+//! Only a suppression with exactly the target of [`StoredIndicator::dismissal`] counts, so that a broad one
+//! never clears a host.
 
 use std::collections::HashSet;
 
 use client::{Cluster, ErrorKind};
 use findings::Matcher;
 use serde::Deserialize;
-use types::{MEMBER_SEPARATOR, Name, SuppressionId, SuppressionTarget};
+use types::{Name, SuppressionId, SuppressionTarget, report::StoredIndicator};
 use utoipa::ToSchema;
 
-use crate::{
-    Error, Grade, ReportPlace,
-    definition::{Definition, Entry},
-    generate,
-    grade::POSSIBLE_PREFIX,
-};
+use crate::{Error, Grade, ReportPlace, definition::Definition, grade::POSSIBLE_PREFIX};
 
 /// A request to dismiss an indicator or one of its hits.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -43,14 +39,13 @@ pub async fn dismiss(cluster: &Cluster, report: &Name, request: &ReportDismissal
     }
     cluster.report(report).await?; // fails for an ordinary ruleset
     let (_, definition) = Definition::read(cluster, report).await?;
-    let entry = definition.entries.get(*indicator).filter(|entry| entry.indicator.is_hunted());
-    let place = path.as_deref().map(|path| (path, member.as_slice()));
-    let target = entry.and_then(|entry| dismissal(report, entry, place));
-    let target =
-        target.ok_or_else(|| Error::Invalid(format!("the report does not search for indicator {indicator}")))?;
+    let entry = definition.entries.get(*indicator).filter(|it| it.indicator.is_hunted() && it.problem.is_none());
+    let entry = entry.ok_or_else(|| Error::Invalid(format!("the report does not search for indicator {indicator}")))?;
+    let entry = entry.to_stored();
+    let target = entry.dismissal(report, path.as_deref().map(|path| (path, member.as_slice())));
     if *undo {
-        if let Some(archive) = entry.zip(place).and_then(|(entry, place)| archive_dismissal(report, entry, place)) {
-            remove(cluster, &archive).await?;
+        if let Some(archive) = path.as_deref().filter(|_| !member.is_empty()) {
+            remove(cluster, &entry.dismissal(report, Some((archive, &[])))).await?;
         }
         return remove(cluster, &target).await;
     }
@@ -103,12 +98,12 @@ impl<'a> Suppressions<'a> {
     }
 
     /// Returns whether the whole indicator is dismissed.
-    pub(crate) fn dismisses(&self, entry: &Entry) -> bool {
-        self.has_dismissal(entry, None)
+    pub(crate) fn dismisses(&self, entry: &StoredIndicator) -> bool {
+        !self.ids.is_empty() && self.ids.contains(&entry.dismissal(self.report, None).id())
     }
 
     /// Regrades a hit if it, its stored archive or its indicator is dismissed.
-    pub(crate) fn apply(&self, entry: &Entry, mut place: ReportPlace) -> ReportPlace {
+    pub(crate) fn apply(&self, entry: &StoredIndicator, mut place: ReportPlace) -> ReportPlace {
         place.dismissed = self.dismisses_hit(entry, (place.path.as_str(), place.member.as_slice()));
         if place.dismissed || self.dismisses(entry) {
             place.grade = Grade::Dismissed;
@@ -116,13 +111,8 @@ impl<'a> Suppressions<'a> {
         place
     }
 
-    fn dismisses_hit(&self, entry: &Entry, place: (&str, &[String])) -> bool {
-        self.has_dismissal(entry, Some(place))
-            || archive_dismissal(self.report, entry, place).is_some_and(|it| self.ids.contains(&it.id()))
-    }
-
-    fn has_dismissal(&self, entry: &Entry, place: Option<(&str, &[String])>) -> bool {
-        !self.ids.is_empty() && dismissal(self.report, entry, place).is_some_and(|it| self.ids.contains(&it.id()))
+    fn dismisses_hit(&self, entry: &StoredIndicator, place: (&str, &[String])) -> bool {
+        !self.ids.is_empty() && entry.is_dismissed_at(self.report, place, |id| self.ids.contains(&id))
     }
 }
 
@@ -134,59 +124,35 @@ fn possible_hits(report: &Name) -> SuppressionTarget {
     SuppressionTarget::Rule { ruleset: Some(report.clone()), rule: format!("{POSSIBLE_PREFIX}*"), path: "*".to_owned() }
 }
 
-/// Returns the target that dismisses an indicator, or its hit at a path and member. A rule that cannot run has none.
-fn dismissal(report: &Name, entry: &Entry, place: Option<(&str, &[String])>) -> Option<SuppressionTarget> {
-    let path = place.map_or_else(|| "*".to_owned(), |(path, member)| literal_pattern(path, member));
-    Some(SuppressionTarget::Rule { ruleset: Some(report.clone()), rule: generate::rule_pattern(entry)?, path })
-}
-
-/// Returns the target that dismisses a member's stored archive, or `None` if the place is not a member.
-///
-/// [`Matcher`] extends a suppression to the members of a stored archive, but not to those of a nested one.
-fn archive_dismissal(report: &Name, entry: &Entry, (path, member): (&str, &[String])) -> Option<SuppressionTarget> {
-    if member.is_empty() { None } else { dismissal(report, entry, Some((path, &[]))) }
-}
-
-/// Returns the narrowest pattern for a place. Patterns have no escapes, and surrounding spaces are trimmed.
-fn literal_pattern(path: &str, member: &[String]) -> String {
-    let whole = member.iter().fold(path.to_owned(), |path, name| path + MEMBER_SEPARATOR + name);
-    let is_special = |at: usize, it: char| it == '*' || (it == ' ' && (at == 0 || at + 1 == whole.len()));
-    whole.char_indices().map(|(at, it)| if is_special(at, it) { '?' } else { it }).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use findings::Location;
     use indicators::IndicatorKind;
+    use types::MEMBER_SEPARATOR;
 
     use super::*;
-    use crate::indicator::tests::indicator;
+    use crate::{definition::Entry, indicator::tests::indicator};
 
     #[test]
     fn report_and_alerts_agree_on_members_of_a_dismissed_archive() {
         let report: Name = "report-a".parse().unwrap();
         let indicator = indicator(IndicatorKind::YaraRule, "moth");
-        let entry = Entry { indicator, rule: Some("moth".to_owned()), possible_rule: None, problem: None };
+        let entry = Entry { indicator, rule: Some("moth".to_owned()), possible_rule: None, problem: None }.to_stored();
         let names = ["b.zip".to_owned(), "c".to_owned()];
         let hits =
             [("/a.zip", 0), ("/a.zip", 1), ("/a.zip", 2), ("/a.zip2", 1)].map(|(path, depth)| (path, &names[..depth]));
         for (dismissed, expected) in [(hits[0], [true, true, true, false]), (hits[1], [false, true, false, false])] {
-            let matcher = Matcher::of_target(dismissal(&report, &entry, Some(dismissed)).unwrap());
+            let matcher = Matcher::of_target(entry.dismissal(&report, Some(dismissed)));
             let suppressions = Suppressions::new(&report, &matcher);
             assert_eq!(hits.map(|hit| suppressions.dismisses_hit(&entry, hit)), expected);
             let policy = matcher.for_rule(report.as_str(), "default", "moth");
             let silenced = hits.map(|(path, member)| {
-                let whole = literal_pattern(path, member);
+                let whole = member.iter().fold(path.to_owned(), |path, name| path + MEMBER_SEPARATOR + name);
                 let location =
                     Location { sha256: &[0; 32], member_sha256: None, full_path: whole.as_bytes(), key: 1..path.len() };
                 policy.verdict(&location).suppression.is_some()
             });
             assert_eq!(silenced, expected);
         }
-    }
-
-    #[test]
-    fn file_name_cannot_widen_a_dismissal() {
-        assert_eq!(literal_pattern("/in/* a.zip", &["b/* ".to_owned()]), "/in/? a.zip!/b/??");
     }
 }

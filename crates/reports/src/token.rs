@@ -14,8 +14,7 @@ use std::{
 };
 
 use indicators::IndicatorKind;
-
-use crate::grade::FRAGMENT_PREFIX;
+use types::report::FRAGMENT_PREFIX;
 
 /// Maximum length of the text that is searched for. libyara matches at most 1,024 bytes around an atom, and UTF-16
 /// doubles the length.

@@ -64,12 +64,13 @@ pub(crate) fn text_rules(definition: &Definition, title: &str) -> Option<Ruleset
     let mut text = String::new();
     let generated = definition.hunted().filter(|it| it.indicator.kind != IndicatorKind::YaraRule);
     for Entry { indicator, rule, possible_rule, .. } in generated {
-        if let Some(name) = rule {
-            push_rule(&mut text, name, indicator, title, &text_body(indicator));
-        }
+        let Some(rule) = rule else { continue };
+        push_rule(&mut text, rule, indicator, title, &text_body(indicator));
         if let Some(name) = possible_rule {
             let patterns = token::fragments(indicator.kind, &indicator.value, Sides::default());
-            push_rule(&mut text, name, indicator, title, &body(&patterns, &format!("any of them and {IS_BINARY}")));
+            // A strong hit contains these fragments too, and must not alert twice.
+            let condition = format!("any of them and not {rule} and {IS_BINARY}");
+            push_rule(&mut text, name, indicator, title, &body(&patterns, &condition));
         }
     }
     (!text.is_empty()).then(|| RulesetSource { namespace: TEXT_NAMESPACE.to_owned(), text })

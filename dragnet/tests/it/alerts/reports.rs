@@ -85,4 +85,8 @@ fn possible_hit_alerts_only_on_request() {
     fixture.ok(&format!("report activate {name} --alert-on-possible"));
     fixture.add_files("newer", 1, "\0\0 203.0.113.77");
     fixture.wait_receipt("hook", [2, 0, 1, 0]);
+
+    fixture.add_files("newest", 1, "\0\0 203.0.113.7");
+    fixture.wait_receipt("hook", [3, 0, 1, 0]);
+    assert_eq!(fixture.finding_ids("").len(), 4, "a whole token is not also a possible hit");
 }

@@ -6,7 +6,10 @@ use serde::{Deserialize, Serialize};
 use types::Digest;
 use utoipa::ToSchema;
 
-use crate::{HitLocation, ReportPlace};
+use crate::{
+    HitLocation, ReportPlace,
+    readable::{self, Edge, Encoding, GAP},
+};
 
 /// The hit whose surrounding text to read. The fields are those of a place and of its `context`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -24,7 +27,8 @@ pub struct HitContextRequest {
     pub length: u64,
 }
 
-/// A hit with the text around it. Characters that cannot be printed are replaced with `·`.
+/// A hit with the text around it. Characters that cannot be printed are replaced with `·`. In binary data, one
+/// `·` replaces everything between two readable strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct HitContext {
     pub before: String,
@@ -62,30 +66,32 @@ fn decode(bytes: &[u8], offset: u64, length: u64) -> HitContext {
     let (start, end) = (clamp(offset), clamp(offset.saturating_add(length)));
     // A token's match includes its boundaries, so it may start or end within a character.
     let is_utf16 = |pair: &[u8]| matches!(pair, [b'!'..=b'~', 0, 1..=255, 0..=8]);
-    let parts = if let Some(at) = bytes[start..end].windows(4).rposition(is_utf16) {
+    let (encoding, parts) = if let Some(at) = bytes[start..end].windows(4).rposition(is_utf16) {
         let start = start + at % 2;
-        let end = end - (end - start) % 2;
-        [&bytes[start % 2..start], &bytes[start..end], &bytes[end..]].map(from_utf16)
+        let mut end = end - (end - start) % 2;
+        // A boundary in binary data often decodes as an East Asian letter.
+        if matches!(bytes[start..end], [.., 0, _, 1..=255]) {
+            end -= 2;
+        }
+        (Encoding::Utf16, [&bytes[start % 2..start], &bytes[start..end], &bytes[end..]])
     } else {
         let align = |at: usize| at + bytes[at..].iter().take_while(|byte| (0x80..0xc0).contains(*byte)).count();
         let (start, end) = (align(start), align(end));
-        [&bytes[..start], &bytes[start..end], &bytes[end..]].map(|part| String::from_utf8_lossy(part).into_owned())
+        (Encoding::Utf8, [&bytes[..start], &bytes[start..end], &bytes[end..]])
     };
-    let [before, matched, after] = parts.map(|part| part.chars().map(printable).collect::<String>());
+    let decoded = parts.map(|part| encoding.decode(part));
+    let is_binary = decoded.iter().any(|part| part.contains(|it: char| it < '\t' || it == '\u{ffff}'));
+    let [before, matched, after] = decoded.map(|part| part.chars().map(readable::printable).collect::<String>());
     let (left, rest) = matched.split_at(matched.find(char::is_alphanumeric).unwrap_or_default());
     let (text, right) = rest.split_at(rest.trim_end_matches(|it: char| !it.is_alphanumeric()).len());
-    HitContext { before: before + left, text: text.to_owned(), after: format!("{right}{after}") }
-}
-
-fn from_utf16(bytes: &[u8]) -> String {
-    let units: Vec<_> = bytes.as_chunks::<2>().0.iter().copied().map(u16::from_le_bytes).collect();
-    String::from_utf16_lossy(&units)
-}
-
-fn printable(character: char) -> char {
-    // Invisible characters, such as those that reverse the text, have a `\u` escape.
-    let is_invisible = character.is_control() || character.escape_debug().len() > 2;
-    if is_invisible || character == char::REPLACEMENT_CHARACTER { '·' } else { character }
+    if !is_binary {
+        return HitContext { before: before + left, text: text.to_owned(), after: format!("{right}{after}") };
+    }
+    let before = readable::strings(parts[0], (!left.contains(GAP)).then_some((Edge::End, encoding)));
+    let after = readable::strings(parts[2], (!right.contains(GAP)).then_some((Edge::Start, encoding)));
+    let [before, text, after] =
+        [before + left, text.to_owned(), format!("{right}{after}")].map(|part| readable::join_gaps(&part));
+    HitContext { before, text, after }
 }
 
 #[cfg(test)]
@@ -105,6 +111,18 @@ mod tests {
             assert_eq!(shown(&text, offset, length), "to [a.example]:443");
             assert_eq!(shown(&shifted, offset + 1, length), "to [a.example]:443");
         }
+    }
+
+    #[test]
+    fn binary_data_shows_only_its_strings() {
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+        let cell = b"\xd8\xff\xff\xffvk\x09\0\x38\x5e\x21\0\x01\0ImagePath\0\xc0\xff\xff\xff".to_vec();
+        let hive = [cell, utf16(r"C:\moth.sys"), b"\x90\x4e\0\0\0".to_vec(), utf16("Служба")].concat();
+        for (offset, length) in [(34, 16), (32, 20)] {
+            assert_eq!(shown(&hive, offset, length), r"·ImagePath·C:\[moth.sys]·Служба");
+        }
+        assert_eq!(shown(b"\x01x\0a.example:80\0\0q", 2, 11), "·[a.example]:80·");
+        assert_eq!(shown(&utf16("接続 a.example失敗"), 4, 22), "接続 [a.example]失敗");
     }
 
     #[test]

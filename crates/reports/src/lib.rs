@@ -24,6 +24,7 @@ mod hosts;
 mod indicator;
 mod places;
 mod prepare;
+mod readable;
 mod schema;
 mod suppressions;
 mod token;

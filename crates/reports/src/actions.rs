@@ -23,12 +23,22 @@ pub async fn create(cluster: &Cluster, prepared: Prepared) -> Result<ReportSumma
     summary(Some(cluster.put_report(v1::PutReportRequest { key, ..request }).await?))
 }
 
-/// Lists the tenant's reports, newest first.
+/// Lists the tenant's reports, newest first. They have no verdicts if the records cannot be read.
 pub async fn list(cluster: &Cluster) -> Result<Vec<ReportSummary>, Error> {
-    cluster.reports().await?.into_iter().map(Some).map(summary).collect()
+    let mut all = cluster.reports().await?.into_iter().map(Some).map(summary).collect::<Result<Vec<_>, _>>()?;
+    if all.is_empty() {
+        return Ok(all);
+    }
+    let records = cluster.report_hits(v1::ReadReportHitsRequest { without_hits: true, ..Default::default() }).await;
+    for record in records.ok().flatten().unwrap_or_default() {
+        if let Some(report) = all.iter_mut().find(|it| it.name.as_str() == record.report) {
+            report.set_verdict(&record);
+        }
+    }
+    Ok(all)
 }
 
-/// Returns the progress of a report's search. This reads no object, so it is cheap to repeat.
+/// Returns the progress of a report's search. This reads no findings, so it is cheap to repeat.
 pub async fn progress(cluster: &Cluster, name: &Name) -> Result<ReportProgress, Error> {
     progress_of(cluster, name, &cluster.report(name).await?).await
 }
@@ -40,8 +50,8 @@ pub(crate) async fn progress_of(
 ) -> Result<ReportProgress, Error> {
     let needs_scan = status.report.as_ref().is_some_and(|report| report.needs_scan);
     let reads = if needs_scan { cluster.estimate_reads(name, Duration::ZERO).await?.corpora } else { Vec::new() };
-    let &v1::GetReportResponse { searching, total_files, pending_files, findings, .. } = status;
-    Ok(ReportProgress { searching, total_files, pending_files, findings, reads })
+    let &v1::GetReportResponse { searching, total_files, pending_files, scanning_bytes, findings, .. } = status;
+    Ok(ReportProgress { searching, total_files, pending_files, scanning_bytes, findings, reads })
 }
 
 /// Searches the files that arrived since the last search, and those that it could not read.

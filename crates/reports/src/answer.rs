@@ -15,7 +15,7 @@ use types::Name;
 use crate::{
     Error, Grade, IndicatorResult, ReportAnswer, ReportCounts, ReportIndicator, actions,
     definition::{Definition, Entry},
-    evidence::{Evidence, Query, open_gap},
+    evidence::{EXPORT_ACTION, Evidence, Query, open_gap},
     generate, hosts,
     places::Places,
     suppressions::Suppressions,
@@ -23,6 +23,9 @@ use crate::{
 
 const NO_FRAGMENTS_NOTE: &str =
     "Text was searched for only as whole tokens, which misses some in event logs; add the report under another title.";
+const EXPIRED_NOTE: &str = "Hits in deleted files may have expired under retention before this answer was stored.";
+/// Time for which an unbounded answer waits for the record of a finished search, instead of repeating its reads.
+const RECORD_WAIT_MS: u32 = 5_000;
 /// Maximum number of gaps that the reason for an unknown verdict names.
 const MAX_REASONS: usize = 3;
 /// Maximum number of hosts that are listed for an indicator, unless all places are.
@@ -37,7 +40,7 @@ pub struct Extent {
     pub is_bounded: bool,
 }
 
-/// Returns the current answer to a report. It reads the report's findings and runs look-ups, but reads no stored file.
+/// Returns the current answer to a report. It may read findings and run look-ups, but reads no stored file.
 pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<ReportAnswer, Error> {
     // The status comes first, so that the findings include those of every file that it counts as searched.
     let mut status = cluster.report(name).await?;
@@ -46,31 +49,40 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let (artifact, definition) = Definition::read(cluster, name).await?;
     let lacks_fragments = generate::lacks_fragments(&definition, &artifact.sources);
     drop(artifact);
-    let entries: Vec<_> = definition.hunted().collect();
+    let numbered = definition.entries.iter().enumerate().filter(|(_, entry)| entry.indicator.is_hunted());
+    let (ids, entries): (Vec<usize>, Vec<&Entry>) = numbered.unzip();
     let stored: Vec<_> = definition.hunted().map(Entry::to_stored).collect();
     let policy = cluster.policy().await?;
     let suppressions = Suppressions::new(name, &policy.matcher);
     let mut evidence = if status.corpora.is_empty() {
         without_corpus(entries.len())
     } else {
-        let corpora = status.corpora.iter().filter(|_| !report.corpora.is_empty()).filter_map(|it| it.parse().ok());
+        let corpora: Vec<Name> = status.corpora.iter().filter_map(|it| it.parse().ok()).collect();
+        let named = if report.corpora.is_empty() { Vec::new() } else { corpora.clone() };
         let max_places = if extent.max_places == 0 { 0 } else { usize::MAX };
-        let options =
-            LookUpOptions { corpora: corpora.collect(), max_places, is_bounded: extent.is_bounded, cursor: None };
-        let query =
-            Query { report: name, entries: &stored, options, host_patterns: policy.hosts, suppressions: &suppressions };
+        let options = LookUpOptions { corpora: named, max_places, is_bounded: extent.is_bounded, cursor: None };
+        let query = Query {
+            report: name,
+            entries: &stored,
+            ids: &ids,
+            corpora,
+            wait_ms: if extent.is_bounded || progress.searching { 0 } else { RECORD_WAIT_MS },
+            options,
+            host_patterns: policy.hosts,
+            suppressions: &suppressions,
+        };
         Box::pin(Evidence::collect(cluster, &query)).await?
     };
     let places = std::mem::take(&mut evidence.places);
     let mut notes = notes(&entries, &report.corpora, &status.corpora, evidence.lacks_times);
     notes.extend(lacks_fragments.then(|| NO_FRAGMENTS_NOTE.to_owned()));
+    notes.extend(evidence.may_have_expired.then(|| EXPIRED_NOTE.to_owned()));
     notes.extend(definition.notes.iter().cloned());
     let gaps = Gaps::new(name, &entries, evidence, &mut status);
     let (hosts, places_without_host) = hosts::summarize(&entries, &places);
-    let numbered = definition.entries.iter().enumerate().filter(|(_, entry)| entry.indicator.is_hunted());
-    let results = numbered.zip(&stored).zip(places).map(|(((id, entry), stored), places)| IndicatorResult {
-        dismissed: suppressions.dismisses(stored),
-        ..result(id, entry, places, &gaps, extent.max_places)
+    let results = places.into_iter().enumerate().map(|(at, places)| IndicatorResult {
+        dismissed: suppressions.dismisses(&stored[at]),
+        ..result(ids[at], entries[at], places, &gaps, extent.max_places)
     });
     let mut indicators: Vec<_> = results.collect();
     indicators.sort_by_key(|it| (it.verdict != Verdict::Seen, it.verdict == Verdict::NotSeen, it.grade));
@@ -78,9 +90,6 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
     let excluded = definition.entries.iter().map(|entry| &entry.indicator).filter(|it| !it.is_hunted());
     let excluded: Vec<_> = excluded.cloned().collect();
     let gaps: Vec<_> = cap_gap(name, &indicators).into_iter().chain(gaps.into_list()).collect();
-    let needs_refresh = |gap: &Gap| {
-        matches!(gap.kind, GapKind::LaterFiles | GapKind::Unscanned | GapKind::RuleFailed | GapKind::RuleDisabled)
-    };
     Ok(ReportAnswer {
         alerts_on_possible: report.active && definition.has_possible_hits() && !suppressions.covers_possible_hits(),
         report,
@@ -92,11 +101,18 @@ pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<Re
         first_seen: indicators.iter().filter(|it| it.grade == grade).filter_map(|it| it.first_seen).min(),
         hosts,
         places_without_host,
+        unsearched_hosts: status.unsearched_hosts.into_iter().map(Into::into).collect(),
+        unnamed_files: status.unnamed_files,
         indicators,
         excluded,
         gaps,
         notes,
     })
+}
+
+fn needs_refresh(gap: &Gap) -> bool {
+    use GapKind::{LaterFiles, RuleDisabled, RuleFailed, UnopenedHosts, Unscanned};
+    matches!(gap.kind, LaterFiles | Unscanned | UnopenedHosts | RuleFailed | RuleDisabled)
 }
 
 fn counts(indicators: &[IndicatorResult], excluded: u64) -> ReportCounts {
@@ -116,13 +132,13 @@ fn cap_gap(report: &Name, indicators: &[IndicatorResult]) -> Option<Gap> {
         others => format!(" and {}", plural(others, "other indicator")),
     };
     let message = format!("not all places of {first}{others} were read, so hosts may be missing and first times late");
-    Some(open_gap(message, &format!("run `dragnet report export {report}`, which has no limit")))
+    Some(open_gap(message, &EXPORT_ACTION.replace("REPORT", report.as_str())))
 }
 
 fn without_corpus(indicators: usize) -> Evidence {
     let gaps = || vec![open_gap("there is no corpus to search".to_owned(), "run `dragnet corpus add`")];
     let places = (0..indicators).map(|_| Places::default()).collect();
-    Evidence { places, hash_gaps: gaps(), name_gaps: gaps(), finding_gaps: gaps(), lacks_times: false }
+    Evidence { places, hash_gaps: gaps(), name_gaps: gaps(), finding_gaps: gaps(), ..Evidence::default() }
 }
 
 fn notes(entries: &[&Entry], named: &[String], existing: &[String], lacks_times: bool) -> Vec<String> {
@@ -147,6 +163,8 @@ fn notes(entries: &[&Entry], named: &[String], existing: &[String], lacks_times:
 /// The gaps of each method by which indicators are found.
 #[derive(Default)]
 struct Gaps {
+    /// The gaps that affect every indicator.
+    common: Vec<Gap>,
     hashes: Vec<Gap>,
     names: Vec<Gap>,
     /// The gaps of the pass that affect all of its rules.
@@ -160,8 +178,9 @@ impl Gaps {
             let gap = Gap::from(gap);
             Gap { action: gap.action.as_deref().map(|action| action.replace("REPORT", report.as_str())), ..gap }
         };
-        let Evidence { hash_gaps: hashes, name_gaps: names, finding_gaps: mut pass, .. } = evidence;
+        let Evidence { hash_gaps: hashes, name_gaps: names, finding_gaps: mut pass, record_gap, .. } = evidence;
         pass.extend(status.gaps.take().unwrap_or_default().gaps.into_iter().map(convert));
+        let common = pass.extract_if(.., |gap| gap.kind == GapKind::UnopenedHosts).chain(record_gap).collect();
         let known: HashMap<&str, &str> =
             entries.iter().flat_map(|&entry| entry.rules().map(move |rule| (rule, entry.indicator.name()))).collect();
         let mut by_rule = HashMap::<String, Vec<Gap>>::new();
@@ -181,7 +200,7 @@ impl Gaps {
                 }
             }
         }
-        Self { hashes, names, pass, by_rule }
+        Self { common, hashes, names, pass, by_rule }
     }
 
     /// Returns the gaps that may hide a file with the entry's indicator.
@@ -193,12 +212,13 @@ impl Gaps {
             .filter(move |gap| hash_kind.is_some() && (gap.hash_kind.is_none() || gap.hash_kind == hash_kind));
         let names = self.names.iter().filter(move |_| entry.indicator.kind == IndicatorKind::FileName);
         let pass = entry.rules().flat_map(move |rule| self.by_rule.get(rule).into_iter().flatten().chain(&self.pass));
-        pass.chain(hashes).chain(names)
+        self.common.iter().chain(pass).chain(hashes).chain(names)
     }
 
     /// Returns each gap once, with the permanent ones last.
     fn into_list(self) -> Vec<Gap> {
-        let all = [self.pass, self.hashes, self.names].into_iter().chain(self.by_rule.into_values()).flatten();
+        let all =
+            [self.common, self.pass, self.hashes, self.names].into_iter().chain(self.by_rule.into_values()).flatten();
         let distinct: BTreeMap<_, _> = all.map(|gap| ((gap.permanent, gap.kind, gap.message.clone()), gap)).collect();
         distinct.into_values().collect()
     }
@@ -298,6 +318,8 @@ mod tests {
                 modified_at: None,
                 deleted_at: None,
                 file_sha256: None,
+                needs_times: false,
+                is_only_recorded: false,
             });
         }
         places
@@ -373,6 +395,8 @@ mod tests {
         for (status, expected) in [
             (of_pass(GapKind::LaterFiles), [false, false, true, true]),
             (of_pass(GapKind::IncompleteArchives), [false; 4]),
+            (of_pass(GapKind::ContainerBytes), [false; 4]),
+            (of_pass(GapKind::UnopenedHosts), [true; 4]),
             (of_rule(GapKind::Held, "domain"), [false, false, true, false]),
             (of_rule(GapKind::Held, "part"), [false, false, false, true]),
             (of_rule(GapKind::RuleDisabled, "md5_a"), [false; 4]),
@@ -383,6 +407,8 @@ mod tests {
         let hash_gaps = vec![gap(GapKind::HashNotStored).for_hash(Some(HashKind::Md5)).into()];
         let evidence = Evidence { hash_gaps, name_gaps: vec![gap(GapKind::NotUnpacked).into()], ..Evidence::default() };
         assert_eq!(unknown(evidence, Default::default()), [true, false, false, true]);
+        let record_gap = Some(gap(GapKind::NotSearched).into());
+        assert_eq!(unknown(Evidence { record_gap, ..Evidence::default() }, Default::default()), [true; 4]);
         assert_eq!(unknown(without_corpus(4), Default::default()), [true; 4]);
     }
 }

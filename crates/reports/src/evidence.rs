@@ -1,7 +1,8 @@
-//! Collects the places of a report's indicators, from look-ups and from the findings of its pass.
+//! Collects the places of a report's indicators, from the leader's record, and from the look-ups and the findings
+//! that it does not cover.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     ops::ControlFlow,
     sync::Arc,
 };
@@ -9,16 +10,19 @@ use std::{
 use client::{
     Cluster,
     coverage::{Coverage, Gap, GapKind},
-    findings::{Filter, ObjectReader},
-    look_up::{FilePlace, HashReport, LookUpOptions},
+    findings::{Filter, ObjectReader, Pass},
+    look_up::{FilePlace, HashReport, LookUpOptions, MAX_BOUNDED_PLACES, MAX_BOUNDED_TIME, PriorWork},
     text::{error_chain, plural},
 };
 use findings::{Finding, HostPatterns, Presence};
-use protocol::v1;
-use types::{Digest, FileHash, Name, report::StoredIndicator};
+use protocol::{ConvertError, v1};
+use tokio::time::Instant;
+use types::{FileHash, Name, report::StoredIndicator};
 
-use crate::{Error, Grade, MAX_INDICATORS, ReportMatch, ReportPlace, places::Places, suppressions::Suppressions};
+use crate::{Error, Grade, ReportPlace, places::Places, record::Record, suppressions::Suppressions, times};
 
+pub(crate) const RETRY_ACTION: &str = "check `dragnet status`, and open the report again";
+pub(crate) const EXPORT_ACTION: &str = "run `dragnet report export REPORT`, which has no limit";
 /// Number of strong hits in findings after which a bounded answer keeps only each indicator's first on a host.
 const MAX_BOUNDED_STRONG: u64 = 100_000;
 /// The same limit for each other grade. It is separate, so that weak hits never displace strong ones.
@@ -28,6 +32,12 @@ const MAX_BOUNDED_WEAK: u64 = 20_000;
 pub(crate) struct Query<'a> {
     pub(crate) report: &'a Name,
     pub(crate) entries: &'a [StoredIndicator],
+    /// The ID of each entry, ascending.
+    pub(crate) ids: &'a [usize],
+    /// The corpora that the report selects and that exist.
+    pub(crate) corpora: Vec<Name>,
+    /// Time to wait for the leader to complete its record.
+    pub(crate) wait_ms: u32,
     pub(crate) options: LookUpOptions,
     pub(crate) host_patterns: Arc<HostPatterns>,
     pub(crate) suppressions: &'a Suppressions<'a>,
@@ -44,19 +54,40 @@ pub(crate) struct Evidence {
     pub(crate) finding_gaps: Vec<Gap>,
     /// Whether the times of some matching files could not be looked up.
     pub(crate) lacks_times: bool,
+    /// As in [`Record::gap`].
+    pub(crate) record_gap: Option<Gap>,
+    /// As in [`Record::may_have_expired`].
+    pub(crate) may_have_expired: bool,
 }
 
 impl Evidence {
     pub(crate) async fn collect(cluster: &Cluster, query: &Query<'_>) -> Result<Self, Error> {
         let mut evidence =
             Self { places: query.entries.iter().map(|_| Places::default()).collect(), ..Self::default() };
-        evidence.look_up_hashes(cluster, query).await?;
-        evidence.look_up_names(cluster, query).await?;
+        let mut record = Record::read(cluster, query.report, query.wait_ms, query.options.is_bounded).await;
+        evidence.add_recorded(query, &mut record).map_err(client::Error::from)?;
+        evidence.look_up_hashes(cluster, query, &record).await?;
+        evidence.look_up_names(cluster, query, &record).await?;
         if query.entries.iter().any(|entry| entry.rule.is_some()) {
-            evidence.read_findings(cluster, query).await?;
-            evidence.look_up_times(cluster, &query.options).await;
+            evidence.read_findings(cluster, query, &record).await?;
+            evidence.lacks_times = !times::look_up(cluster, &mut evidence.places, &query.options).await;
         }
-        Ok(evidence)
+        evidence.places.iter_mut().for_each(Places::finish);
+        Ok(Self { record_gap: record.gap, may_have_expired: record.may_have_expired, ..evidence })
+    }
+
+    /// Takes the hits of a record.
+    fn add_recorded(&mut self, query: &Query<'_>, record: &mut Record) -> Result<(), ConvertError> {
+        for hit in std::mem::take(&mut record.hits) {
+            let Ok(at) = query.ids.binary_search(&(hit.indicator as usize)) else { continue };
+            let entry = &query.entries[at];
+            let mut place = ReportPlace::of_record(entry, hit)?;
+            // The leader has already asked for the times that a current record lacks.
+            place.needs_times &= !record.is_current;
+            self.places[at].is_capped = record.gap.is_some();
+            self.places[at].add(query.suppressions.apply(entry, place));
+        }
+        Ok(())
     }
 
     fn add_found(&mut self, query: &Query<'_>, at: usize, found: Vec<FilePlace>, is_capped: bool) {
@@ -64,21 +95,24 @@ impl Evidence {
         for place in found {
             places.add(query.suppressions.apply(entry, ReportPlace::of_look_up(entry, place)));
         }
-        places.is_capped = is_capped;
+        places.is_capped |= is_capped;
     }
 
-    async fn look_up_hashes(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+    async fn look_up_hashes(&mut self, cluster: &Cluster, query: &Query<'_>, record: &Record) -> Result<(), Error> {
         let Query { entries, options, .. } = query;
         let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.hash()?)));
         let (positions, hashes): (Vec<_>, Vec<_>) = wanted.unzip();
         if hashes.is_empty() {
             return Ok(());
         }
-        match look_up_all(cluster, &hashes, hashes.len(), options).await {
+        // A current record has the places that a hash index omits.
+        let required = if record.is_current { 0 } else { hashes.len() };
+        match look_up_all(cluster, &hashes, required, options).await {
             Ok(report) => {
                 self.hash_gaps = gaps_of(&report.gaps);
                 for (at, result) in positions.into_iter().zip(report.results) {
-                    self.add_found(query, at, result.places, result.copies_capped || report.cursor.is_some());
+                    let is_capped = !record.is_current && (result.copies_capped || report.cursor.is_some());
+                    self.add_found(query, at, result.places, is_capped);
                 }
             }
             Err(error) => self.hash_gaps = vec![failed_look_up(error)?],
@@ -86,27 +120,40 @@ impl Evidence {
         Ok(())
     }
 
-    async fn look_up_names(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+    async fn look_up_names(&mut self, cluster: &Cluster, query: &Query<'_>, record: &Record) -> Result<(), Error> {
         let Query { entries, options, .. } = query;
         let wanted = entries.iter().enumerate().filter_map(|(at, entry)| Some((at, entry.file_name()?.to_owned())));
         let (positions, names): (Vec<_>, Vec<_>) = wanted.unzip();
         if names.is_empty() {
             return Ok(());
         }
-        match cluster.look_up_names(&names, options).await {
-            Ok(report) => {
-                self.name_gaps = gaps_of(&report.gaps);
-                for (at, result) in positions.into_iter().zip(report.results) {
-                    self.add_found(query, at, result.places, report.cursor.is_some());
-                }
+        let (started, mut found) = (Instant::now(), 0);
+        for (corpora, prior) in name_look_ups(query, record) {
+            let elapsed = started.elapsed();
+            if options.is_bounded && (elapsed >= MAX_BOUNDED_TIME || found >= MAX_BOUNDED_PLACES) {
+                let unfinished =
+                    |corpus: &Name| Gap::from(v1::CoverageGap::new(GapKind::Unfinished, corpus.as_str(), 0));
+                self.name_gaps.extend(corpora.iter().map(unfinished));
+                positions.iter().for_each(|at| self.places[*at].is_capped = true);
+                continue;
             }
-            Err(error) => self.name_gaps = vec![failed_look_up(error)?],
+            let options = LookUpOptions { corpora, ..options.clone() };
+            match cluster.look_up_names(&names, PriorWork { elapsed, ..prior }, &options).await {
+                Ok(report) => {
+                    self.name_gaps.extend(gaps_of(&report.gaps));
+                    for (at, result) in positions.iter().zip(report.results) {
+                        found += result.places.len();
+                        self.add_found(query, *at, result.places, report.cursor.is_some());
+                    }
+                }
+                Err(error) => self.name_gaps.push(failed_look_up(error)?),
+            }
         }
         Ok(())
     }
 
     /// Adds the findings of the pass, including suppressed ones, because nothing may turn "seen" into "not seen".
-    async fn read_findings(&mut self, cluster: &Cluster, query: &Query<'_>) -> Result<(), Error> {
+    async fn read_findings(&mut self, cluster: &Cluster, query: &Query<'_>, record: &Record) -> Result<(), Error> {
         let mut positions = HashMap::<&str, usize>::new();
         for (at, entry) in query.entries.iter().enumerate() {
             positions.extend(entry.rules().map(|rule| (rule, at)));
@@ -129,7 +176,9 @@ impl Evidence {
         };
         // A server must not read the storage with its own credentials.
         let reader = if is_bounded { ObjectReader::through_leader(cluster) } else { ObjectReader::new(cluster) };
-        let lost = client::findings::read_indexed(reader, &filter, None, add).await?.skipped.findings();
+        let mut pass = Pass::start(cluster, &filter).await?;
+        pass.retain(|object| !record.covers(object));
+        let lost = Box::pin(client::findings::read_pass(reader, pass, None, add)).await?.skipped.findings();
         if lost > 0 {
             let action = "remove the report, and add it again with `dragnet report add`";
             self.finding_gaps.push(open_gap(format!("{} lost or corrupt", plural(lost, "finding")), action));
@@ -139,7 +188,7 @@ impl Evidence {
 
     /// Adds the hits in some stored files, each with the position of its indicator.
     fn add_hits(&mut self, mut hits: Vec<(usize, ReportPlace)>, quota: &mut Option<Quota>) {
-        // A place may match both rules of an indicator. It counts once, with the better grade.
+        // Members of an archive may have the same name and content. They count once, with the best grade.
         hits.sort_by_key(|(_, place)| place.rank());
         let mut counted = HashSet::new();
         for (at, place) in hits {
@@ -151,46 +200,6 @@ impl Evidence {
                 places.add(place);
             } else {
                 (places.omitted, places.is_capped) = (places.omitted + 1, true);
-            }
-        }
-    }
-
-    /// Returns the hashes of the files that have findings, and how many have a strong hit. Those come first.
-    fn undated_files(&self) -> (Vec<FileHash>, usize) {
-        let (mut strong, mut weak) = (BTreeSet::<Digest>::new(), BTreeSet::<Digest>::new());
-        for place in self.places.iter().flat_map(|places| &places.kept).filter(|place| is_undated(place)) {
-            let files = if place.grade == Grade::Strong { &mut strong } else { &mut weak };
-            files.extend(place.file_sha256);
-        }
-        let files = strong.iter().chain(weak.difference(&strong));
-        (files.filter_map(|it| FileHash::from_slice(it.as_bytes())).collect(), strong.len())
-    }
-
-    /// Adds the times of the files that have findings, which only look-ups know.
-    async fn look_up_times(&mut self, cluster: &Cluster, options: &LookUpOptions) {
-        let (mut hashes, mut strong) = self.undated_files();
-        let mut is_capped = options.is_bounded && hashes.len() > MAX_INDICATORS;
-        if is_capped {
-            hashes.truncate(MAX_INDICATORS);
-        }
-        let mut stored = HashMap::new();
-        for hashes in hashes.chunks(MAX_INDICATORS) {
-            // Weak hits are often in system files that every host has. Their times do not justify a slow look-up.
-            let Ok(report) = look_up_all(cluster, hashes, strong, options).await else { break };
-            strong = strong.saturating_sub(hashes.len());
-            is_capped |= report.cursor.is_some() || report.results.iter().any(|result| result.copies_capped);
-            let places = report.results.into_iter().flat_map(|result| result.places).filter(|it| it.member.is_empty());
-            stored.extend(places.map(|place| ((place.corpus.clone(), place.path.clone(), place.sha256), place)));
-        }
-        for places in &mut self.places {
-            for place in places.kept.iter_mut().filter(|place| is_undated(place)) {
-                let Some(file) = stored.get(&(place.corpus.clone(), place.path.clone(), place.file_sha256)) else {
-                    self.lacks_times = true;
-                    places.is_capped |= is_capped;
-                    continue;
-                };
-                (place.first_seen, place.deleted_at) = (file.first_seen, file.deleted_at);
-                place.modified_at = file.modified_at.filter(|_| place.member.is_empty());
             }
         }
     }
@@ -212,14 +221,18 @@ impl Quota {
     }
 }
 
-fn is_undated(place: &ReportPlace) -> bool {
-    place.matched == ReportMatch::Content
+/// Returns the corpora of each look-up of names, and its recorded part. Only a look-up in one corpus can skip segments.
+fn name_look_ups(query: &Query<'_>, record: &Record) -> Vec<(Vec<Name>, PriorWork)> {
+    if !record.has_look_ups() {
+        return vec![(query.options.corpora.clone(), PriorWork::default())];
+    }
+    query.corpora.iter().map(|corpus| (vec![corpus.clone()], record.look_ups_in(corpus.as_str()))).collect()
 }
 
 /// Looks up hashes, and repeats without a cap those of the first `required` whose earliest places a hash index omitted.
 ///
 /// If the repetition is incomplete, a hash stays capped and has the places of both look-ups, some of them twice.
-async fn look_up_all(
+pub(crate) async fn look_up_all(
     cluster: &Cluster,
     hashes: &[FileHash],
     required: usize,
@@ -254,7 +267,7 @@ fn failed_look_up(error: client::Error) -> Result<Gap, Error> {
     if error.is_worker_starting() {
         return Err(error.into());
     }
-    Ok(open_gap(error_chain(&error), "check `dragnet status`, and open the report again"))
+    Ok(open_gap(error_chain(&error), RETRY_ACTION))
 }
 
 /// Returns a gap that is not limited to a corpus, and that makes an answer unknown.

@@ -42,8 +42,8 @@ pub enum ReportExportFormat {
 impl ReportExportFormat {
     /// Returns the content of the exported file.
     ///
-    /// CSV has a row for each place, and one for each indicator without any. Gaps and notes follow as rows of the kinds
-    /// `gap` and `note`, so that the file does not look more complete than the answer is.
+    /// CSV has a row for each place, and one for each indicator without any. Rows of the kinds `unsearched_host`, `gap`
+    /// and `note` follow, so that the file does not look more complete than the answer is.
     pub fn render(self, answer: &ReportAnswer) -> String {
         match self {
             Self::Csv => csv(answer),
@@ -71,6 +71,13 @@ fn csv(answer: &ReportAnswer) -> String {
     for left_out in &answer.excluded {
         let reason = left_out.excluded.as_deref().unwrap_or_default();
         push(&[left_out.kind.name(), left_out.name(), &left_out.label, "excluded", reason]);
+    }
+    for file in &answer.unsearched_hosts {
+        let reason = format!("{}: {}", file.status(), file.causes.join(", "));
+        push(&["unsearched_host", "", "", "", &reason, "", &file.host, &file.corpus, &file.path]);
+    }
+    if answer.unnamed_files > 0 {
+        push(&["unsearched_host", "", "", "", "files whose hosts are not named", &answer.unnamed_files.to_string()]);
     }
     answer.gaps.iter().for_each(|gap| push(&["gap", "", "", "", &gap.message]));
     answer.notes.iter().for_each(|note| push(&["note", "", "", "", note]));

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A report is a marked ruleset, whose sources also hold the reviewed indicators. Dismissals are suppressions. Each
-//! [`answer()`] is computed from the ruleset's findings and from look-ups.
+//! [`answer()`] joins the leader's record of hits with the findings and look-ups that it does not cover.
 
 mod actions;
 mod answer;
@@ -25,8 +25,11 @@ mod indicator;
 mod places;
 mod prepare;
 mod readable;
+mod record;
 mod schema;
+mod sightings;
 mod suppressions;
+mod times;
 mod token;
 mod yara;
 
@@ -41,7 +44,8 @@ pub use indicator::{MAX_INDICATORS, NewReport, ReportIndicator};
 pub use prepare::{Prepared, prepare};
 pub use schema::{
     HitLocation, IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportMatch, ReportPlace, ReportProgress,
-    ReportSummary,
+    ReportSummary, UnsearchedHost,
 };
+pub use sightings::{Sighting, SightingQuery, Sightings, sightings};
 pub use suppressions::{ReportDismissal, dismiss};
 pub use types::report::{Grade, HitKind};

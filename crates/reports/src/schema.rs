@@ -5,6 +5,7 @@ use client::{
     reads::CorpusReads,
     text::serialize_time,
 };
+use corpus::display_key;
 use indicators::IndicatorKind;
 use protocol::{ConvertError, v1};
 use serde::{Serialize, Serializer};
@@ -32,6 +33,15 @@ pub struct ReportSummary {
     pub active: bool,
     /// Whether the report has ever been active, so that its findings are listed with all others.
     pub in_inbox: bool,
+    /// The verdict of the stored answer. Null outside the list of reports, and if the leader has none.
+    #[schema(required)]
+    pub verdict: Option<Verdict>,
+    /// The grade of the best hit. Null unless `verdict` is `seen`.
+    #[schema(value_type = Option<GradeSchema>, required)]
+    pub grade: Option<Grade>,
+    /// Number of hosts with a strong hit. Null if `verdict` is.
+    #[schema(required)]
+    pub affected_hosts: Option<u64>,
 }
 
 /// The progress of a report's pass over the files.
@@ -43,6 +53,8 @@ pub struct ReportProgress {
     pub total_files: u64,
     /// Number of those files that have not been searched.
     pub pending_files: u64,
+    /// Bytes that the running jobs have read. This advances within a large collection.
+    pub scanning_bytes: u64,
     /// Number of findings. The answer may have changed if this has.
     pub findings: u64,
     /// The estimate, the budget and the held rules for each corpus.
@@ -68,6 +80,10 @@ pub struct ReportAnswer {
     pub hosts: Vec<ReportHost>,
     /// Number of places whose path names no host.
     pub places_without_host: u64,
+    /// The files of up to 1,000 hosts that were not searched, or only in part.
+    pub unsearched_hosts: Vec<UnsearchedHost>,
+    /// Number of such files that `unsearched_hosts` omits.
+    pub unnamed_files: u64,
     /// The indicators that are seen, by grade, then those that are unknown, then the others.
     pub indicators: Vec<IndicatorResult>,
     /// The indicators that are left out.
@@ -116,6 +132,18 @@ pub struct ReportHost {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_modified: Option<Timestamp>,
+}
+
+/// A host's stored file, such as its collection, that was not searched completely. Names are escaped for display.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct UnsearchedHost {
+    pub corpus: String,
+    pub host: String,
+    pub path: String,
+    /// The reasons, such as `too_large`.
+    pub causes: Vec<String>,
+    /// Whether most of the file was searched, so that it does not make the answer unknown.
+    pub partly: bool,
 }
 
 /// The answer for one indicator.
@@ -189,7 +217,7 @@ pub struct ReportPlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
-    /// The file's modification time. Null if unknown, and for archive members.
+    /// The modification time of the file or member. Null if unknown, and for an archive whose member has the same text.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub modified_at: Option<Timestamp>,
@@ -200,6 +228,12 @@ pub struct ReportPlace {
     /// SHA-256 of the stored file.
     #[serde(skip)]
     pub(crate) file_sha256: Option<Digest>,
+    /// Whether the times have yet to be looked up.
+    #[serde(skip)]
+    pub(crate) needs_times: bool,
+    /// Whether `gone` is from the leader's record, which may lag.
+    #[serde(skip)]
+    pub(crate) is_only_recorded: bool,
 }
 
 /// The position of a match, for reading the text around it.
@@ -215,7 +249,7 @@ pub struct HitLocation {
 }
 
 /// The part of a file that has an indicator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReportMatch {
     Hash,
@@ -233,7 +267,40 @@ impl ReportSummary {
         let v1::Report { key, title, indicators, corpora, created_at_ms, created_by, active, published, .. } = report;
         let name = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?.name;
         let created_at = Timestamp(created_at_ms);
-        Ok(Self { name, title, created_at, created_by, indicators, corpora, active, in_inbox: published })
+        Ok(Self {
+            name,
+            title,
+            created_at,
+            created_by,
+            indicators,
+            corpora,
+            active,
+            in_inbox: published,
+            verdict: None,
+            grade: None,
+            affected_hosts: None,
+        })
+    }
+
+    pub(crate) fn set_verdict(&mut self, record: &v1::ReportHits) {
+        self.verdict = Some(match record.verdict.as_str() {
+            "seen" => Verdict::Seen,
+            "not_seen" => Verdict::NotSeen,
+            _ => Verdict::Unknown,
+        });
+        (self.grade, self.affected_hosts) = (Grade::from_name(&record.grade), Some(record.affected_hosts));
+    }
+}
+
+impl From<v1::UnsearchedHost> for UnsearchedHost {
+    fn from(v1::UnsearchedHost { corpus, host, path, causes, partly }: v1::UnsearchedHost) -> Self {
+        Self { corpus, host: display_key(&host), path: display_key(&path), causes, partly }
+    }
+}
+
+impl UnsearchedHost {
+    pub const fn status(&self) -> &'static str {
+        if self.partly { "partly searched" } else { "not searched" }
     }
 }
 
@@ -245,6 +312,14 @@ impl IndicatorResult {
 }
 
 impl ReportMatch {
+    pub(crate) const fn of(kind: HitKind) -> Self {
+        match kind {
+            HitKind::FileHash => Self::Hash,
+            HitKind::FileName => Self::Name,
+            HitKind::Rule | HitKind::RecordedHash | HitKind::Token | HitKind::Fragment => Self::Content,
+        }
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Hash => "hash",

@@ -242,6 +242,7 @@ fn only_strong_hits_that_are_not_dismissed_make_a_host_affected() {
     let path = answer.result(domain)["places"][1]["path"].as_str().unwrap();
     assert!(stderr(&fixture.run(&["report", "dismiss", name, domain, "--path", "*"])).contains("has no hit at"));
     fixture.ok(&["report", "dismiss", name, domain, "--path", path]);
+    eventually("the list has the verdict", || fixture.ok(&["report", "list"]).contains("1 host affected"));
     let shown = fixture.ok(&["report", "show", name, "--context"]);
     let affected: Vec<_> = shown.lines().filter(|line| line.contains("affected")).collect();
     assert!(matches!(affected[..], [line] if line.contains("ws-1") && line.contains(domain)), "{shown}");
@@ -257,6 +258,22 @@ fn only_strong_hits_that_are_not_dismissed_make_a_host_affected() {
     assert_eq!(Answer::of(&fixture, &["show", name]).hits(domain), ["ws-1 strong token", "ws-2 dismissed token"]);
     fixture.ok(&["report", "remove", name]);
     assert!(fixture.objects(&["suppression", "list"]).is_empty());
+}
+
+#[test]
+fn host_with_an_unopened_file_is_named_in_every_output() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-1/log", "harmless");
+    fixture.write("files/ws-2/collection", &"a".repeat(5_000));
+    let _worker = start(&fixture, &["--max-file-size", "4KiB"]);
+    fixture.write("iocs.txt", "moth.example.com\n");
+    let answer = Answer::of(&fixture, &["add", "iocs.txt"]);
+    assert!(answer.reason("moth.example.com").contains("ws-2"));
+    assert_eq!((&answer.summary()["unsearched_hosts"][0]["host"], answer.lines.len()), (&json!("ws-2"), 2));
+    for command in ["show", "export"] {
+        let text = stdout(&fixture.run(&["report", command, answer.name()]));
+        assert!(text.lines().any(|line| line.contains("not searched") && line.contains("ws-2/collection")), "{text}");
+    }
 }
 
 #[test]

@@ -6,12 +6,13 @@ mod excerpts;
 mod show;
 
 use anyhow::Result;
-use reports::{Extent, ReportExportFormat, ReportPlace, ReportSummary};
+use client::coverage::Verdict;
+use reports::{Extent, Grade, ReportExportFormat, ReportPlace, ReportSummary};
 use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
 
 use super::Context;
-use crate::render::{Align, Table, count, one_line, utc};
+use crate::render::{Align, Table, count, one_line, plural, utc};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -138,17 +139,28 @@ async fn list(ctx: &mut Context) -> Result<()> {
     let mut table = Table::new(&[
         ("name", left),
         ("state", left),
+        ("verdict", left),
         ("indicators", Align::Right),
         ("created", left),
         ("by", left),
         ("title", left),
     ]);
-    for ReportSummary { name, title, created_at, created_by, indicators, active, .. } in all {
+    for report in all {
+        let verdict = describe_verdict(&report);
+        let ReportSummary { name, title, created_at, created_by, indicators, active, .. } = report;
         let state = if active { "active" } else { "inactive" }.to_owned();
         let (indicators, created) = (count(indicators.into()), utc(created_at.0));
-        table.row([name.to_string(), state, indicators, created, one_line(&created_by), one_line(&title)]);
+        table.row([name.to_string(), state, verdict, indicators, created, one_line(&created_by), one_line(&title)]);
     }
     ctx.out.line(table)
+}
+
+fn describe_verdict(report: &ReportSummary) -> String {
+    match (report.grade, report.affected_hosts) {
+        (Some(Grade::Strong), Some(hosts @ 1..)) => format!("{} affected", plural(hosts, "host")),
+        (Some(grade @ (Grade::Possible | Grade::Dismissed)), _) => grade.name().to_owned(),
+        (Some(Grade::Strong) | None, _) => report.verdict.map_or("-", Verdict::text).to_owned(),
+    }
 }
 
 async fn export(name: &Name, format: Option<Format>, ctx: &mut Context) -> Result<()> {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     commands::{Context, findings::describe_gone, rules::reads},
-    render::{Align, Out, Table, count, coverage::EXIT_UNKNOWN, one_line, plural, utc},
+    render::{Align, Out, Table, bytes, count, coverage::EXIT_UNKNOWN, one_line, plural, utc},
     report::{CheckFailed, notify},
 };
 
@@ -91,7 +91,11 @@ async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
         }
         if is_due {
             let searched = count(progress.total_files.saturating_sub(progress.pending_files));
-            notify(format!("searched {searched} of {}", plural(progress.total_files, "file")));
+            let running = match progress.scanning_bytes {
+                0 => String::new(),
+                scanning => format!(", and {} of the next ones", bytes(scanning)),
+            };
+            notify(format!("searched {searched} of {}{running}", plural(progress.total_files, "file")));
             next_line = started.elapsed() + PROGRESS_INTERVAL;
         }
         sleep((started.elapsed() / 20).clamp(Duration::from_millis(20), Duration::from_secs(1))).await;
@@ -143,6 +147,7 @@ fn print_text(answer: &ReportAnswer, excerpts: &Excerpts, out: &mut Out) -> Resu
         }
         out.line(format!("\n{table}"))?;
     }
+    print_unsearched(answer, out)?;
     out.flush()?;
     let ReportCounts { not_seen, unknown, .. } = answer.counts;
     let headline = format!("{}; {} not seen, {} unknown", seen(answer), count(not_seen), count(unknown));
@@ -156,6 +161,21 @@ fn print_text(answer: &ReportAnswer, excerpts: &Excerpts, out: &mut Out) -> Resu
     }
     if !answer.report.active {
         notify(format!("to check new files and get alerts: dragnet report activate {}", answer.report.name));
+    }
+    Ok(())
+}
+
+fn print_unsearched(answer: &ReportAnswer, out: &mut Out) -> Result<()> {
+    if !answer.unsearched_hosts.is_empty() {
+        let mut table = Table::new(&["host", "status", "causes", "corpus", "file"].map(|name| (name, Align::Left)));
+        for file in &answer.unsearched_hosts {
+            let causes = file.causes.join(", ");
+            table.row([file.host.as_str(), file.status(), &causes, &file.corpus, &file.path].map(one_line));
+        }
+        out.line(format!("\n{table}"))?;
+    }
+    if answer.unnamed_files > 0 {
+        out.line(format!("not fully searched, on hosts that are not named: {}", plural(answer.unnamed_files, "file")))?;
     }
     Ok(())
 }

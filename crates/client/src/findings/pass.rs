@@ -99,7 +99,7 @@ impl<'a> Pass<'a> {
 
     /// Skips the listed objects that `is_needed` rejects, unless the pass has to list again. Call this before the first
     /// batch.
-    pub(crate) fn retain(&mut self, is_needed: impl Fn(&v1::FindingsObject) -> bool) {
+    pub fn retain(&mut self, is_needed: impl Fn(&v1::FindingsObject) -> bool) {
         self.objects.retain(|(_, object)| is_needed(object));
     }
 

@@ -31,9 +31,9 @@ use crate::{
 };
 
 /// Time after which a bounded look-up requests no further page.
-const MAX_BOUNDED_TIME: Duration = Duration::from_secs(20);
+pub const MAX_BOUNDED_TIME: Duration = Duration::from_secs(20);
 /// Number of places after which a bounded look-up requests no further page. They take about 50 MB.
-const MAX_BOUNDED_PLACES: usize = 100_000;
+pub const MAX_BOUNDED_PLACES: usize = 100_000;
 
 /// The extent of a look-up. The default covers all corpora, and lists every place.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +49,17 @@ pub struct LookUpOptions {
     pub is_bounded: bool,
     /// The cursor of an earlier report, from which to continue.
     pub cursor: Option<String>,
+}
+
+/// The work that was done before a look-up, and that it continues.
+#[derive(Clone, Debug, Default)]
+pub struct PriorWork {
+    /// The segments that need no search. The look-up must be of names, in one corpus.
+    pub skipped: Vec<v1::RecordedRange>,
+    /// The gaps in those segments, which are added to the look-up's own.
+    pub gaps: Vec<v1::CoverageGap>,
+    /// The part of [`MAX_BOUNDED_TIME`] that has been used.
+    pub elapsed: Duration,
 }
 
 impl LookUpOptions {
@@ -93,10 +104,12 @@ impl Cluster {
     pub fn look_up_names<'a>(
         &'a self,
         names: &'a [String],
+        prior: PriorWork,
         options: &'a LookUpOptions,
     ) -> BoxFuture<'a, Result<NameReport>> {
         Box::pin(async move {
-            let found = self.look_up(Query::Names(names.to_vec()), PathMatch::Unspecified, options, usize::MAX).await?;
+            let query = Query::Names(names.to_vec());
+            let found = self.look_up_after(prior, query, PathMatch::Unspecified, options, usize::MAX).await?;
             Ok(NameReport::new(names, found, options))
         })
     }
@@ -130,6 +143,18 @@ impl Cluster {
         options: &LookUpOptions,
         wanted: usize,
     ) -> Result<Found> {
+        self.look_up_after(PriorWork::default(), query, path_match, options, wanted).await
+    }
+
+    async fn look_up_after(
+        &self,
+        prior: PriorWork,
+        query: Query,
+        path_match: PathMatch,
+        options: &LookUpOptions,
+        wanted: usize,
+    ) -> Result<Found> {
+        let PriorWork { skipped, gaps, elapsed } = prior;
         let (wire, kinds) = (v1::FileQuery::from(&query), query.kinds());
         wire.parse().map_err(|error| Error::InvalidInput(error.to_string()))?;
         let progress = Progress::resume(options.cursor.as_deref().unwrap_or_default(), query.digest())?;
@@ -141,6 +166,7 @@ impl Cluster {
             reads_gaps: true,
             allows_capping: options.max_places != 0,
             path_match: path_match.into(),
+            skipped,
         };
         let call = |channel, request: v1::LookUpFilesRequest| async move {
             SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).look_up(request).await
@@ -156,8 +182,9 @@ impl Cluster {
             found.add(page, &kinds)?;
             let places = found.places.len();
             let is_at_bound =
-                options.is_bounded && (places >= MAX_BOUNDED_PLACES || started.elapsed() >= MAX_BOUNDED_TIME);
+                options.is_bounded && (places >= MAX_BOUNDED_PLACES || elapsed + started.elapsed() >= MAX_BOUNDED_TIME);
             if found.progress.next.is_empty() || is_at_bound || places > wanted {
+                gaps.into_iter().for_each(|gap| found.progress.gaps.add(gap));
                 return Ok(found);
             }
             request.cursor.clone_from(&found.progress.next);

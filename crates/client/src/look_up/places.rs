@@ -39,7 +39,7 @@ pub struct FilePlace {
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub first_seen: Option<Timestamp>,
-    /// The file's own modification time. Null if unknown, and for archive members.
+    /// The modification time of the file or member. Null if unknown.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
     pub modified_at: Option<Timestamp>,
@@ -54,6 +54,14 @@ pub struct FilePlace {
     pub gone_reason: Option<EndReason>,
     #[serde(skip)]
     pub segment: u32,
+}
+
+impl TryFrom<v1::FilePlace> for FilePlace {
+    type Error = ConvertError;
+
+    fn try_from(record: v1::FilePlace) -> Result<Self, ConvertError> {
+        Ok(FoundPlace::new(record)?.to_place())
+    }
 }
 
 impl FilePlace {
@@ -99,9 +107,8 @@ impl Found {
     pub(super) fn add(&mut self, page: v1::LookUpFilesResponse, kinds: &[HashKind]) -> Result<(), ConvertError> {
         self.progress.gaps.add_look_up("", &page, kinds);
         for record in page.places {
-            let (hashes, first_seen) = (record.hashes()?, record.first_seen_ms.map(Timestamp));
             let key = key_of(&record);
-            let place = FoundPlace { record, hashes, first_seen, is_dated: first_seen.is_some() };
+            let place = FoundPlace::new(record)?;
             match self.positions.entry(key) {
                 Entry::Occupied(known) => self.places[*known.get()].merge(place),
                 Entry::Vacant(new) => {
@@ -139,6 +146,11 @@ fn key_of(record: &v1::FilePlace) -> Digest {
 }
 
 impl FoundPlace {
+    fn new(record: v1::FilePlace) -> Result<Self, ConvertError> {
+        let (hashes, first_seen) = (record.hashes()?, record.first_seen_ms.map(Timestamp));
+        Ok(Self { record, hashes, first_seen, is_dated: first_seen.is_some() })
+    }
+
     fn merge(&mut self, other: Self) {
         if let (Some(own), Some(more)) = (&mut self.hashes, other.hashes) {
             (own.md5, own.sha1) = (own.md5.or(more.md5), own.sha1.or(more.sha1));

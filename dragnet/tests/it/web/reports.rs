@@ -28,7 +28,11 @@ fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
     let report = analyst.post(REPORTS, &body).ok();
     let name = report["name"].as_str().unwrap();
     let path = format!("{REPORTS}/{name}");
-    assert_eq!(analyst.get(REPORTS).ok()["items"], json!([report]));
+    let mut listed = report.clone();
+    for (field, value) in [("verdict", json!("seen")), ("grade", json!("strong")), ("affected_hosts", json!(0))] {
+        assert!(std::mem::replace(&mut listed[field], value).is_null());
+    }
+    eventually("the list has the verdict", || analyst.get(REPORTS).ok()["items"] == json!([listed]));
     viewer.get(&path).error(403);
     web.admin().get(&format!("/tenants/blue/reports/{name}")).error(404);
 

@@ -8,11 +8,14 @@ use crate::{MEMBER_SEPARATOR, matches_pattern};
 
 const HOST: &str = "{host}";
 const MAX_BYTES: usize = 256;
+const MAX_LINES: usize = 16;
 
 /// A pattern for the start of a key, in which `{host}` stands for the host's name.
 ///
 /// `*` matches any characters of one name and `?` matches one. `{host}` and the wildcards before it take as few
 /// characters as possible. A pattern that ends with `/` matches only a directory, and any other also matches a file.
+///
+/// There may be up to 16 alternatives, one per line. The first that matches a key names its host.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct HostPattern(String);
@@ -27,8 +30,41 @@ impl HostPattern {
         &self.0
     }
 
+    /// Returns whether there are several alternatives, which requires Raft log format 14.
+    pub fn has_several(&self) -> bool {
+        self.0.contains('\n')
+    }
+
+    /// Returns the alternatives on one line, for messages and tables.
+    pub fn summary(&self) -> String {
+        self.0.replace('\n', ", ")
+    }
+
+    /// Returns the number of names at the start of a key that can decide its host.
+    pub fn depth(&self) -> usize {
+        self.lines().map(|line| line.0.split_terminator('/').count()).max().unwrap_or(0)
+    }
+
     /// Returns the part of `key` that names the host, or `None` if the key does not match. It is never empty.
     pub fn host_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        self.lines().find_map(|line| line.host_of(key))
+    }
+
+    /// Returns `false` if no key from `start` up to but excluding `end` can belong to `host`.
+    pub fn may_have(&self, host: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
+        self.lines().any(|line| line.may_have(host, start, end))
+    }
+
+    fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+        self.0.split('\n').map(Line)
+    }
+}
+
+/// One alternative of a pattern.
+struct Line<'p>(&'p str);
+
+impl Line<'_> {
+    fn host_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let (mut names, mut host) = (key.split(|byte| *byte == b'/'), None);
         for part in self.0.split_terminator('/') {
             let name = names.next()?;
@@ -41,8 +77,7 @@ impl HostPattern {
         host.filter(|_| !self.0.ends_with('/') || names.next().is_some())
     }
 
-    /// Returns `false` if no key from `start` up to but excluding `end` can belong to `host`.
-    pub fn may_have(&self, host: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
+    fn may_have(&self, host: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
         let shared = start.iter().zip(end.unwrap_or_default()).take_while(|(left, right)| left == right).count();
         self.prefix_of(host, &start[..shared]).is_some_and(|prefix| {
             let prefix = prefix.as_slice();
@@ -89,32 +124,41 @@ impl FromStr for HostPattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        let text = text.strip_prefix("./").map_or(text, str::trim_start);
-        // A pattern covers everything below its last directory, so these endings add nothing.
-        let directory = ["/**", "/*", "/..."].into_iter().find_map(|ending| text.strip_suffix(ending));
-        // A file beside the hosts' directories is not a host.
-        let directory = directory.or((text.rsplit('/').next() == Some(HOST)).then_some(text));
-        let pattern = directory.map_or_else(|| text.to_owned(), |directory| format!("{directory}/"));
-        let problem = if pattern.matches(HOST).count() != 1 || pattern.matches(['{', '}']).count() != 2 {
-            "must contain {host} once, and no other braces; examples are {host}/ and collections/*/{host}/"
-        } else if pattern.len() > MAX_BYTES {
-            "must have at most 256 bytes"
-        } else if pattern.contains(|c: char| c == '\\' || c.is_control()) {
-            "must separate directories with /, and cannot contain backslashes or control characters"
-        } else if pattern.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
-            "must be relative to the corpus's location, without a leading / or a name that is empty, . or .."
-        } else if pattern.contains("**") {
-            "cannot contain **; write */ for each directory above the host's"
-        } else if pattern.contains("*{host}") || pattern.contains("{host}*") {
-            "needs a separator between {host} and *, as in {host}_*"
-        } else if pattern.contains(MEMBER_SEPARATOR) {
-            "cannot name archive members, which have the host of their archive; end it with the archive's name"
-        } else {
-            return Ok(Self(pattern));
-        };
-        Err(format!("a host pattern {problem}"))
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let lines = lines.take(MAX_LINES + 1).map(normalize).collect::<Result<Vec<_>, _>>()?;
+        if !(1..=MAX_LINES).contains(&lines.len()) {
+            return Err(format!("expected 1 to {MAX_LINES} host patterns, one per line"));
+        }
+        Ok(Self(lines.join("\n")))
     }
+}
+
+/// Checks one alternative, and returns its stored form.
+fn normalize(text: &str) -> Result<String, String> {
+    let text = text.strip_prefix("./").map_or(text, str::trim_start);
+    // A pattern covers everything below its last directory, so these endings add nothing.
+    let directory = ["/**", "/*", "/..."].into_iter().find_map(|ending| text.strip_suffix(ending));
+    // A file beside the hosts' directories is not a host.
+    let directory = directory.or((text.rsplit('/').next() == Some(HOST)).then_some(text));
+    let pattern = directory.map_or_else(|| text.to_owned(), |directory| format!("{directory}/"));
+    let problem = if pattern.matches(HOST).count() != 1 || pattern.matches(['{', '}']).count() != 2 {
+        "must contain {host} once, and no other braces; examples are {host}/ and collections/*/{host}/"
+    } else if pattern.len() > MAX_BYTES {
+        "must have at most 256 bytes"
+    } else if pattern.contains(|c: char| c == '\\' || c.is_control()) {
+        "must separate directories with /, and cannot contain backslashes or control characters"
+    } else if pattern.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
+        "must be relative to the corpus's location, without a leading / or a name that is empty, . or .."
+    } else if pattern.contains("**") {
+        "cannot contain **; write */ for each directory above the host's"
+    } else if pattern.contains("*{host}") || pattern.contains("{host}*") {
+        "needs a separator between {host} and *, as in {host}_*"
+    } else if pattern.contains(MEMBER_SEPARATOR) {
+        "cannot name archive members, which have the host of their archive; end it with the archive's name"
+    } else {
+        return Ok(pattern);
+    };
+    Err(format!("a host pattern {problem}"))
 }
 
 impl fmt::Display for HostPattern {
@@ -156,6 +200,39 @@ mod tests {
     }
 
     #[test]
+    fn first_matching_line_names_the_host() {
+        let pattern = parse(
+            "Collection-{host}-????-??-??T*\n????-??-??T??????_{host}.zip\n????-??-??T??????_{host}.vhd*\n\
+             uac-{host}-linux-20????????????*\nuac-{host}-esxi-20????????????*\n{host}/",
+        );
+        for (key, expected) in [
+            ("Collection-WS-01-2026-01-02T10_00_00-07_00.zip", Some("WS-01")),
+            ("Collection-WS-01-2026-01-02T10_00_00Z/uploads/a", Some("WS-01")),
+            ("2026-01-02T100000_WS-02.zip", Some("WS-02")),
+            ("2026-01-02T100000_dc_1.example.vhdx", Some("dc_1.example")),
+            ("2026-01-02T100000_CopyLog.csv", None),
+            ("uac-web-linux-01-linux-20260102100000.tar.gz", Some("web-linux-01")),
+            ("uac-vm-linux-1-esxi-20260102100000/[root]/a", Some("vm-linux-1")),
+            ("WS-03/a.exe", Some("WS-03")),
+        ] {
+            assert_eq!(pattern.host_of(key.as_bytes()), expected.map(str::as_bytes), "{key}");
+        }
+    }
+
+    #[test]
+    fn each_line_is_checked_and_normalized() {
+        let pattern = parse(" cases/{host}\r\n\r\n{host}/*\n");
+        assert_eq!((pattern.as_str(), pattern.depth()), ("cases/{host}/\n{host}/", 2));
+        assert_eq!(pattern.summary(), "cases/{host}/, {host}/");
+        assert!(pattern.has_several() && !parse("{host}\n").has_several());
+        assert!(HostPattern::parse_setting("{host}\nnone").is_err());
+        assert_eq!(
+            [0, 16, 17].map(|lines| "{host}\n".repeat(lines).parse::<HostPattern>().is_ok()),
+            [false, true, false]
+        );
+    }
+
+    #[test]
     fn spellings_of_a_directory_are_one_pattern() {
         for text in ["{host}", " {host}/ ", "./{host}/*", "{host}/**", "{host}/..."] {
             assert_eq!(parse(text).as_str(), "{host}/");
@@ -190,7 +267,9 @@ mod tests {
         keys.extend(names.iter().flat_map(|top| names.map(|name| format!("{top}/{name}"))));
         keys.extend(names.iter().flat_map(|top| names.map(|name| format!("{top}/{name}/x"))));
         keys.sort();
-        for pattern in ["{host}", "*/{host}", "b/{host}-?", "{host}-*/c", "*-{host}"].map(parse) {
+        for pattern in
+            ["{host}", "*/{host}", "b/{host}-?", "{host}-*/c", "*-{host}", "b/{host}\n{host}-?\n{host}"].map(parse)
+        {
             for (position, key) in keys.iter().enumerate() {
                 let Some(host) = pattern.host_of(key.as_bytes()) else { continue };
                 for end in keys[position + 1..].iter().map(|end| Some(end.as_bytes())).chain([None]) {

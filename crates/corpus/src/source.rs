@@ -156,6 +156,14 @@ impl Source {
         }
     }
 
+    /// Returns the keys of up to `limit` files and directories in the directory `key`, in no particular order. The key
+    /// of a directory ends with a slash, unless it is the root. Omits whatever a listing would skip or could not read.
+    pub fn children(&self, key: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, Error> {
+        match &self.kind {
+            Kind::Local(dir) => dir.children(key, limit),
+        }
+    }
+
     /// Looks up each key, with the same result that a listing would give. Returns the same errors as
     /// [`Listing::finish`].
     ///

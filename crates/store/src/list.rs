@@ -61,13 +61,40 @@ impl Store {
         max_keys: usize,
     ) -> Result<(Vec<String>, Option<String>), Error> {
         let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
-        let unsupported = || to_error(object_store::Error::NotSupported { source: "only buckets have pages".into() });
-        let Pager { bucket, prefix } = self.inner.pager.as_ref().ok_or_else(unsupported)?;
+        let Pager { bucket, prefix } = self.pager().map_err(to_error)?;
         let prefix = (!prefix.as_ref().is_empty()).then(|| format!("{prefix}/"));
         let options = PaginatedListOptions { max_keys: Some(max_keys), page_token: token, ..Default::default() };
         let page = bucket.list_paginated(prefix.as_deref(), options).await.map_err(to_error)?;
         let keys = page.result.objects.iter().map(|object| key_escaping::unescape(object.location.as_ref()));
         Ok((keys.collect(), page.page_token))
+    }
+
+    /// Returns the keys of the objects and directories in `dir`, which is empty or ends with a slash, as do the keys of
+    /// directories. Requests no further page once it has `limit` keys. Fails unless the storage is a bucket.
+    pub async fn children(&self, dir: &str, limit: usize) -> Result<Vec<String>, Error> {
+        let to_error = |source| Error::List { prefix: dir.to_owned(), source: Box::new(source) };
+        let Pager { bucket, prefix } = self.pager().map_err(to_error)?;
+        let root = if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
+        let prefix = Some(format!("{root}{dir}")).filter(|prefix| !prefix.is_empty());
+        let (mut keys, mut page_token) = (Vec::new(), None);
+        loop {
+            let options = PaginatedListOptions { delimiter: Some("/".into()), page_token, ..Default::default() };
+            let page = bucket.list_paginated(prefix.as_deref(), options).await.map_err(to_error)?;
+            let files = page.result.objects.iter().map(|object| key_escaping::unescape(object.location.as_ref()));
+            for key in page.result.common_prefixes.iter().map(|path| format!("{path}/")).chain(files) {
+                // A directory's placeholder has the directory's own key.
+                keys.extend(key.strip_prefix(&root).filter(|key| key.len() > dir.len()).map(str::to_owned));
+            }
+            page_token = page.page_token;
+            if page_token.is_none() || keys.len() >= limit {
+                return Ok(keys);
+            }
+        }
+    }
+
+    fn pager(&self) -> Result<&Pager, object_store::Error> {
+        let unsupported = || object_store::Error::NotSupported { source: "only buckets have pages".into() };
+        self.inner.pager.as_ref().ok_or_else(unsupported)
     }
 
     /// Streams all objects under `dir`.

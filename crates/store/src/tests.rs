@@ -13,7 +13,9 @@ use tokio::sync::OnceCell;
 use url::Url;
 
 use crate::{
-    Entry, Error, Read, Store, key_escaping, resume,
+    Entry, Error, Read, Store, key_escaping,
+    list::Pager,
+    resume,
     s3_config::builder,
     store::{Inner, select_prefixed},
 };
@@ -62,13 +64,14 @@ impl Server {
         let no_retries = RetryConfig { max_retries: 0, backoff: BackoffConfig::default(), ..RetryConfig::default() };
         let builder = builder(&Url::parse("s3://bucket").unwrap(), options).unwrap().with_retry(no_retries);
         let objects = Box::new(key_escaping::connect(builder).unwrap());
+        let pager = Pager { bucket: Box::new((*objects).clone()), prefix: "fleet".into() };
         let (url, probe_passed) = ("s3://bucket".to_owned(), OnceCell::new());
         let inner = Inner {
             url,
             objects,
             dirs: None,
             server: Some(endpoint),
-            pager: None,
+            pager: Some(pager),
             probe_passed,
             has_access: Default::default(),
         };
@@ -190,4 +193,18 @@ async fn stalled_download_fails() {
     let error = server.store.get("file").await.unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(server.requests.lock().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn children_are_the_files_and_directories_of_one_level() {
+    let server = Server::start(|request| {
+        assert_eq!((request.param("prefix"), request.param("delimiter")), (Some("fleet/case/"), Some("/")));
+        if request.param("continuation-token").is_none() {
+            return s3::listing(["fleet/case/", "fleet/case/a.zip"].map(|key| (key, 0, ETAG.to_owned())), Some("next"));
+        }
+        let dirs = "<CommonPrefixes><Prefix>fleet/case/ws 1/</Prefix></CommonPrefixes>";
+        Reply::new(200, format!("<ListBucketResult>{dirs}</ListBucketResult>"))
+    });
+    assert_eq!(server.store.children("case/", 1).await.unwrap(), ["case/a.zip"]);
+    assert_eq!(server.store.children("case/", 9).await.unwrap(), ["case/a.zip", "case/ws 1/"]);
 }

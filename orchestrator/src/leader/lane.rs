@@ -9,7 +9,7 @@ pub(crate) enum Lane {
     Main,
     /// Reads of one file's details, strings or bytes.
     Inspection,
-    /// Look-ups by path or name, which visit every segment.
+    /// Look-ups by path or name, which visit every segment, and previews of a location.
     PathLookUp,
     HashLookUp,
 }
@@ -20,6 +20,7 @@ impl Lane {
         match part {
             Part::HashIndex(_) => Self::HashLookUp,
             Part::LookUpFiles(order) if order.query.as_ref().is_some_and(|it| it.hashes.is_empty()) => Self::PathLookUp,
+            Part::Preview(_) => Self::PathLookUp,
             Part::LookUpFiles(_) => Self::HashLookUp,
             Part::ReadFile(v1::ReadFileOrder { action: Some(Action::Inspect(_) | Action::Read(_)), .. }) => {
                 Self::Inspection

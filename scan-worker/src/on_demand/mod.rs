@@ -9,10 +9,11 @@
 mod feed;
 mod find;
 mod look_up;
+mod preview;
 mod read;
 mod work;
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use corpus::FileEntry;
 use enrichment::Datasets;
@@ -62,6 +63,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::LookUpNames,
     v1::OrderKind::EstimateReads,
     v1::OrderKind::Lanes,
+    v1::OrderKind::Preview,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
@@ -86,6 +88,8 @@ pub(crate) struct Server {
     /// The number of scanners that run hunts.
     pub(crate) scanners: u32,
     pub(crate) rulesets: Arc<RulesetCache>,
+    /// The directories that listings skip.
+    pub(crate) excluded_dirs: Vec<PathBuf>,
     pub(crate) datasets: Arc<Datasets>,
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) passwords: CurrentPasswords,
@@ -227,6 +231,11 @@ impl Server {
                         let store = runner?.inputs.store().clone();
                         Ok(Outcome::HashIndex(look_up::index::execute(store, budget, request).await))
                     });
+                }
+                Some(Part::Preview(request)) => {
+                    let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
+                    let excluded_dirs = self.excluded_dirs.clone();
+                    work.start(order, async move { preview::execute(&*runner?, excluded_dirs, request).await });
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),

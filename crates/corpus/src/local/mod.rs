@@ -51,6 +51,10 @@ impl LocalDir {
         Walk::new(self)
     }
 
+    pub(crate) fn children(&self, key: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(tree::Tree::open(self)?.children(key, limit))
+    }
+
     /// Opens the root directory. Do not keep the handle for long. If the directory is replaced, the handle still refers
     /// to the old directory, and all files appear to be gone.
     pub(crate) fn root(&self) -> Result<Root, OpenError> {

@@ -62,6 +62,24 @@ impl Tree {
         }
     }
 
+    /// See [`crate::Source::children`].
+    pub(super) fn children(&self, key: &[u8], limit: usize) -> Vec<Vec<u8>> {
+        let Ok(dir) = self.enter(key.strip_suffix(b"/").unwrap_or(key)) else { return Vec::new() };
+        crate::atime::preserve(&dir);
+        let Ok(entries) = Dir::read_from(&dir) else { return Vec::new() };
+        let children = entries.map_while(Result::ok).filter_map(|entry| {
+            let name = entry.file_name();
+            let child = [key, name.to_bytes()].concat();
+            match file_type(&statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).ok()?) {
+                FileType::RegularFile => Some(child),
+                // `enter` rejects `.` and `..`.
+                FileType::Directory => self.enter(&child).is_ok().then(|| [child.as_slice(), &b"/"[..]].concat()),
+                _ => None,
+            }
+        });
+        children.take(limit).collect()
+    }
+
     /// Returns whether a listing would find any file below a directory. Stops at the first one.
     pub(super) fn has_files(&self, key: &[u8]) -> bool {
         self.enter(key).is_ok_and(|dir| self.search(&dir, 0))

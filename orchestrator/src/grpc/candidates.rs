@@ -1,16 +1,14 @@
-//! Selects the segments that can have the stored file at some path, or the files of some host, so that the others need
-//! not be searched.
+//! Selects the segments that can have the stored file at some path, so that the others need not be searched.
 //!
 //! The catalog and the tail come from one state, so a listing or a merge cannot hide a file between them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use corpus::{CatalogBlock, CatalogEntry, CatalogHeader};
-use futures::future::join_all;
+use corpus::{CatalogEntry, CatalogHeader};
 use protocol::v1;
 use scheduling::Corpus;
 use store::{Store, keys};
-use types::{CorpusId, Digest, HostPattern};
+use types::{CorpusId, Digest};
 
 use super::findings::with_timeout;
 use crate::{cell::path_of, low_priority::decoding};
@@ -19,8 +17,6 @@ use crate::{cell::path_of, low_priority::decoding};
 const FIRST_READ_BYTES: u64 = 64 << 10;
 /// Size limit for a header or a block. It bounds the leader's memory use.
 const MAX_PART_BYTES: u64 = 4 << 20;
-/// Number of catalog blocks that are read at once.
-const CONCURRENT_BLOCKS: usize = 16;
 
 /// Returns the key of the file at `path`, or `None` if the path is outside the corpus.
 pub(super) fn key_of<'p>(corpus: &Corpus, path: &'p [u8]) -> Option<&'p [u8]> {
@@ -49,37 +45,6 @@ pub(super) async fn of_key(store: &Store, corpus: &Corpus, key: &[u8]) -> Option
     Some(tail.into_iter().chain(listed).collect())
 }
 
-/// Returns the segments that can have an existing file of `host`, or `None` as [`of_key`] does.
-pub(super) async fn of_host(
-    store: &Store,
-    corpus: &Corpus,
-    pattern: &HostPattern,
-    host: &[u8],
-) -> Option<BTreeSet<u32>> {
-    let discovery = Some(&corpus.discovery).filter(|discovery| discovery.has_ranges())?;
-    let ranges: Vec<_> = discovery.ranges().filter(|it| pattern.may_have(host, it.start, it.end)).collect();
-    let mut tail = corpus.live() - discovery.catalogued();
-    tail.remove_range(..ranges.iter().map(|it| it.range.through.0).min().unwrap_or(u32::MAX));
-    let mut segments = BTreeSet::from_iter(tail);
-    for range in ranges {
-        let Some(catalog) = range.range.catalog else { continue };
-        let (object, header) = (keys::catalog(&catalog), read_header(store, catalog).await?);
-        let (blocks, mut reads) = (header.blocks(), Vec::new());
-        for (position, block) in blocks.iter().enumerate() {
-            let end = blocks.get(position + 1).map(CatalogBlock::first_key).or(range.end);
-            reads.extend(pattern.may_have(host, block.first_key(), end).then_some(position));
-        }
-        for batch in reads.chunks(CONCURRENT_BLOCKS) {
-            let batch: Vec<_> = batch.iter().map(|position| read_block(store, &object, &header, *position)).collect();
-            for entries in join_all(batch).await {
-                let own = entries?.into_iter().filter(|it| pattern.host_of(&it.key) == Some(host));
-                segments.extend(own.filter(|it| corpus.segment(it.segment).is_some()).map(|it| it.segment.0));
-            }
-        }
-    }
-    Some(segments)
-}
-
 pub(super) fn to_wire(id: CorpusId, corpus: &Corpus, ordinals: BTreeSet<u32>) -> v1::CandidateSegments {
     v1::CandidateSegments { corpus_id: id.0, ordinals: Vec::from_iter(ordinals), next_ordinal: corpus.next_ordinal().0 }
 }
@@ -93,7 +58,7 @@ async fn search_catalog(store: &Store, digest: Digest, key: &[u8]) -> Option<Vec
     Some(entries)
 }
 
-async fn read_header(store: &Store, digest: Digest) -> Option<Arc<CatalogHeader>> {
+pub(super) async fn read_header(store: &Store, digest: Digest) -> Option<Arc<CatalogHeader>> {
     let object = keys::catalog(&digest);
     let (mut start, _) = with_timeout(&object, store.get_start(&object, FIRST_READ_BYTES)).await.ok()??;
     let length = CatalogHeader::length(&start).ok().filter(|length| *length as u64 <= MAX_PART_BYTES)?;
@@ -103,7 +68,7 @@ async fn read_header(store: &Store, digest: Digest) -> Option<Arc<CatalogHeader>
     decoding(length, move || CatalogHeader::decode(&digest, &start).ok().map(Arc::new)).await.ok()?
 }
 
-async fn read_block(
+pub(super) async fn read_block(
     store: &Store,
     object: &str,
     header: &Arc<CatalogHeader>,

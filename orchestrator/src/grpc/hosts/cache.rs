@@ -1,16 +1,18 @@
-//! Remembers which files of a segment belong to which host.
+//! Remembers which files and segments belong to which host.
 //!
-//! Manifests are immutable, so an entry is never stale, and a repeated request reads only the new segments.
+//! The objects are immutable, so an entry is never stale, and a repeated request reads only new ones.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use corpus::Manifest;
+use corpus::{CatalogEntry, CatalogHeader, Manifest};
 use types::{Digest, HostPattern, WeightedCache};
 
 /// Size of each of the two generations. A segment with 2 hosts takes about 250 bytes, so one holds 130,000 segments.
 const GENERATION_BYTES: usize = 32 << 20;
+/// Size of each generation of the lists of failed files, which few segments have.
+const FAILURES_BYTES: usize = 4 << 20;
 /// Approximate memory of an entry, and of a run, without the hosts' names.
-const ENTRY_BYTES: usize = 128;
+pub(super) const ENTRY_BYTES: usize = 128;
 const RUN_BYTES: usize = 48;
 
 /// A segment's files, as runs of consecutive ordinals that have the same host. The host is empty if they have none.
@@ -36,17 +38,43 @@ impl SegmentHosts {
     }
 }
 
+/// The sorted pairs of a host and a segment that occur in one block of a catalog.
+pub(super) struct BlockHosts(Vec<(Vec<u8>, u32)>);
+
+impl BlockHosts {
+    pub(super) fn new(entries: &[CatalogEntry], pattern: &HostPattern) -> Self {
+        let pairs: BTreeSet<_> =
+            entries.iter().filter_map(|it| Some((pattern.host_of(&it.key)?, it.segment.0))).collect();
+        Self(pairs.into_iter().map(|(host, segment)| (host.to_vec(), segment)).collect())
+    }
+
+    pub(super) fn segments_of(&self, host: &[u8]) -> impl Iterator<Item = u32> {
+        let first = self.0.partition_point(|(other, _)| other.as_slice() < host);
+        self.0[first..].iter().take_while(move |(other, _)| other.as_slice() == host).map(|(_, segment)| *segment)
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        ENTRY_BYTES + self.0.iter().map(|(host, _)| RUN_BYTES + host.len()).sum::<usize>()
+    }
+}
+
 #[derive(Default)]
-pub(in crate::grpc) struct Cache(WeightedCache<Arc<SegmentHosts>, GENERATION_BYTES>);
+pub(in crate::grpc) struct Cache {
+    segments: WeightedCache<Arc<SegmentHosts>, GENERATION_BYTES>,
+    pub(super) headers: WeightedCache<Arc<CatalogHeader>, GENERATION_BYTES>,
+    pub(super) blocks: WeightedCache<Arc<BlockHosts>, GENERATION_BYTES>,
+    /// The files on which a rule failed, by the digest of their list's key.
+    pub(super) failures: WeightedCache<Vec<u32>, FAILURES_BYTES>,
+}
 
 impl Cache {
     pub(super) fn get(&self, manifest: &Digest, pattern: &HostPattern) -> Option<Arc<SegmentHosts>> {
-        self.0.get(key_of(manifest, pattern))
+        self.segments.get(key_of(manifest, pattern))
     }
 
     pub(super) fn insert(&self, manifest: &Digest, pattern: &HostPattern, hosts: Arc<SegmentHosts>) {
         let bytes = hosts.memory();
-        self.0.get_or_insert(key_of(manifest, pattern), hosts, bytes);
+        self.segments.get_or_insert(key_of(manifest, pattern), hosts, bytes);
     }
 }
 

@@ -1,6 +1,8 @@
-//! Derives hosts from paths for the responses of the leader, and answers `Search/ListHosts`.
+//! Derives hosts from paths for the responses of the leader, and answers `Search/ListHosts` and `PreviewHosts`.
 
 mod cache;
+mod catalogs;
+mod preview;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -11,7 +13,7 @@ use protocol::v1;
 use scheduling::{Corpus, State};
 use types::{FileOrdinal, HostPattern, SegmentOrdinal, Tenant};
 
-pub(super) use self::{cache::Cache, survey::Survey};
+pub(super) use self::{cache::Cache, preview::preview, survey::Survey};
 use crate::cell::path_of;
 
 /// Returns the host patterns of a tenant's corpora, as `Policy/GetPolicy` reports them.
@@ -33,7 +35,7 @@ impl PathHosts {
     }
 
     /// Returns the host escaped for display, or an empty string if the path has none.
-    fn of(&self, corpus: &str, path: &[u8]) -> String {
+    pub(super) fn of(&self, corpus: &str, path: &[u8]) -> String {
         let host = self.0.get(corpus).and_then(|(root, pattern)| pattern.host_of(path.strip_prefix(root.as_slice())?));
         host.map(corpus::display_key).unwrap_or_default()
     }

@@ -16,15 +16,18 @@ use futures::{
 };
 use protocol::v1::{self, CoverageGapKind};
 use scheduling::{Corpus, Coverage, Ruleset, RulesetState, State};
-use store::Store;
+use store::{Store, keys};
 use tonic::Status;
-use types::{Cause, CorpusId, Digest, FileOrdinal, HostPattern, SegmentOrdinal, Tenant};
+use types::{ArchiveProblem, Cause, CorpusId, Digest, FileOrdinal, HostPattern, SegmentOrdinal, Tenant};
 use verdicts::{ReadError, files_with_failed_rules, has_enabled_rules};
 
-use super::cache::{Cache, SegmentHosts};
+use super::{
+    cache::{Cache, ENTRY_BYTES, SegmentHosts},
+    catalogs::Catalogs,
+};
 use crate::{
     cell::path_of,
-    grpc::{candidates, findings::with_timeout, verdicts::unavailable},
+    grpc::{findings::with_timeout, verdicts::unavailable},
     leader::job,
 };
 
@@ -168,9 +171,12 @@ impl Survey {
             if hunt.done_version(segment) != Some(ruleset.current().number) {
                 continue;
             }
-            hunt.causes_of(segment).for_each(|(file, cause)| _ = problems.files.entry(file).or_default().insert(cause));
-            let failed = files_with_failed_rules(&self.store, &ruleset.key, &part.corpus.key, hunt, segment);
-            let failed = failed.await.map_err(unavailable)?;
+            for (file, cause) in hunt.causes_of(segment) {
+                if cause != Cause::TooLarge || !is_opened_container(hunt, segment, file) {
+                    problems.files.entry(file).or_default().insert(cause);
+                }
+            }
+            let failed = self.failed_files(&part.corpus, ruleset, hunt, segment).await.map_err(unavailable)?;
             problems.has_lost_list |= failed.is_none();
             for file in failed.into_iter().flatten() {
                 problems.files.entry(FileOrdinal(file)).or_insert_with(|| [Cause::Failed].into());
@@ -179,13 +185,37 @@ impl Survey {
         Ok(problems)
     }
 
+    /// Returns the files of a segment on which a rule failed, or `None` if their list is lost.
+    async fn failed_files(
+        &self,
+        corpus: &Corpus,
+        ruleset: &Ruleset,
+        hunt: &Coverage,
+        segment: SegmentOrdinal,
+    ) -> Result<Option<Vec<u32>>, ReadError> {
+        let Some(object) = hunt.findings_of(segment).filter(|_| hunt.rule_failures_of(segment) > 0) else {
+            return Ok(Some(Vec::new()));
+        };
+        let list = keys::rule_failures(&ruleset.key, object.version, &corpus.key, segment, object.lease);
+        let key = Digest::of(list.as_bytes());
+        if let Some(files) = self.cache.failures.get(key) {
+            return Ok(Some(files));
+        }
+        let files = files_with_failed_rules(&self.store, &ruleset.key, &corpus.key, hunt, segment).await?;
+        Ok(files.map(|files| {
+            let bytes = ENTRY_BYTES + size_of_val(files.as_slice());
+            self.cache.failures.get_or_insert(key, files, bytes)
+        }))
+    }
+
     /// Selects the segments of a corpus. Returns `None` if it is suspended, which the gaps of its listing report.
     async fn start(&self, id: CorpusId, has_rules: bool) -> Option<Part> {
         job::corpus_ref(&self.state, id)?;
         let corpus = self.state.shared_corpus(id)?;
         let pattern = corpus.spec.host_pattern.clone()?;
+        let catalogs = Catalogs { store: &self.store, cache: &self.cache, pattern: &pattern };
         let candidates = match &self.host {
-            Some(host) => Box::pin(candidates::of_host(&self.store, &corpus, &pattern, host)).await,
+            Some(host) => Box::pin(catalogs.segments_of(&corpus, host)).await,
             None => None,
         };
         let mut segments = candidates.map_or_else(|| corpus.live().into_iter().collect(), VecDeque::from_iter);
@@ -288,6 +318,12 @@ impl Survey {
         }));
         Ok(())
     }
+}
+
+/// Returns whether all members of a container were scanned, but not its own bytes, which are not the host's.
+fn is_opened_container(hunt: &Coverage, segment: SegmentOrdinal, file: FileOrdinal) -> bool {
+    let archive = hunt.archives_of(segment).and_then(|archives| archives.listed.get(&file));
+    archive.is_some_and(|it| it.has_all_members() && it.problems.contains(&ArchiveProblem::ContainerBytes))
 }
 
 /// Returns the hunts on which a corpus's findings depend, each with its ruleset. Includes paused hunts.

@@ -12,8 +12,8 @@ use scheduling::{
 use store::keys;
 use testbucket::Bucket;
 use types::{
-    ArchiveLimits, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId,
-    RulesetId, RulesetKey, SegmentOrdinal, Skipped,
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal,
+    LeaseId, ListedArchive, RulesetId, RulesetKey, SegmentArchives, SegmentOrdinal, Skipped, UnpackSettings, Unpacker,
 };
 
 use super::{Cache, Survey};
@@ -144,6 +144,9 @@ async fn failed_rule_affects_only_the_host_of_its_file() {
     let list = format!(r#"{{"file":1,"path":"d/1","rule":"moth","unit":"{}","why":"slow"}}"#, Digest::of(b"unit"));
     fleet.bucket.store().put(&key, bytes::Bytes::from(list)).await.unwrap();
     assert_eq!(fleet.survey("").await, ["a 0: 0 0 1", "b 0: 1 0 0", "c 1: 1 0 0", "d 1: 0 0 1"]);
+    let reads = fleet.bucket.reads();
+    assert_eq!(fleet.survey("").await[3], "d 1: 0 0 1");
+    assert_eq!(fleet.bucket.reads(), reads, "the list is cached");
 }
 
 #[tokio::test]
@@ -185,6 +188,27 @@ async fn files_wait_for_a_ruleset_that_was_paused_before_archives_were_opened() 
 }
 
 #[tokio::test]
+async fn container_counts_as_scanned_only_with_all_of_its_members() {
+    let mut fleet = Fleet::new();
+    let (stored, limits) = (fleet.state.corpus(CORPUS).unwrap().clone(), ArchiveLimits::DEFAULT);
+    fleet.commit(Command::PutCorpus { key: stored.key, spec: CorpusSpec { archives: Some(limits), ..stored.spec } });
+    fleet.list(&[&["a/whole.zip", "b/locked.zip", "c/unopened.zip"]], &[]).await;
+    let unpacker = Unpacker { formats_version: types::ARCHIVE_FORMATS_VERSION, passwords_id: 0 };
+    let container = |other: Option<ArchiveProblem>| ListedArchive {
+        members: 3,
+        expanded_bytes: 300,
+        problems: other.into_iter().chain([ArchiveProblem::ContainerBytes]).collect(),
+        detail: String::new(),
+        settings: UnpackSettings { limits, max_member_bytes: 1 << 30, unpacker },
+    };
+    let listed = [(FileOrdinal(0), container(None)), (FileOrdinal(1), container(Some(ArchiveProblem::Encrypted)))];
+    let archives = Some(SegmentArchives { listed: listed.into(), ..SegmentArchives::default() });
+    let excepted = (0..3).map(|file| (FileOrdinal(file), Exception::TooLarge)).collect();
+    fleet.settle(0, ScanDone { archives, excepted, ..ScanDone::default() });
+    assert_eq!(fleet.survey("").await, ["a 0: 1 0 0", "b 0: 0 0 1", "c 0: 0 0 1"]);
+}
+
+#[tokio::test]
 async fn only_new_manifests_are_read_and_a_lost_one_is_a_gap() {
     let mut fleet = Fleet::new();
     fleet.list(&[&["a/1"], &["b/1"]], &[]).await;
@@ -218,4 +242,14 @@ async fn one_host_costs_its_own_catalog_and_segments() {
     let reads = fleet.bucket.reads();
     assert_eq!(fleet.survey("y").await, ["y 3: 0 1 0"]);
     assert_eq!(fleet.bucket.reads() - reads, 3, "a header, a block and a manifest");
+    assert_eq!(fleet.survey("y").await, ["y 3: 0 1 0"]);
+    assert_eq!(fleet.bucket.reads() - reads, 3, "reopening reads nothing");
+    assert_eq!(fleet.survey("x").await, ["x 2: 0 1 0"]);
+    assert_eq!(fleet.bucket.reads() - reads, 4, "a host in the same block costs its manifest");
+
+    let stored = fleet.state.corpus(CORPUS).unwrap().clone();
+    let spec = CorpusSpec { host_pattern: Some("z/{host}\n{host}/2".parse().unwrap()), ..stored.spec };
+    fleet.commit(Command::PutCorpus { key: stored.key, spec });
+    assert_eq!(fleet.survey("y").await, [""; 0]);
+    assert_eq!(fleet.bucket.reads() - reads, 5, "another pattern reads the block again");
 }

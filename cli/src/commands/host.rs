@@ -3,9 +3,10 @@
 use anyhow::Result;
 use clap::Subcommand;
 use client::hosts::{Host, HostDetail, HostFiles, HostList, HostStatus};
+use reports::{SightingQuery, Sightings};
 use serde_json::json;
 
-use super::Context;
+use super::{Context, file::sightings};
 use crate::{
     render::{
         Align, Out, Table, count,
@@ -34,7 +35,7 @@ Examples:
         #[arg(long, value_name = "TEXT")]
         contains: Option<String>,
     },
-    /// Show a host's findings, and which of its files were not scanned
+    /// Show a host's findings, the hits of reports, and which of its files were not scanned
     #[command(after_help = "\
 Exits with 4 if the host has no open findings, and is unknown or not fully scanned.
 
@@ -49,13 +50,22 @@ Examples:
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     let only = if let Command::Show { name } = &command { Some(name.as_str()) } else { None };
-    let survey = ctx.cluster.survey_hosts(only, false).await?;
+    let mut survey = ctx.cluster.survey_hosts(only, false).await?;
+    ctx.cluster.add_host_reports(&mut survey).await;
     let findings = ctx.cluster.findings_by_host(&survey).await?;
     match command {
         Command::List { contains } => {
             print_list(&survey.list(&findings, &contains.unwrap_or_default(), usize::MAX), &mut ctx.out)
         }
-        Command::Show { .. } => print_detail(&survey.detail(&findings), &mut ctx.out),
+        Command::Show { name } => {
+            let detail = survey.detail(&findings);
+            let hits = if ctx.out.is_json() || detail.host.reports.is_empty() {
+                Sightings { items: Vec::new(), total: 0, notes: detail.report_notes.clone() }
+            } else {
+                reports::sightings(&ctx.cluster, &SightingQuery::Host(name)).await?
+            };
+            print_detail(&detail, &hits, &mut ctx.out)
+        }
     }
 }
 
@@ -68,12 +78,14 @@ fn print_list(list: &HostList, out: &mut Out) -> Result<()> {
         corpora_without_pattern,
         has_patterns,
         gaps,
+        report_notes,
     } = list;
     if out.is_json() {
         items.iter().try_for_each(|host| out.value(&json!({ "host": host })))?;
         let summary = json!({
             "hosts": total, "files_without_host": files_without_host, "findings_without_host": findings_without_host,
-            "corpora_without_pattern": corpora_without_pattern, "has_patterns": has_patterns, "gaps": gaps
+            "corpora_without_pattern": corpora_without_pattern, "has_patterns": has_patterns, "gaps": gaps,
+            "report_notes": report_notes
         });
         out.value(&json!({ "summary": summary }))?;
     } else if *has_patterns {
@@ -82,6 +94,7 @@ fn print_list(list: &HostList, out: &mut Out) -> Result<()> {
         }
         out.flush()?;
         notify(one_line(&gaps.summarize(headline(list), None)));
+        sightings::print_notes(report_notes);
         note_other_corpora(corpora_without_pattern);
     }
     warn(gaps);
@@ -98,14 +111,22 @@ fn print_list(list: &HostList, out: &mut Out) -> Result<()> {
 }
 
 fn headline(list: &HostList) -> String {
-    let affected = list.items.iter().filter(|host| host.status == HostStatus::OpenFindings).count() as u64;
-    let mut line = format!("{}, {} with open findings", plural(list.total, "host"), count(affected));
+    let open = list.items.iter().filter(|host| host.status == HostStatus::OpenFindings).count() as u64;
+    let mut line = format!("{}, {} with open findings", plural(list.total, "host"), count(open));
+    let affected = list.items.iter().filter(|host| host.is_affected()).count() as u64;
+    if affected > 0 {
+        line += &format!(", {} affected according to reports", count(affected));
+    }
     if list.files_without_host + list.findings_without_host > 0 {
         let (files, findings) =
             (plural(list.files_without_host, "file"), plural(list.findings_without_host, "finding"));
         line += &format!("; {files} and {findings} without a host");
     }
     line
+}
+
+fn status_text(host: &Host) -> String {
+    if host.is_affected() { "affected" } else { host.status.text() }.to_owned()
 }
 
 fn table(hosts: &[Host]) -> Table {
@@ -121,10 +142,11 @@ fn table(hosts: &[Host]) -> Table {
         ("unscanned", right),
         ("first matched", left),
     ]);
-    for Host { name, status, files, findings, .. } in hosts {
+    for host in hosts {
+        let Host { name, files, findings, .. } = host;
         table.row([
             name.clone(),
-            status.text().to_owned(),
+            status_text(host),
             findings.severity_level.map_or_else(String::new, |level| level.to_string()),
             count(findings.open),
             count(findings.total),
@@ -137,13 +159,13 @@ fn table(hosts: &[Host]) -> Table {
     table
 }
 
-fn print_detail(detail: &HostDetail, out: &mut Out) -> Result<()> {
+fn print_detail(detail: &HostDetail, hits: &Sightings, out: &mut Out) -> Result<()> {
     let host = &detail.host;
     if out.is_json() {
         out.object(detail)?;
     } else {
         describe(detail).into_iter().try_for_each(|line| out.line(one_line(&line)))?;
-        out.flush()?;
+        sightings::print(hits, out)?;
         if let Some(name) = shell_quote(&host.name).filter(|_| host.findings.total > 0) {
             notify(format!("`dragnet findings --gone --host={name}` lists the findings"));
         }
@@ -151,6 +173,9 @@ fn print_detail(detail: &HostDetail, out: &mut Out) -> Result<()> {
     }
     warn(&detail.gaps);
     match host.status {
+        HostStatus::Unknown | HostStatus::Incomplete if host.is_affected() => {
+            unknown(format!("host {} is affected, and its findings may be incomplete", host.name))
+        }
         HostStatus::Unknown if !detail.has_patterns => unknown(NO_PATTERN.to_owned()),
         HostStatus::Unknown => unknown(format!("host {} is unknown; `dragnet host list` prints the names", host.name)),
         HostStatus::Incomplete => unknown(format!("it is unknown whether host {} is clean", host.name)),
@@ -159,11 +184,12 @@ fn print_detail(detail: &HostDetail, out: &mut Out) -> Result<()> {
 }
 
 fn describe(detail: &HostDetail) -> Vec<String> {
-    let Host { name, status, corpora, files, findings, reasons, causes } = &detail.host;
+    let Host { name, status: _, corpora, files, findings, reasons, causes, reports } = &detail.host;
     let HostFiles { total, scanned, pending, unscanned } = *files;
     let severity = findings.severity_level.map_or_else(String::new, |level| format!(", up to {level}"));
     let [total, scanned, pending, unscanned] = [total, scanned, pending, unscanned].map(count);
-    let mut rows = vec![("host", name.clone()), ("status", status.text().to_owned())];
+    let mut rows = vec![("host", name.clone()), ("status", status_text(&detail.host))];
+    rows.extend(reports.iter().map(|it| ("report", format!("{}: {} ({})", it.grade.name(), it.title, it.name))));
     rows.extend((!corpora.is_empty()).then(|| ("corpora", corpora.join(", "))));
     rows.push(("findings", format!("{} open of {}{severity}", count(findings.open), count(findings.total))));
     rows.extend(findings.first_matched.map(|time| ("first matched", utc(time.0))));

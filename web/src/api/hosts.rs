@@ -1,17 +1,23 @@
-//! Routes for hosts: their findings and their coverage.
+//! Routes for hosts: their findings, their coverage, the hits of reports, and previews of host patterns.
 
-use client::hosts::{HostDetail, HostList, MAX_HOSTS};
+use client::hosts::{HostDetail, HostList, HostPreview, MAX_HOSTS};
+use reports::{SightingQuery, Sightings};
 use serde::Deserialize;
-use utoipa::IntoParams;
+use types::HostPattern;
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use super::findings;
+use super::{corpora::corpus_url, findings};
 use crate::{ApiError, AppState, Json, Path, Query, Scope};
 
 const DEFAULT_LIMIT: u32 = 1000;
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::new().routes(routes!(list_hosts)).routes(routes!(get_host))
+    OpenApiRouter::new()
+        .routes(routes!(list_hosts))
+        .routes(routes!(get_host))
+        .routes(routes!(list_sightings))
+        .routes(routes!(preview_hosts))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -31,6 +37,28 @@ struct HostPath {
     /// The host's name, as findings have it.
     #[param(min_length = 1)]
     host: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct SightingParams {
+    /// The name of a host.
+    host: Option<String>,
+    /// The SHA-256 of a stored file or an archive member.
+    sha256: Option<String>,
+    /// The value of an indicator, which may be defanged, or the name of a YARA rule.
+    value: Option<String>,
+}
+
+/// A location, and the host patterns to try on it.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct HostPreviewRequest {
+    /// An absolute path or a URL, as for a corpus.
+    url: String,
+    /// Up to 16 patterns, one per line.
+    host_pattern: String,
 }
 
 /// List hosts
@@ -53,7 +81,8 @@ async fn list_hosts(scope: Scope, Query(query): Query<HostQuery>) -> Result<Json
     if !(1..=MAX_HOSTS).contains(&limit) {
         return Err(ApiError::invalid(format!("limit must be a number from 1 to {MAX_HOSTS}")));
     }
-    let survey = scope.cluster().survey_hosts(None, true).await?;
+    let mut survey = scope.cluster().survey_hosts(None, true).await?;
+    scope.cluster().add_host_reports(&mut survey).await;
     let findings = Box::pin(findings::by_host(&scope)).await?;
     Ok(Json(survey.list(&findings, query.contains.as_deref().unwrap_or_default(), limit)))
 }
@@ -71,7 +100,53 @@ async fn list_hosts(scope: Scope, Query(query): Query<HostQuery>) -> Result<Json
     responses((status = 200, description = "The host.", body = HostDetail)),
 )]
 async fn get_host(scope: Scope, Path(path): Path<HostPath>) -> Result<Json<HostDetail>, ApiError> {
-    let survey = scope.cluster().survey_hosts(Some(&path.host), true).await?;
+    let mut survey = scope.cluster().survey_hosts(Some(&path.host), true).await?;
+    scope.cluster().add_host_reports(&mut survey).await;
     let findings = Box::pin(findings::by_host(&scope)).await?;
     Ok(Json(survey.detail(&findings)))
+}
+
+/// List the hits of all reports
+///
+/// Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of the parameters.
+/// Reads only the reports' records, and searches no file.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/sightings",
+    operation_id = "list_sightings",
+    tag = "reports",
+    params(SightingParams),
+    responses((status = 200, description = "The hits.", body = Sightings)),
+)]
+async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> Result<Json<Sightings>, ApiError> {
+    let query = match (params.host, params.sha256, params.value) {
+        (Some(host), None, None) => SightingQuery::Host(host),
+        (None, Some(sha256), None) => {
+            SightingQuery::File(sha256.parse().map_err(|_| ApiError::invalid("sha256 must have 64 hex digits"))?)
+        }
+        (None, None, Some(value)) => SightingQuery::Value(value),
+        _ => return Err(ApiError::invalid("pass exactly one of host, sha256 and value")),
+    };
+    Ok(Json(reports::sightings(scope.cluster(), &query).await?))
+}
+
+/// Preview the hosts of a location
+///
+/// A worker lists up to 2,000 entries in the first 3 levels, for at most 5 s. No file is read, and no corpus is added.
+/// An analyst can only use an approved location.
+#[utoipa::path(
+    post,
+    path = "/tenants/{tenant}/host-preview",
+    operation_id = "preview_hosts",
+    tag = "corpora",
+    request_body = HostPreviewRequest,
+    responses(
+        (status = 200, description = "The hosts that the patterns find.", body = HostPreview),
+        (status = 404, description = "The worker cannot list the location."),
+        (status = 409, description = "No worker supports previews."),
+    ),
+)]
+async fn preview_hosts(scope: Scope, Json(request): Json<HostPreviewRequest>) -> Result<Json<HostPreview>, ApiError> {
+    let pattern = HostPattern::parse_setting(&request.host_pattern).map_err(ApiError::invalid)?;
+    Ok(Json(scope.cluster().preview_hosts(corpus_url(&request.url)?, pattern).await?))
 }

@@ -3,6 +3,7 @@
 mod content;
 mod related;
 mod show;
+pub(super) mod sightings;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -81,7 +82,12 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     | Command::Strings { hash, .. }
     | Command::Hex { hash, .. }
     | Command::Related { hash, .. }) = command;
-    let file = match ctx.cluster.locate(hash).await {
+    let located = ctx.cluster.locate(hash).await;
+    let is_absent = matches!(located, Err(client::Error::NoSuchFile(_) | client::Error::Inconclusive(_)));
+    if is_absent && matches!(command, Command::Show { .. }) && !ctx.out.is_json() {
+        Box::pin(show::print_recorded(hash, ctx)).await?;
+    }
+    let file = match located {
         Err(client::Error::Inconclusive(message)) => {
             return Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into());
         }

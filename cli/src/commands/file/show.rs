@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use authoring::file::{FileArchive, FileDetails, FileFormat};
 use client::{locate::Located, look_up::FilePlace};
+use reports::SightingQuery;
 use serde_json::json;
-use types::MEMBER_SEPARATOR;
+use types::{FileHash, MEMBER_SEPARATOR};
 
+use super::sightings;
 use crate::{
     commands::{Context, lookup},
     render::{Align, Out, Table, count, one_line, plural, utc},
@@ -16,12 +18,21 @@ use crate::{
 pub(super) async fn run(file: &Located, ctx: &mut Context) -> Result<()> {
     let read = FileDetails::read(&ctx.cluster, file.sha256, file.candidates()).await;
     let details = read.as_ref().ok();
+    let hits = reports::sightings(&ctx.cluster, &SightingQuery::File(file.sha256)).await?;
     if ctx.out.is_json() {
-        ctx.out.value(&json!({ "sha256": file.sha256, "lookup": file.result, "details": details }))?;
+        ctx.out
+            .value(&json!({ "sha256": file.sha256, "lookup": file.result, "details": details, "sightings": hits }))?;
     } else {
         print(file, details, &mut ctx.out)?;
+        sightings::print(&hits, &mut ctx.out)?;
     }
     read.map(drop).context("no copy of the file could be read, so only its stored hashes and places are shown")
+}
+
+/// Prints where reports have found a hash that no file has, such as in a log of started programs.
+pub(super) async fn print_recorded(hash: FileHash, ctx: &mut Context) -> Result<()> {
+    let hits = reports::sightings(&ctx.cluster, &SightingQuery::Value(hash.to_string())).await?;
+    sightings::print(&hits, &mut ctx.out)
 }
 
 fn print(file: &Located, details: Option<&FileDetails>, out: &mut Out) -> Result<()> {
@@ -93,7 +104,7 @@ fn print_archive(archive: &FileArchive, out: &mut Out) -> Result<()> {
 }
 
 /// Formats the title of a list with its length, as in `Imports (first 1,000 of 1,200)`.
-fn heading(name: &str, listed: usize, total: u64) -> String {
+pub(super) fn heading(name: &str, listed: usize, total: u64) -> String {
     let first = if (listed as u64) < total { format!("first {} of ", count(listed as u64)) } else { String::new() };
     format!("{} ({first}{})", one_line(name), count(total))
 }

@@ -4,6 +4,8 @@
 //! [`Cluster::findings_by_host`]. It must do so after the survey, so that a file never counts as scanned while its
 //! findings are still missing.
 
+mod hits;
+mod preview;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -22,8 +24,10 @@ use protocol::{
 use tokio::time::{Instant, timeout_at};
 use types::Cause;
 
-pub use self::report::{
-    FindingsByHost, Host, HostDetail, HostFiles, HostFindings, HostList, HostStatus, HostUnscannedFile,
+pub use self::{
+    hits::{HostReport, RecordedHits},
+    preview::{HostPreview, PreviewedHost},
+    report::{FindingsByHost, Host, HostDetail, HostFiles, HostFindings, HostList, HostStatus, HostUnscannedFile},
 };
 use crate::{
     Cluster, Error, Result,
@@ -54,6 +58,9 @@ pub struct Survey {
     causes: BTreeMap<String, BTreeSet<Cause>>,
     unscanned: Vec<HostUnscannedFile>,
     gaps: v1::AnswerCoverage,
+    /// The reports that have hits on each host, best first. See [`Cluster::add_host_reports`].
+    reports: BTreeMap<String, Vec<HostReport>>,
+    report_notes: Vec<String>,
 }
 
 impl Survey {

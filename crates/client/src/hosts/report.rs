@@ -7,10 +7,10 @@ use std::{
 
 use protocol::v1;
 use serde::Serialize;
-use types::{Cause, Decision, FileVerdict, ScanFacts, Severity, Timestamp};
+use types::{Cause, Decision, FileVerdict, ScanFacts, Severity, Timestamp, report::Grade};
 use utoipa::ToSchema;
 
-use super::Survey;
+use super::{HostReport, Survey};
 use crate::{
     coverage::{Coverage, Gap, GapKind},
     text::{plural, serialize_time},
@@ -21,7 +21,8 @@ const RULE_FAILED: &str = "a rule failed on a file that may belong to this host 
 /// The summary of a host, from the most urgent to the least.
 ///
 /// `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
-/// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings.
+/// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings
+/// or a strong hit of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HostStatus {
@@ -83,12 +84,15 @@ pub struct Host {
     pub reasons: Vec<String>,
     /// The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`.
     pub causes: Vec<String>,
+    /// The threat reports that have hits on the host, best first. A `strong` one means that the host is affected.
+    pub reports: Vec<HostReport>,
 }
 
-/// The hosts that have existing files or findings.
+/// The hosts that have existing files, findings or strong hits of reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct HostList {
-    /// Ordered by status, then by descending severity and number of open findings, and then by name.
+    /// Affected hosts come first. Then ordered by status, by descending severity and number of open findings, and by
+    /// name.
     pub items: Vec<Host>,
     /// Number of matching hosts, including those that are not listed.
     pub total: u64,
@@ -103,6 +107,8 @@ pub struct HostList {
     /// The files that are not counted, and that may belong to any host.
     #[schema(value_type = Vec<Gap>)]
     pub gaps: Coverage,
+    /// The reasons why hits of reports may be missing.
+    pub report_notes: Vec<String>,
 }
 
 /// One host, with some of its unscanned files.
@@ -119,6 +125,8 @@ pub struct HostDetail {
     /// The files that are not counted, and that may belong to any host.
     #[schema(value_type = Vec<Gap>)]
     pub gaps: Coverage,
+    /// The reasons why hits of reports may be missing.
+    pub report_notes: Vec<String>,
 }
 
 /// A file that some ruleset could not scan, or scanned only partly.
@@ -142,6 +150,17 @@ impl HostStatus {
             Self::Clean => "clean",
         }
     }
+}
+
+impl Host {
+    /// Returns whether a report has a strong hit on the host.
+    pub fn is_affected(&self) -> bool {
+        has_strong_hit(&self.reports)
+    }
+}
+
+fn has_strong_hit(reports: &[HostReport]) -> bool {
+    reports.iter().any(|report| report.grade == Grade::Strong)
 }
 
 impl HostFiles {
@@ -175,10 +194,13 @@ impl Survey {
     /// Lists up to `limit` of the hosts whose name contains `text`, ignoring case.
     pub fn list(&self, findings: &FindingsByHost, text: &str, limit: usize) -> HostList {
         let (gaps, text) = (Coverage::from(self.gaps.clone()), text.to_lowercase());
-        let names: BTreeSet<_> = self.hosts.keys().chain(findings.hosts.keys()).collect();
+        let affected = self.reports.iter().filter(|(_, reports)| has_strong_hit(reports)).map(|(name, _)| name);
+        let names: BTreeSet<_> = self.hosts.keys().chain(findings.hosts.keys()).chain(affected).collect();
         let names = names.into_iter().filter(|name| !name.is_empty() && name.to_lowercase().contains(&text));
         let mut items: Vec<_> = names.map(|name| self.describe(name, findings, &gaps)).collect();
-        items.sort_by_key(|host| (host.status, Reverse((host.findings.severity_level, host.findings.open))));
+        items.sort_by_key(|host| {
+            (!host.is_affected(), host.status, Reverse((host.findings.severity_level, host.findings.open)))
+        });
         let total = items.len() as u64;
         items.truncate(limit);
         HostList {
@@ -189,6 +211,7 @@ impl Survey {
             corpora_without_pattern: self.corpora_without_pattern(),
             has_patterns: self.has_patterns(),
             gaps,
+            report_notes: self.report_notes.clone(),
         }
     }
 
@@ -201,6 +224,7 @@ impl Survey {
             has_patterns: self.has_patterns(),
             unscanned_files: self.unscanned,
             gaps,
+            report_notes: self.report_notes,
         }
     }
 
@@ -222,15 +246,16 @@ impl Survey {
         reasons.extend(all.missing.iter().cloned());
         let facts = ScanFacts { has_rules, is_matched: findings.open > 0, is_pending: !reasons.is_empty(), problems };
         let Decision { verdict, causes } = facts.decide();
+        let reports = self.reports.get(name).cloned().unwrap_or_default();
         let status = match verdict {
             FileVerdict::Matched => HostStatus::OpenFindings,
             _ if files.total == 0 => HostStatus::Unknown,
             FileVerdict::Pending | FileVerdict::Incomplete => HostStatus::Incomplete,
-            FileVerdict::Clean if findings.total > 0 => HostStatus::NoOpenFindings,
+            FileVerdict::Clean if findings.total > 0 || has_strong_hit(&reports) => HostStatus::NoOpenFindings,
             FileVerdict::Clean => HostStatus::Clean,
         };
         let (corpora, causes) = (corpora.into_iter().collect(), Cause::codes(&causes));
-        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes }
+        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes, reports }
     }
 
     /// Returns the reasons why a host that has these files in these corpora may have further findings.

@@ -121,3 +121,47 @@ fn one_host_needs_its_own_objects_and_those_that_the_survey_does_not_cover() {
         [true, true, true, true, false]
     );
 }
+
+#[test]
+fn only_a_strong_hit_makes_a_host_affected() {
+    let scanned = [1, 0, 0];
+    let mut survey =
+        survey(&[("cleared", scanned), ("maybe", scanned), ("new", [0, 1, 0]), ("ws", scanned)], &[], None);
+    let hits = [("", "strong"), ("cleared", "dismissed"), ("maybe", "possible"), ("wiped", "strong"), ("ws", "strong")];
+    let hits = hits.map(|(host, grade)| v1::ReportHit {
+        grade: grade.to_owned(),
+        place: Some(v1::FilePlace { host: host.to_owned(), ..Default::default() }),
+        ..Default::default()
+    });
+    let report = v1::ReportHits { title: "Moth".to_owned(), hits: hits.into(), ..Default::default() };
+    survey.add_hits(RecordedHits::new(vec![report]));
+    let list = survey.list(&FindingsByHost::default(), "", 100);
+    let rows: Vec<_> = list.items.iter().map(|it| (it.name.as_str(), it.is_affected(), it.status.text())).collect();
+    let expected = [
+        ("wiped", true, "unknown"),
+        ("ws", true, "no open findings"),
+        ("new", false, "incomplete"),
+        ("cleared", false, "clean"),
+        ("maybe", false, "clean"),
+    ];
+    assert_eq!(rows, expected);
+    let [note] = &list.report_notes[..] else { panic!("{:?}", list.report_notes) };
+    assert!(note.starts_with("hits of 1 report (Moth) may be missing: the newest files"), "{note}");
+}
+
+#[test]
+fn preview_uses_only_the_levels_that_decide_the_host() {
+    let keys = ["cases/", "notes", "ws/", "cases/dc/", "ws/a", "cases/dc/b/"].map(Vec::<u8>::from).into();
+    let listed = v1::PreviewHostsResponse { keys, is_truncated: true };
+    for (pattern, hosts, unmatched, truncated) in [
+        ("{host}", "cases ws", "notes", false),
+        ("cases/{host}\n{host}", "dc ws", "notes", false),
+        ("{host}.zip", "", "cases/ notes ws/", false),
+        ("*/*/*/{host}", "", "notes ws/a", true),
+    ] {
+        let preview = HostPreview::new(&listed, Some(&pattern.parse().unwrap()));
+        let names: Vec<_> = preview.hosts.iter().map(|host| host.name.as_str()).collect();
+        assert_eq!([names.join(" "), preview.unmatched.join(" ")], [hosts, unmatched], "{pattern}");
+        assert_eq!(preview.truncated, truncated, "{pattern}");
+    }
+}

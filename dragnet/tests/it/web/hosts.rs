@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    os::unix::fs::symlink,
     time::{Duration, SystemTime},
 };
 
@@ -93,6 +94,74 @@ fn changed_file_is_one_item_for_its_host_and_in_sql() {
     let admin = web.admin();
     eventually("both versions are indexed", || get(&admin, "/findings?host=WS-A&gone=true")["total"] == 2);
     assert_eq!(counts(&get(&admin, "/hosts/WS-A")), json!([1, 1]));
+}
+
+#[test]
+fn hits_of_a_report_show_for_their_host_file_and_value() {
+    let web = Web::start();
+    let (absent, loader) = (Digest::of(b"deleted tool").to_string(), Digest::of(b"first stage").to_string());
+    let log = format!("CONNECT moth.example.com:443\nstarted {absent}\n");
+    web.cluster.write_dir("fleet/case/ws", &[("loader", "first stage"), ("log", log.as_str())]);
+    web.cluster.write_dir("fleet/ok", &[("file", "hay")]);
+    let dir = web.cluster.dir.path().join("fleet");
+    let dir = dir.to_str().unwrap();
+    web.cluster.ok(&["corpus", "add", "fleet", dir, "--host-pattern", "case/{host}", "--host-pattern", "{host}"]);
+    let rules = web.cluster.write_dir("rules", &[("words.yar", RULE)]).join("words.yar");
+    web.cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    let analyst = web.login("analyst", Some("default"));
+    let hosts = || rows(&get(&analyst, "/hosts")["items"], &["/name", "/status"]);
+    eventually("the hosts are scanned", || hosts() == json!([["ok", "clean"], ["ws", "clean"]]));
+
+    let text = format!("{loader}\n{absent}\nmoth[.]example[.]com\n");
+    let draft = analyst.upload(&format!("{T}/reports/extract?name=moth.txt"), text).ok();
+    analyst.post(&format!("{T}/reports"), &json!({"title": "Moth", "indicators": draft["indicators"]})).ok();
+    let hits =
+        |query: &str| rows(&get(&analyst, &format!("/sightings?{query}"))["items"], &["/indicator", "/evidence"]);
+    let expected = json!([[loader, "file_hash"], [absent, "recorded_hash"], ["moth.example.com", "token"]]);
+    eventually("the hits are recorded", || hits("host=ws") == expected);
+    assert_eq!(hits(&format!("sha256={loader}")), json!([expected[0]]));
+    assert_eq!(hits("value=moth%5B.%5Dexample.com"), json!([expected[2]]));
+    assert_eq!(hits("host=ok"), json!([]));
+    assert_eq!(hosts(), json!([["ws", "no_open_findings"], ["ok", "clean"]]));
+    assert_eq!(rows(&get(&analyst, "/hosts/ws")["reports"], &["/title", "/grade"]), json!([["Moth", "strong"]]));
+
+    let shown = web.cluster.ok(&["host", "show", "ws"]);
+    assert!(shown.contains("status         affected\n") && shown.contains("Hits of reports (3)"), "{shown}");
+    assert!(web.cluster.ok(&["file", "show", &loader]).contains("Hits of reports (1)"));
+    let recorded = web.cluster.run(&["file", "show", &absent]);
+    assert!(!recorded.status.success() && stdout(&recorded).contains("case/ws/log"), "{recorded:?}");
+
+    for query in ["", "value=%20", "sha256=12", "host=ws&value=a"] {
+        analyst.get(&format!("{T}/sightings?{query}")).error(400);
+    }
+    web.login("viewer", Some("default")).get(&format!("{T}/sightings?host=ws")).error(403);
+    assert_eq!(web.admin().get("/tenants/blue/sightings?host=ws").ok()["total"], 0);
+}
+
+#[test]
+fn preview_lists_only_locations_that_the_caller_may_add() {
+    let web = Web::start();
+    let dir = web.cluster.write_dir("fleet", &[("WS-01.zip", "hay"), ("notes", "hay")]);
+    web.cluster.write_dir("fleet/dc", &[("file", "hay")]);
+    symlink(web.cluster.write_dir("other", &[("other.zip", "hay")]), dir.join("link")).unwrap();
+    let dir = dir.to_str().unwrap();
+    let preview = |client: &Client, url: &str| {
+        client.post(&format!("{T}/host-preview"), &json!({"url": url, "host_pattern": "{host}.zip\n{host}/"}))
+    };
+    let (admin, analyst) = (web.admin(), web.login("analyst", Some("default")));
+    let hosts = json!([{"name": "WS-01", "example": "WS-01.zip"}, {"name": "dc", "example": "dc/"}]);
+    let expected = json!({"hosts": hosts, "unmatched": ["notes"], "truncated": false});
+    eventually("a worker is connected", || preview(&admin, dir).status == 200);
+    assert_eq!(preview(&admin, dir).ok(), expected);
+    preview(&admin, &format!("{dir}/typo")).error(404);
+    assert_eq!(get(&admin, "/corpora")["items"], json!([]));
+    preview(&analyst, dir).error(403);
+
+    // A curator's corpus approves its location.
+    admin.put(&format!("{T}/corpora/fleet"), &json!({"url": dir})).ok();
+    assert_eq!(preview(&analyst, dir).ok(), expected);
+    preview(&analyst, &format!("{dir}/link")).error(404);
+    preview(&web.login("viewer", Some("default")), dir).error(403);
 }
 
 fn host_of_kept_finding_outlives_its_corpus(web: &Web, analyst: &Client) {

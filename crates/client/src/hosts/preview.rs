@@ -1,0 +1,90 @@
+//! Tries a host pattern on a location before it becomes a corpus.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use corpus::display_key;
+use futures::future::BoxFuture;
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    v1::{self, search_client::SearchClient},
+};
+use serde::Serialize;
+use types::HostPattern;
+use utoipa::ToSchema;
+
+use crate::{Cluster, Result};
+
+/// The leader waits up to 10 s for a free worker, and as long for its result.
+const TIMEOUT: Duration = Duration::from_secs(25);
+const MAX_UNMATCHED: usize = 100;
+
+/// The hosts that a pattern finds in the first 3 levels of a location.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct HostPreview {
+    /// Ordered by name.
+    pub hosts: Vec<PreviewedHost>,
+    /// Up to 100 paths that have no host. A directory ends with a slash.
+    pub unmatched: Vec<String>,
+    /// Whether the part that was not listed may have further hosts.
+    pub truncated: bool,
+}
+
+/// A host in a preview.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct PreviewedHost {
+    /// The name, escaped like a path.
+    pub name: String,
+    /// One of its files or directories, relative to the location.
+    pub example: String,
+}
+
+impl HostPreview {
+    pub(super) fn new(listed: &v1::PreviewHostsResponse, pattern: Option<&HostPattern>) -> Self {
+        let depth = pattern.map_or(1, HostPattern::depth);
+        let parents: BTreeSet<_> = listed.keys.iter().map(|key| parent_of(key)).collect();
+        let (mut hosts, mut unmatched) = (BTreeMap::new(), Vec::new());
+        for key in &listed.keys {
+            // The entries of such a directory may match another line of the pattern.
+            let is_undecided = key.ends_with(b"/") && level_of(key) < depth;
+            match pattern.and_then(|pattern| pattern.host_of(key)) {
+                Some(_) if is_undecided && parents.contains(key.as_slice()) => {}
+                Some(host) => _ = hosts.entry(display_key(host)).or_insert_with(|| display_key(key)),
+                None if is_undecided || level_of(key) > depth => {}
+                None => unmatched.push(display_key(key)),
+            }
+        }
+        unmatched.truncate(MAX_UNMATCHED);
+        let hosts = hosts.into_iter().map(|(name, example)| PreviewedHost { name, example }).collect();
+        let truncated = listed.is_truncated && listed.keys.last().is_none_or(|last| level_of(last) <= depth);
+        Self { hosts, unmatched, truncated }
+    }
+}
+
+fn names_of(key: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    key.split_inclusive(|byte| *byte == b'/')
+}
+
+fn level_of(key: &[u8]) -> usize {
+    names_of(key).count()
+}
+
+fn parent_of(key: &[u8]) -> &[u8] {
+    &key[..key.len() - names_of(key).next_back().map_or(0, <[u8]>::len)]
+}
+
+impl Cluster {
+    /// Lists the first levels of `url`, and applies `pattern`. The caller must be allowed to add a corpus there.
+    pub fn preview_hosts(&self, url: String, pattern: Option<HostPattern>) -> BoxFuture<'_, Result<HostPreview>> {
+        Box::pin(async move {
+            let request = v1::PreviewHostsRequest { tenant: self.tenant().to_string(), url };
+            let call = |channel, request: v1::PreviewHostsRequest| async move {
+                SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).preview_hosts(request).await
+            };
+            let listed = self.call_new_service_with_timeout(TIMEOUT, "preview the hosts", request, call).await?;
+            Ok(HostPreview::new(&listed, pattern.as_ref()))
+        })
+    }
+}

@@ -14,6 +14,10 @@ impl FromStr for Glob {
 }
 
 impl Glob {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// Returns whether `name` matches. Runs in O(pattern × name) without recursion, so no pattern takes exponential
     /// time.
     pub fn matches(&self, name: &str) -> bool {

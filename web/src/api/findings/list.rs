@@ -102,7 +102,9 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
             undated: facets.times.undated(),
         };
         let rule = facet(facets.rules);
-        let indicators = view.snapshot.indicators(rule.values.iter().map(|it| it.value.as_str()));
+        // A selected rule is not listed if it is rare, or if other filters leave it without findings.
+        let names = rule.values.iter().map(|it| it.value.as_str()).chain(filter.rules.iter().map(Glob::as_str));
+        let indicators = view.snapshot.indicators(names);
         Ok(FindingFacets {
             total: facets.total,
             rule,

@@ -284,7 +284,7 @@ pub(crate) struct FindingFacets {
     /// Number of findings that match the whole filter.
     pub(crate) total: u64,
     pub(crate) rule: Facet,
-    /// The indicators of the listed rules that a report generated, by rule name.
+    /// The indicators of the listed and selected rules that a report generated, by rule name.
     pub(crate) indicators: BTreeMap<String, String>,
     /// The counts by severity level, with `none` for rules without a level.
     pub(crate) severity: Facet,

@@ -8,7 +8,7 @@ import { useTenant } from "../session/tenant";
 import { Card, EmptyState, Notice, Query, Segmented, Text } from "../ui";
 import { MATCH_FORMATS, MatchView } from "./MatchView";
 
-export function MatchCard({ finding: { id, rule, member } }: { finding: Schemas["FindingSummary"] }) {
+export function MatchCard({ finding: { id, rule, indicator, member } }: { finding: Schemas["FindingSummary"] }) {
   const { tenant } = useTenant();
   const [params, update] = useUrlParams();
   const format = params.get("view") === "text" ? "text" : "hex";
@@ -23,7 +23,7 @@ export function MatchCard({ finding: { id, rule, member } }: { finding: Schemas[
     <Card
       title={
         <>
-          Matches of {rule}{" "}
+          Matches of <Text value={indicator ?? rule} />{" "}
           {member && (
             <span className="muted">
               in <Text value={member.path.join(" › ")} />

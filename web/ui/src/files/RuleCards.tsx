@@ -7,12 +7,13 @@ import { api, type Schemas, unwrap } from "../api/client";
 import { Coverage } from "../findings/Coverage";
 import { FilePath } from "../findings/FilePath";
 import { Presence } from "../findings/Presence";
+import { RuleName } from "../findings/RuleName";
 import { type State, STATE_NAMES, TriageState } from "../findings/TriageState";
 import { formatCount } from "../lib/format";
 import { joinUrl, useUrlParams, withParams } from "../lib/url";
 import { ruleLink } from "../rules/links";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, Link, LinkButton, Severity, severityRank } from "../ui";
+import { Badge, Card, Link, LinkButton, Severity, severityRank, Table } from "../ui";
 import { Omitted } from "./FileCards";
 import { MatchCard } from "./MatchCard";
 
@@ -44,7 +45,7 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
         <Coverage coverage={file.coverage} />
         {current ? (
           <div className="file-list">
-            <table className="table" aria-label="Rules that matched">
+            <Table aria-label="Rules that matched">
               <thead>
                 <tr>
                   <th>Severity</th>
@@ -63,7 +64,7 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
                   />
                 ))}
               </tbody>
-            </table>
+            </Table>
           </div>
         ) : (
           <p className="card-body muted">There are no findings for this content.</p>
@@ -135,7 +136,7 @@ function RuleRow({ row: { findings, count, states }, sha256, isCurrent }: RuleRo
             title={`Ruleset ${ruleset}`}
             to={joinUrl(location.pathname, withParams(params, { finding: id }))}
           >
-            {rule}
+            <RuleName finding={finding} />
           </Link>
           <LinkButton
             className="button-icon"

@@ -7,6 +7,7 @@ import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
 import { Button, Text } from "../ui";
 import { FACETS, NO_FILTER, toggled } from "./filter";
+import { ruleTitle } from "./RuleName";
 import { isState, STATES } from "./TriageState";
 
 const LABELS = {
@@ -27,7 +28,8 @@ const LABELS = {
   no_host: "Host",
 };
 
-function describe(name: string, value: string): string {
+function describe(name: string, value: string, indicators?: Record<string, string>): string {
+  if (name === "rule") return ruleTitle(value, indicators);
   if (name === "state" && isState(value)) return STATES[value].label;
   if (name === "gone" || name === "closed") return value === "true" ? "included" : "hidden";
   if (name === "suppressed") return value === "true" ? "only" : "hidden";
@@ -37,10 +39,10 @@ function describe(name: string, value: string): string {
   return isTime ? formatSecond(new Date(value)) : value;
 }
 
-export function ActiveFilters() {
+export function ActiveFilters({ indicators }: { indicators?: Record<string, string> }) {
   const [params, update] = useUrlParams();
   const filters = Object.entries(LABELS).flatMap(([name, label]) =>
-    [...new Set(params.getAll(name))].map((value) => ({ name, label, value, text: describe(name, value) })),
+    [...new Set(params.getAll(name))].map((value) => ({ name, label, value, text: describe(name, value, indicators) })),
   );
   if (filters.length === 0) return null;
   return (

@@ -86,7 +86,7 @@ export function FindingsPage() {
             />
             <TimeFilter />
           </div>
-          <ActiveFilters />
+          <ActiveFilters indicators={facets.data?.indicators} />
           <HiddenNotice />
           {facets.data && <Histogram time={facets.data.time} />}
           {group ? (

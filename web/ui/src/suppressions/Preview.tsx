@@ -78,7 +78,7 @@ function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
                   <Severity level={finding.severity_level} />
                 </td>
                 <td className="suppress-name">
-                  <Text value={finding.rule} truncate />
+                  <Text value={finding.indicator ?? finding.rule} truncate />
                 </td>
                 <td className="fill">
                   <FilePath finding={finding} />

@@ -2,7 +2,7 @@ import { utimesSync } from "node:fs";
 import { join } from "node:path";
 
 import { CONTENT, sha256, writeFiles } from "./support/samples";
-import { expect, newTenant, test } from "./support/test";
+import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 test("a host pattern adds hosts to findings and places", async ({ page, cluster, signIn, checkAccessibility }) => {
   const tenant = newTenant();
@@ -79,4 +79,76 @@ test("a host pattern adds hosts to findings and places", async ({ page, cluster,
     await expect(places.getByRole("row", { name: "web-01" })).toContainText("Mar 3, 2021");
     await expect(places.getByRole("row", { name: "db 100%" })).not.toContainText("Mar 3, 2021");
   });
+});
+
+test("layouts are combined and previewed before a corpus is added", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  const directory = join(cluster.dir, tenant, "fleet");
+  const paths = [
+    "Collection-pc-01-2026-01-02T10_00_00Z/uploads/notes.txt",
+    "2026-01-02T100000_pc-02.zip",
+    "uac-pc-03-linux-20260102100000.tar.gz",
+    "pc-04/notes.txt",
+    "loose.txt",
+  ];
+  writeFiles(directory, Object.fromEntries(paths.map((path) => [path, CONTENT.clean(path)])));
+  const listed: string[] = [];
+  page.on("request", (request) => {
+    if (request.url().endsWith("/host-preview")) listed.push(request.postDataJSON().url);
+  });
+  const dialog = page.getByRole("dialog");
+  const preview = dialog.getByRole("group", { name: "Preview" });
+
+  await test.step("an analyst cannot list an unapproved location", async () => {
+    await signIn({ role: "analyst", tenant, path: "/?add=corpus" });
+    await dialog.getByLabel("KAPE").check();
+    await dialog.getByLabel("Location").fill(cluster.dir);
+    await dialog.getByLabel("Location").fill(directory);
+    await dialog.getByRole("button", { name: "Preview hosts" }).click();
+    await expect(dialog.getByRole("status")).toContainText(/The preview failed.*approv/);
+    await expect(dialog.getByRole("button", { name: "Add corpus" })).toBeEnabled();
+    expect(listed).toEqual([directory]);
+  });
+
+  await signIn({ role: "curator", tenant, path: "/?add=corpus" });
+  await dialog.getByLabel("Location").fill(directory);
+  for (const layout of ["A directory per host", "Velociraptor", "KAPE", "UAC"]) {
+    await dialog.getByLabel(layout).check();
+    await expect(preview).toBeVisible();
+  }
+  await expect(preview.getByRole("listitem")).toHaveText([
+    /^pc-01 /,
+    /^pc-02 /,
+    /^pc-03 /,
+    /^pc-04 /,
+    "No host loose.txt",
+  ]);
+  await checkAccessibility();
+  await checkNarrow(page);
+  await dialog.getByRole("button", { name: "Add corpus" }).click();
+
+  await page.getByRole("button", { name: "Settings of fleet" }).click();
+  await expect(dialog.getByLabel("Largest container")).toHaveValue("32");
+  await expect(dialog.getByLabel("UAC")).toBeChecked();
+  await dialog.getByLabel("KAPE").uncheck();
+  await expect(preview).toContainText("Found 3 hosts");
+  await dialog.getByText("Size limits and archives").click();
+  await dialog.getByLabel("Largest container").fill("0");
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog).toBeHidden();
+  const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/fleet`);
+  expect(await corpus.json()).toMatchObject({ max_container_bytes: 0 });
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await page.goto("/hosts");
+  await expect(page.getByRole("table", { name: "Hosts" }).getByRole("rowheader")).toHaveText([
+    "pc-01",
+    "pc-03",
+    "pc-04",
+  ]);
 });

@@ -91,7 +91,7 @@ test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
   const row = page.getByRole("table", { name: "Corpora" }).getByRole("row", { name: "b-case-files" });
   await expect(row.getByRole("cell", { name: "2", exact: true })).toBeVisible();
   const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/b-case-files`);
-  expect(await corpus.json()).toMatchObject({ all_hashes: true, max_file_bytes: 2 ** 30 });
+  expect(await corpus.json()).toMatchObject({ all_hashes: true, max_file_bytes: 2 ** 30, max_container_bytes: 0 });
 
   await row.getByRole("button", { name: "Remove b-case-files" }).click();
   await dialog.getByRole("button", { name: "Remove corpus" }).click();
@@ -117,6 +117,9 @@ test("a curator sets gating rulesets, and sees why files are held", async ({ pag
   await signIn({ role: "curator", tenant });
   await settings.click();
   await field.fill("typo intrusions");
+  await dialog.getByText("Size limits and archives").click();
+  await expect(dialog.getByLabel("Scan inside archives")).toBeChecked();
+  await expect(dialog.getByLabel("Scan inside archives")).toBeDisabled();
   expect(await save()).toMatchObject({ archives: { enabled: true } });
   await expect(corpora).toContainText("Holding files: gating ruleset typo does not exist");
   await expect(page.getByRole("table", { name: "Needs attention" })).toContainText("Corpus files is holding files");

@@ -4,6 +4,8 @@
  */
 
 export interface paths {
+    "/tenants/{tenant}/sightings": { get: { parameters: { path: { tenant: string }; query?: { host?: string; sha256?: string; value?: string } }; responses: { 200: { content: { "application/json": components["schemas"]["Sightings"] } } } } };
+    "/tenants/{tenant}/host-preview": { post: { parameters: { path: { tenant: string } }; requestBody: { content: { "application/json": { url: string; host_pattern: string } } }; responses: { 200: { content: { "application/json": components["schemas"]["HostPreview"] } } } } };
     "/auth/config": {
         parameters: {
             query?: never;
@@ -2267,6 +2269,7 @@ export interface components {
         };
         /** @description The settings of a corpus that have the same JSON in the CLI and the HTTP API. */
         CorpusSettings: {
+            max_container_bytes: number;
             /**
              * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
              *     minimum interval.
@@ -3415,7 +3418,11 @@ export interface components {
             segment: number;
         };
         /** @description A host with its findings and its coverage. */
+        HostPreview: { hosts: { name: string; example: string }[]; unmatched: string[]; truncated: boolean };
+        Sighting: { report: string; title: string; indicator: string; label: string; grade: components["schemas"]["Grade"]; evidence: components["schemas"]["HitKind"]; host: string | null; corpus: string; path: string; member: string[]; gone: boolean; first_seen: string | null };
+        Sightings: { items: components["schemas"]["Sighting"][]; total: number; notes: string[] };
         Host: {
+            reports: { name: string; title: string; grade: components["schemas"]["Grade"] }[];
             /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
             causes: string[];
             /** @description The corpora that have existing files of the host. */
@@ -3481,6 +3488,7 @@ export interface components {
         };
         /** @description The hosts that have existing files or findings. */
         HostList: {
+            report_notes: string[];
             /** @description The corpora that have no host pattern. Their files and findings are not counted. */
             corpora_without_pattern: string[];
             /**
@@ -4451,7 +4459,9 @@ export interface components {
              * Format: int64
              * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
              */
+            max_container_bytes?: number | null;
             max_file_bytes?: number | null;
+            default_containers?: boolean;
             /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
             read_budget?: string | null;
             /**
@@ -4631,6 +4641,8 @@ export interface components {
         };
         /** @description The verdict for each indicator of a report, and the affected hosts. */
         ReportAnswer: {
+            unnamed_files: number;
+            unsearched_hosts: { corpus: string; host: string; path: string; causes: string[]; partly: boolean }[];
             /** @description Whether the report is active, and possible hits cause alerts too. */
             alerts_on_possible: boolean;
             /** @description Whether a refresh would search files that lack a result. */
@@ -4799,6 +4811,7 @@ export interface components {
         };
         /** @description The progress of a report's pass over the files. */
         ReportProgress: {
+            scanning_bytes: number;
             /**
              * Format: int64
              * @description Number of findings. The answer may have changed if this has.
@@ -4821,6 +4834,9 @@ export interface components {
         };
         /** @description A stored report. */
         ReportSummary: {
+            verdict?: null | components["schemas"]["Verdict"];
+            grade?: null | components["schemas"]["Grade"];
+            affected_hosts?: number | null;
             /** @description Whether the report checks new files and sends alerts. */
             active: boolean;
             /** @description The corpora to search. Empty means all. */
@@ -5810,6 +5826,7 @@ export interface components {
              * Format: int64
              * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
              */
+            max_container_bytes?: number | null;
             max_file_bytes?: number | null;
             /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
             read_budget?: string | null;

@@ -1,16 +1,84 @@
-// The input for a corpus's host pattern.
+// The input for a corpus's host patterns, with the collectors' layouts and a preview.
 
-import type { ComponentProps } from "react";
+import "./hosts.css";
 
-import { Field } from "../ui";
+import { useMutation } from "@tanstack/react-query";
 
-export function HostPatternField(props: Pick<ComponentProps<"input">, "value" | "onChange">) {
+import { api, unwrap } from "../api/client";
+import { lines } from "../lib/form";
+import { useTenant } from "../session/tenant";
+import { Button, Checkbox, describe, Field, Notice } from "../ui";
+import { HostPreview } from "./HostPreview";
+import { LAYOUTS, withLayout } from "./layouts";
+
+const MAX_ROWS = 4;
+
+interface HostPatternFieldProps {
+  /** The corpus's location. It is listed only after a click, never while it is typed. */
+  url: string;
+  value: string;
+  onChange: (value: string) => void;
+}
+
+export function HostPatternField({ url, value, onChange }: HostPatternFieldProps) {
+  const { tenant } = useTenant();
+  const preview = useMutation({
+    mutationFn: (body: { url: string; host_pattern: string }) =>
+      unwrap(api.POST("/tenants/{tenant}/host-preview", { params: { path: { tenant } }, body })),
+  });
+  const current = lines(value);
+  const host_pattern = current.join("\n");
+  const shown = preview.variables?.url === url && preview.variables.host_pattern === host_pattern ? preview : undefined;
+
+  function choose(text: string) {
+    onChange(text);
+    if (url && text) preview.mutate({ url, host_pattern: text });
+  }
+
   return (
-    <Field
-      label="Host pattern"
-      hint="Optional. The start of each path inside the corpus, with {host} where the machine's name is. Changing it needs no rescan."
-    >
-      <input spellCheck={false} placeholder="{host}/ or collections/*/{host}/" {...props} />
-    </Field>
+    <>
+      <fieldset className="host-layouts">
+        <legend>Layouts of collections</legend>
+        {LAYOUTS.map(({ label, patterns }) => (
+          <Checkbox
+            key={label}
+            label={label}
+            checked={patterns.every((pattern) => current.includes(pattern))}
+            onChange={(checked) => choose(withLayout(value, patterns, checked))}
+          />
+        ))}
+      </fieldset>
+      <Field
+        label="Host patterns"
+        hint="Optional, one per line. The start of a path inside the corpus, with {host} where the machine's name is. The first match wins. A change needs no rescan."
+      >
+        <textarea
+          className="mono"
+          rows={Math.min(value.split("\n").length, MAX_ROWS)}
+          spellCheck={false}
+          placeholder="collections/*/{host}/"
+          value={value}
+          onChange={({ target }) => onChange(target.value)}
+        />
+      </Field>
+      {host_pattern && (
+        <div>
+          <Button
+            size="small"
+            disabled={!url}
+            busy={shown?.isPending}
+            onClick={() => preview.mutate({ url, host_pattern })}
+          >
+            Preview hosts
+          </Button>
+        </div>
+      )}
+      {shown?.error && (
+        <Notice tone="warning" title="The preview failed">
+          {describe(shown.error)}
+        </Notice>
+      )}
+      {shown?.data && <HostPreview preview={shown.data} />}
+    </>
   );
 }

@@ -18,7 +18,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const [typedName, setTypedName] = useState<string>();
   const [hostPattern, setHostPattern] = useState("");
   const [gating, setGating] = useState("");
-  const scope = useScope();
+  const scope = useScope(words(gating).length > 0);
   const [indexed, setIndexed] = useState(false);
   const [allHashes, setAllHashes] = useState(true);
   const name = typedName ?? suggestName(url.split("/").findLast(Boolean) ?? "");
@@ -28,6 +28,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       const body = {
         url: url.trim(),
         create_only: true,
+        default_containers: true,
         host_pattern: optional(hostPattern),
         gating_rulesets: words(gating).length > 0 ? words(gating) : undefined,
         ...scope.changes,
@@ -67,7 +68,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
-      <HostPatternField value={hostPattern} onChange={(event) => setHostPattern(event.target.value)} />
+      <HostPatternField url={url.trim()} value={hostPattern} onChange={setHostPattern} />
       <GatingRulesetsField value={gating} onChange={(event) => setGating(event.target.value)} />
       <Checkbox
         label="Build a content index for faster hunts and searches (4% more storage)"
@@ -79,7 +80,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
         checked={allHashes}
         onChange={setAllHashes}
       />
-      <ScopeFields form={scope.form} initial={scope.initial} />
+      <ScopeFields scope={scope} />
       <ErrorNotice error={add.error} />
     </Dialog>
   );

@@ -31,13 +31,12 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
     hostPattern: corpus.host_pattern ?? "",
     gating: corpus.gating_rulesets.join(", "),
   }));
-  const { values, text, flag } = useForm(() => initial);
-  const scope = useScope(corpus);
+  const { values, set, text, flag } = useForm(() => initial);
+  const scope = useScope(words(values.gating).length > 0, corpus);
 
   const save = useMutation({
     mutationFn: () => {
       const changed = (key: keyof typeof initial) => values[key] !== initial[key];
-      const gating = changed("gating") ? words(values.gating) : undefined;
       const events = { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined };
       const body = {
         ...scope.changes,
@@ -48,9 +47,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         all_hashes: changed("allHashes") ? values.allHashes : undefined,
         host_pattern: changed("hostPattern") ? values.hostPattern.trim() : undefined,
         read_budget: changed("readBudget") ? values.readBudget.trim() || "none" : undefined,
-        gating_rulesets: gating,
-        archives:
-          scope.changes.archives ?? (gating?.length && !corpus.archives.enabled ? { enabled: true } : undefined),
+        gating_rulesets: changed("gating") ? words(values.gating) : undefined,
       };
       return unwrap(api.PATCH("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
@@ -82,7 +79,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
       onSubmit={() => save.isPending || save.mutate()}
       footer={footer}
     >
-      <HostPatternField {...text("hostPattern")} />
+      <HostPatternField url={url} value={values.hostPattern} onChange={(hostPattern) => set({ hostPattern })} />
       <GatingRulesetsField {...text("gating")} />
       <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
         <select {...text("index")}>
@@ -119,7 +116,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         label="Record MD5 and SHA-1 for every file, not only for those with findings (reads every file once)"
         {...flag("allHashes")}
       />
-      <ScopeFields form={scope.form} initial={scope.initial} />
+      <ScopeFields scope={scope} />
       <Status corpus={corpus} />
       <ErrorNotice error={save.error} />
     </Dialog>

@@ -5,7 +5,7 @@ import type { Page } from "@playwright/test";
 
 import { choose } from "./support/editor";
 import { program } from "./support/program";
-import { CONTENT, series, sha256, writeFiles } from "./support/samples";
+import { archive, CONTENT, noise, series, sha256, writeFiles } from "./support/samples";
 import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 const DOMAIN = "sync.heron-updates.example.net";
@@ -158,6 +158,14 @@ test("from a PDF report to hosts, related files and an alert", async ({
       await page.goto(`${inbox}&group=${group}`);
       await expect(page.getByRole("table", { name: `Findings by ${group}` })).toContainText(DOMAIN);
     }
+    await page.goto(`${inbox}&group=rule`);
+    await page.getByRole("link", { name: DOMAIN }).click();
+    await expect(button(page, `Remove filter Rule ${DOMAIN}`)).toBeVisible();
+    await page.goto(`${page.url()}&text=absent`);
+    await expect(button(page, `Remove filter Rule ${DOMAIN}`)).toBeVisible();
+    await page.goto(`/files/${sha256(`server=${DOMAIN}\n`)}`);
+    await expect(rows(page, "Rules that matched")).toContainText([`${DOMAIN}Command server`]);
+    await expect(page.getByRole("heading", { name: `Matches of ${DOMAIN}` })).toBeVisible();
   });
 });
 
@@ -246,6 +254,28 @@ test("values are corrected, added and graded, and their matches dismissed", asyn
   await page.getByText("Hosts with possible matches (1)").click();
   await expect(rows(page, "Hosts with possible matches")).toHaveText([/^pc-02heronsvc\.exe/]);
 
+  await test.step("the list, the hosts, the file and the search box show the matches", async () => {
+    const sightings = rows(page, "Found by reports");
+    await page.goto("/hosts");
+    await expect(rows(page, "Hosts")).toHaveText([/^pc-01Affected/, /^pc-02Possible matches/]);
+    await page.getByRole("link", { name: "pc-01" }).click();
+    await expect(sightings).toHaveText([/StrongHash recorded inprocess\.log/]);
+    await checkAccessibility();
+    await checkNarrow(page);
+    await sightings.getByRole("link", { name: "process.log" }).click();
+    await expect(sightings).toHaveText([/Strongpc-01Hash recorded in/]);
+    await checkNarrow(page);
+    await page.goto("/reports");
+    await expect(rows(page, "Reports")).toHaveText([/Affected1Not active/]);
+    await page.goto(`/find?q=${sha256(LOADER).toUpperCase()}`);
+    await expect(page.getByText("Seen only by reports")).toBeVisible();
+    await expect(sightings).toHaveText([/Strongpc-01Hash recorded in/]);
+    await checkNarrow(page);
+    await page.goto("/find?q=heronsvc[.]exe");
+    await expect(sightings).toHaveText([/Possiblepc-02Whole value intasks\.txt/]);
+    await sightings.getByRole("rowheader").getByRole("link").click();
+  });
+
   const indicator = (text: string) => rows(page, "Indicators").filter({ hasText: text });
   const dialog = page.getByRole("dialog");
   await indicator("Hash recorded in").getByRole("button", { name: "1 file" }).click();
@@ -272,6 +302,57 @@ test("values are corrected, added and graded, and their matches dismissed", asyn
     await expect(page.getByRole("table", { name })).toBeVisible();
     await checkNarrow(page);
   }
+});
+
+test("a host whose collection is too large is named until the limit is raised", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  const members = { ...series(4, "data-#.bin", (id) => noise(id, 2000)), "config.ini": `server=${DOMAIN}\n` };
+  const files = { "pc-01/triage.tar.gz": archive(join(cluster.dir, tenant, "scratch"), members) };
+  cluster.addCorpus(tenant, "fleet", files, "--host-pattern", "{host}/", "--max-file-size", "4KiB");
+  await signIn({ role: "curator", tenant, path: "/reports" });
+  await paste(page, DOMAIN);
+  await button(page, "Check 1 indicator").click();
+  const unsearched = rows(page, "Hosts that were not searched");
+  await expect(unsearched).toHaveText([/^pc-01triage\.tar\.gz.*too large/]);
+  await expect(answer(page)).toContainText(/Unknown.*1 host has files that were not searched/);
+  await checkAccessibility();
+  await checkNarrow(page);
+
+  const address = page.url();
+  await page.goto("/");
+  await button(page, "Settings of fleet").click();
+  await page.getByText("Size limits and archives").click();
+  await page.getByLabel("Largest container").fill("1");
+  await button(page, "Save").click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+  await page.goto(address);
+  // A search that has not been closed yet rescans the file by itself.
+  await page.addLocatorHandler(button(page, "Search remaining files"), (it) => it.click(), { times: 1 });
+  await expect(answer(page)).toContainText("Affected: 1 of 1 indicator seen on 1 host");
+  await expect(unsearched).toHaveCount(0);
+});
+
+test("an answer with unfinished look-ups is reloaded", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", { "config.ini": `server=${DOMAIN}\n` });
+  await signIn({ role: "analyst", tenant, path: "/reports" });
+  await paste(page, DOMAIN);
+  await button(page, "Check 1 indicator").click();
+  await expect(answer(page)).toContainText("Affected");
+  await expect(page.getByRole("progressbar")).toBeHidden();
+  await page.route("**/api/v1/tenants/*/reports/*", async (route) => {
+    const json = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...json, gaps: [{ kind: "unfinished", permanent: false }] } });
+  });
+  await page.reload();
+  await expect(page.getByText("Look-ups are still running")).toBeVisible();
+  await page.unrouteAll({ behavior: "wait" });
+  await expect(page.getByText("Look-ups are still running")).toBeHidden();
 });
 
 test("a dropped list of thousands of hashes is shown in steps and can be filtered", async ({ page, signIn }) => {

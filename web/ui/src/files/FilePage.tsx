@@ -13,6 +13,7 @@ import { useHashLookup } from "../find/lookup";
 import { DatasetValues } from "../findings/DatasetValues";
 import { fileName } from "../findings/FilePath";
 import { useUrlParams } from "../lib/url";
+import { Sightings } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
 import { SuppressDialog } from "../suppressions/SuppressDialog";
 import { Button, Card, Page, Query, Segmented } from "../ui";
@@ -51,8 +52,9 @@ export function FilePage({ sha256 }: { sha256: string }) {
   const location =
     file?.locations.find(({ corpus, path }) => corpus === named?.corpus && path === named?.path) ?? file?.locations[0];
   const source = file && isRecorded(file) ? undefined : named;
+  const status = !file && query.error instanceof ApiError ? query.error.status : undefined;
   // The look-up shows why it is unknown whether a file has the hash.
-  const isUnknown = !file && !named && query.error instanceof ApiError && query.error.status === 409;
+  const isUnknown = !named && status === 409;
   const actions = file && (
     <>
       <SuppressButton sha256={file.sha256} />
@@ -65,6 +67,8 @@ export function FilePage({ sha256 }: { sha256: string }) {
       crumbs={[file?.total_findings === 0 ? { label: "Find", to: "/find" } : { label: "Findings", to: "/findings" }]}
       actions={actions}
     >
+      {/* A log may have recorded a hash that no file has. */}
+      {status === 404 && <Sightings filters={[{ value: sha256 }]} />}
       {isUnknown ? (
         <HashResults text={sha256} run={0} />
       ) : (
@@ -95,6 +99,7 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
       <div>
         <Segmented label="View" value={tab} options={TABS} onChange={(tab) => update({ tab })} />
       </div>
+      {tab === "" && <Sightings filters={[{ sha256: file.sha256 }]} />}
       <div className="file">
         <div className={tab === "hex" ? "stack file-hex" : "stack"}>
           {tab === "" && (

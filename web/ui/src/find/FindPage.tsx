@@ -1,4 +1,4 @@
-// Finds stored files by hash or by path, and rules by name.
+// Finds stored files by hash or by path, rules by name, and the matches of reports by value.
 
 import "./find.css";
 
@@ -10,6 +10,7 @@ import { api, unwrap } from "../api/client";
 import { fileRequest } from "../lib/upload";
 import { joinUrl, withParams } from "../lib/url";
 import { ReportOffer } from "../reports/ReportOffer";
+import { Sightings } from "../reports/Sightings";
 import { useFileDrop } from "../rules/drop";
 import { FileNotes } from "../rules/FileNotes";
 import { ruleSearchQuery } from "../rules/queries";
@@ -141,7 +142,7 @@ function Results({ text, run }: { text: string; run: number }) {
   const { hashes, rules, paths } = searchesFor(text);
   return (
     <>
-      {hashes && <HashResults text={text} run={run} />}
+      {hashes ? <HashResults text={text} run={run} /> : <Sightings filters={[{ value: text }]} />}
       {rules && <RulesCard text={text} hidesEmpty={hashes} />}
       {paths && <PathResults text={text} run={run} />}
       {!hashes && (

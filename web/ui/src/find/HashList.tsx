@@ -5,7 +5,7 @@ import type { ReactNode } from "react";
 import type { Schemas } from "../api/client";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { Card, EmptyState, Link, Segmented, Stat } from "../ui";
+import { Card, EmptyState, Link, Segmented, Stat, Table } from "../ui";
 import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
 import { FirstSeen, formatCopies, PlaceLink } from "./Places";
 import { setFindParam } from "./query";
@@ -60,7 +60,7 @@ function HashTable({ results }: { results: Result[] }) {
   if (results.length === 0) return <EmptyState title="No hash has this result" />;
   return (
     <>
-      <table className="table find-hashes" aria-label="Hashes">
+      <Table className="find-hashes" aria-label="Hashes">
         <thead>
           <tr>
             <th>Hash</th>
@@ -75,7 +75,7 @@ function HashTable({ results }: { results: Result[] }) {
             <HashRow key={result.hash} result={result} />
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </>
   );

@@ -1,22 +1,26 @@
 // The results of a look-up of one hash, or of the hashes in a list or a report.
 
-import { Radar } from "lucide-react";
+import { FileSearch, Radar } from "lucide-react";
 import { useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { plural } from "../lib/format";
+import { useSightings } from "../reports/queries";
+import { Sightings } from "../reports/Sightings";
 import { NewRuleDialog } from "../rules/NewRuleDialog";
 import { useTenant } from "../session/tenant";
-import { Button, Card, ErrorState, Facts, Hash, Loading, Notice } from "../ui";
+import { Button, Card, EmptyState, ErrorState, Facts, Hash, Loading, Notice } from "../ui";
 import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
 import { HashList, PLACES_PER_ROW } from "./HashList";
 import { ALL_PLACES, useHashLookup } from "./lookup";
 import { LookupStatus } from "./LookupStatus";
 import { FirstSeen, formatCopies, PlaceTable } from "./Places";
-import { isOneHash } from "./text";
+import { isOneHash, searchesFor } from "./text";
 import { Absence } from "./Verdict";
 
 const MAX_EXAMPLE_CHARS = 40;
+/** The longest list whose hashes are also looked up in reports. Each takes one request. */
+const MAX_SIGHTED_HASHES = 10;
 
 export function HashResults({ text, run }: { text: string; run: number }) {
   const isOne = isOneHash(text);
@@ -24,7 +28,10 @@ export function HashResults({ text, run }: { text: string; run: number }) {
   const { totals, error, retry } = lookup;
   if (!totals) return error ? <ErrorState error={error} onRetry={retry} /> : <Loading label="Looking up hashes" />;
   const [first] = totals.results;
-  const hunt = <HuntButton hashes={totals.results.map(({ hash }) => hash)} />;
+  const hashes = totals.results.map(({ hash }) => hash);
+  const hunt = <HuntButton hashes={hashes} />;
+  // A URL or a file name can contain a hash.
+  const values = searchesFor(text).paths ? [text, ...hashes] : hashes;
   return (
     <>
       <LookupStatus {...lookup} />
@@ -36,6 +43,14 @@ export function HashResults({ text, run }: { text: string; run: number }) {
           Check the text: {warning}.
         </Notice>
       ))}
+      {hashes.length <= MAX_SIGHTED_HASHES ? (
+        <Sightings filters={values.map((value) => ({ value }))} />
+      ) : (
+        <p className="muted">
+          This list is compared only with the hashes of files. Select a hash to see whether a report found it recorded
+          in a log, or check the list under Reports.
+        </p>
+      )}
       {isOne && first ? (
         <Card title={`${HASH_NAMES[first.kind as HashKind]} look-up`} actions={hunt} flush>
           <OneHash result={first} totals={totals} />
@@ -56,7 +71,16 @@ function describeLeftOut({ description, count, examples: [example = ""] }: Schem
 function OneHash({ result, totals }: { result: Schemas["HashResult"]; totals: HashTotals }) {
   const kind = result.kind as HashKind;
   const compared = `Compared with ${plural(totals.searched - result.files_without_kind, "file")}.`;
-  if (result.verdict !== "seen") return <Absence verdict={result.verdict}>{compared}</Absence>;
+  const sightings = useSightings([{ value: result.hash }]);
+  if (result.verdict !== "seen") {
+    if (sightings.isLoading) return <Loading label="Checking reports" />;
+    if (!sightings.data?.total) return <Absence verdict={result.verdict}>{compared}</Absence>;
+    return (
+      <EmptyState icon={FileSearch} title="Seen only by reports">
+        The look-up found no file with this hash. {compared}
+      </EmptyState>
+    );
+  }
   return (
     <>
       <div className="card-body">

@@ -8,7 +8,7 @@ import { FilePath } from "../findings/FilePath";
 import { GoneBadge } from "../findings/Presence";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
-import { Badge, Link, Time } from "../ui";
+import { Badge, Link, Table, Time } from "../ui";
 import { useSteps } from "./steps";
 
 type Place = Schemas["FilePlace"];
@@ -26,7 +26,7 @@ export function PlaceTable({ label, places }: { label: string; places: Place[] }
   const times = PLACE_TIMES.filter(({ key }) => places.some((place) => place[key]));
   return (
     <>
-      <table className="table find-places" aria-label={label}>
+      <Table className="find-places" aria-label={label}>
         <thead>
           <tr>
             <th className="fill">File</th>
@@ -61,7 +61,7 @@ export function PlaceTable({ label, places }: { label: string; places: Place[] }
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </>
   );

@@ -1,4 +1,4 @@
-// The page of one host, with its findings and its coverage.
+// The page of one host, with the matches of reports, its findings and its coverage.
 
 import type { Schemas } from "../api/client";
 import { unhashedFilePage } from "../files/links";
@@ -7,14 +7,15 @@ import { Coverage } from "../findings/Coverage";
 import { FilePath } from "../findings/FilePath";
 import { inboxLink, OPEN_FILTER } from "../findings/filter";
 import { useFindings } from "../findings/queries";
-import { outcomeLabel } from "../hunts/outcomes";
+import { describeCauses, outcomeLabel } from "../hunts/outcomes";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { FindingTable } from "../overview/RecentFindings";
+import { Sightings } from "../reports/Sightings";
 import { Badge, Card, describe, EmptyState, Link, LinkButton, Notice, Page, Query, Stat, Table, Time } from "../ui";
 import { NoPatterns, OtherCorpora } from "./HostsPage";
 import { useHost } from "./queries";
-import { StatusBadge, STATUSES } from "./Status";
+import { HostBadges, STATUSES } from "./Status";
 
 type Props = { host: Schemas["HostDetail"] };
 
@@ -33,7 +34,7 @@ export function HostPage() {
 function NamedHost({ name }: { name: string }) {
   const query = useHost(name);
   return (
-    <Page title={name} crumbs={CRUMBS} meta={query.data && <StatusBadge status={query.data.status} />}>
+    <Page title={name} crumbs={CRUMBS} meta={query.data && <HostBadges host={query.data} />}>
       <Query query={query}>{(host) => (host.has_patterns ? <Details host={host} /> : <NoPatterns />)}</Query>
     </Page>
   );
@@ -48,6 +49,7 @@ function Details({ host }: Props) {
         </Notice>
       )}
       <Gaps gaps={host.gaps} />
+      <Sightings filters={[{ host: host.name }]} />
       <Counts host={host} />
       <Findings host={host} />
       {host.unscanned_files.length > 0 && <Unscanned host={host} />}
@@ -63,7 +65,7 @@ function Counts({ host: { name, corpora, files, findings } }: Props) {
       <Stat
         label="Open findings"
         value={<Link to={inboxLink({ host: name })}>{formatCount(findings.open)}</Link>}
-        hint={findings.total > 0 ? `of ${plural(findings.total, "finding")}` : "No rule has matched"}
+        hint={findings.total > 0 ? `of ${plural(findings.total, "finding")}` : "None in the inbox"}
       />
       <Stat label="First matched" value={<Time value={findings.first_matched} />} hint="The earliest match of a rule" />
       <Stat
@@ -138,7 +140,7 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
               <td className="muted">{file.corpus}</td>
               <td>
                 <Badge tone="warning">{outcomeLabel(file.reason)}</Badge>{" "}
-                <span className="muted">{file.causes.filter((cause) => cause !== file.reason).join(", ")}</span>
+                <span className="muted">{describeCauses(file.causes.filter((cause) => cause !== file.reason))}</span>
               </td>
             </tr>
           ))}

@@ -12,6 +12,7 @@ import { inboxLink } from "../findings/filter";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
+import { ReportNotes } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
 import {
   Badge,
@@ -30,7 +31,7 @@ import {
 } from "../ui";
 import { hostPage } from "./HostLink";
 import { type Host, useHosts } from "./queries";
-import { StatusBadge } from "./Status";
+import { HostBadges } from "./Status";
 
 export function HostsPage() {
   const [params, update] = useUrlParams();
@@ -64,6 +65,7 @@ function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: bo
     <>
       <Gaps gaps={gaps} />
       <WithoutHost list={list} />
+      <ReportNotes notes={list.report_notes} />
       <Card title="Most urgent first" flush>
         {items.length > 0 ? (
           <HostTable hosts={items} />
@@ -129,34 +131,38 @@ function HostTable({ hosts }: { hosts: Host[] }) {
           </tr>
         </thead>
         <tbody>
-          {shown.map(({ name, status, files, findings, reasons }) => (
-            <tr key={name}>
-              <th scope="row" className="fill">
-                <Link className="row-link" to={hostPage(name)}>
-                  <Text value={name} truncate />
-                </Link>
-              </th>
-              <td>
-                <div className="row">
-                  <StatusBadge status={status} />
-                  {status === "open_findings" && reasons.length > 0 && <StatusBadge status="incomplete" />}
-                </div>
-              </td>
-              <td>
-                {findings.open > 0 ? <Severity level={findings.severity_level} /> : <span className="muted">–</span>}
-              </td>
-              <td className="num">{formatCount(findings.open)}</td>
-              <td className="num muted">
-                {formatCount(files.scanned)} of {formatCount(files.total)}
-              </td>
-              <td className="num muted">
-                <Time value={findings.first_matched} />
-              </td>
-            </tr>
+          {shown.map((host) => (
+            <HostRow key={host.name} host={host} />
           ))}
         </tbody>
       </Table>
       {more}
     </>
+  );
+}
+
+function HostRow({ host }: { host: Host }) {
+  const { name, files, findings } = host;
+  return (
+    <tr>
+      <th scope="row" className="fill">
+        <Link className="row-link" to={hostPage(name)}>
+          <Text value={name} truncate />
+        </Link>
+      </th>
+      <td>
+        <div className="row">
+          <HostBadges host={host} />
+        </div>
+      </td>
+      <td>{findings.open > 0 ? <Severity level={findings.severity_level} /> : <span className="muted">–</span>}</td>
+      <td className="num">{formatCount(findings.open)}</td>
+      <td className="num muted">
+        {formatCount(files.scanned)} of {formatCount(files.total)}
+      </td>
+      <td className="num muted">
+        <Time value={findings.first_matched} />
+      </td>
+    </tr>
   );
 }

@@ -1,6 +1,7 @@
 // Shows the status of a host.
 
 import type { Schemas } from "../api/client";
+import { OutcomeBadge } from "../reports/grades";
 import { Badge, type Tone } from "../ui";
 
 export const STATUSES: Record<Schemas["HostStatus"], { label: string; tone: Tone; meaning: string }> = {
@@ -14,12 +15,25 @@ export const STATUSES: Record<Schemas["HostStatus"], { label: string; tone: Tone
   no_open_findings: {
     label: "No open findings",
     tone: "neutral",
-    meaning: "Every file of this host was scanned. Its findings are closed or suppressed.",
+    meaning: "Every file of this host was scanned. Any findings are closed or suppressed.",
   },
   clean: { label: "Clean", tone: "success", meaning: "Every file of this host was scanned, and no rule matched." },
 };
 
-export function StatusBadge({ status }: { status: Schemas["HostStatus"] }) {
+/** Shows the best match of any report, and the status. A host with such a match is never shown as clean. */
+export function HostBadges({ host: { status, reasons, reports } }: { host: Schemas["Host"] }) {
+  const grade = (["strong", "possible"] as const).find((grade) => reports.some((report) => report.grade === grade));
+  const needsWork = status === "open_findings" || status === "incomplete";
+  return (
+    <>
+      {grade && <OutcomeBadge grade={grade} dot />}
+      {(!grade || needsWork) && <StatusBadge status={status} />}
+      {status === "open_findings" && reasons.length > 0 && <StatusBadge status="incomplete" />}
+    </>
+  );
+}
+
+function StatusBadge({ status }: { status: Schemas["HostStatus"] }) {
   const { label, tone } = STATUSES[status];
   return (
     <Badge tone={tone} dot>

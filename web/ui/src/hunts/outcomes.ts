@@ -15,7 +15,8 @@ export const OUTCOMES: Record<Outcome, { label: string; meaning: string }> = {
   crashed: { label: "Crashed", meaning: "These files crashed the scanner." },
   too_large: {
     label: "Too large",
-    meaning: `These files exceed the corpus's size limit. To scan them, raise it with "dragnet corpus add --max-file-size".`,
+    meaning:
+      "These files exceed the corpus's size limit. To scan them, raise “Largest file” in its settings, or “Largest container” for archives and disk images. Only the members of a container are scanned, so it can remain in this list.",
   },
   unreadable: { label: "Unreadable", meaning: "The workers could not read these files. Fix the cause, then rescan." },
   gone: { label: "Gone", meaning: "These files were deleted or changed before they were scanned." },
@@ -25,6 +26,11 @@ export const OUTCOMES: Record<Outcome, { label: string; meaning: string }> = {
 
 export function outcomeLabel(outcome: string): string {
   return Object.entries(OUTCOMES).find(([key]) => key === outcome)?.[1].label ?? "Partly scanned";
+}
+
+/** Lists the reasons why a file was not fully scanned. */
+export function describeCauses(causes: string[]): string {
+  return causes.join(", ").replaceAll("_", " ");
 }
 
 /** Returns the outcomes that have files. Their counts add up to the hunt's files. */

@@ -8,6 +8,7 @@ import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Time } from "../ui";
 import type { Answer } from "./queries";
+import { countHosts } from "./UnsearchedHosts";
 
 const LOOKS = {
   seen: { Icon: TriangleAlert, tone: "danger" },
@@ -24,6 +25,7 @@ function outcome({ verdict, grade }: Answer): keyof typeof LOOKS {
 export function Headline({ answer }: { answer: Answer }) {
   const { Icon, tone } = LOOKS[outcome(answer)];
   const { unknown, excluded } = answer.counts;
+  const unsearched = countHosts(answer.unsearched_hosts.filter(({ partly }) => !partly));
   return (
     <section className={`report-headline tone-${tone}`} aria-label="Answer">
       <Icon />
@@ -32,6 +34,7 @@ export function Headline({ answer }: { answer: Answer }) {
         {answer.verdict === "seen" && answer.grade !== "dismissed" && <Since answer={answer} />}
         <WeakMatches answer={answer} />
         {answer.verdict === "seen" && <WithoutHost answer={answer} />}
+        {unsearched > 0 && <p>{plural(unsearched, "host has", "hosts have")} files that were not searched.</p>}
         {unknown > 0 && (
           <p>
             {plural(unknown, "indicator has", "indicators have")} no answer

@@ -10,7 +10,7 @@ import { visible } from "../lib/text";
 import { useTenant } from "../session/tenant";
 import { Dialog, Link, Text, Time } from "../ui";
 import { DismissButton } from "./DismissButton";
-import { Fold, GRADE_NAMES, WEAK_GRADES } from "./grades";
+import { EVIDENCE, Fold, GRADE_NAMES, WEAK_GRADES } from "./grades";
 import { HitContext } from "./HitContext";
 import { indicatorName } from "./Indicator";
 
@@ -23,14 +23,6 @@ interface HitsProps {
 }
 
 const PLACES_PER_ROW = 3;
-const EVIDENCE: Record<Place["evidence"], string> = {
-  file_hash: "Hash of",
-  rule: "Rule matched",
-  recorded_hash: "Hash recorded in",
-  file_name: "Name of",
-  token: "Whole value in",
-  fragment: "Text without boundaries in",
-};
 
 function describeExtent({ place_count, place_count_capped, host_count }: Result): string {
   const hosts = host_count > 0 ? ` on ${plural(host_count, "host")}` : "";

@@ -3,18 +3,24 @@
 import "./reports.css";
 
 import { Gaps } from "../find/Verdict";
-import { Page, Query, Text, Time } from "../ui";
+import { Notice, Page, Query, Text, Time } from "../ui";
 import { AffectedHosts } from "./AffectedHosts";
 import { Fold } from "./grades";
 import { Headline } from "./Headline";
 import { Notes } from "./Indicator";
-import { type Answer, useAnswer } from "./queries";
+import { type Answer, isUnfinished, useAnswer } from "./queries";
 import { ReportActions } from "./ReportActions";
 import { ActiveBadge } from "./ReportsPage";
 import { ResultTable } from "./ResultTable";
 import { describeSearch, heldReads, SearchProgress } from "./SearchProgress";
+import { UnsearchedHosts } from "./UnsearchedHosts";
 
-const REFRESH_ACTION = "An analyst can include them with “Search remaining files”";
+/** The steps in the UI that close a gap, by its kind. The server names commands. */
+const ACTIONS: Partial<Record<string, string>> = {
+  later_files: "An analyst can include them with “Search remaining files”",
+  unopened_hosts:
+    "For large collections, raise “Largest container” in the corpus’s settings. Fix or exclude the other files, and choose “Search remaining files”",
+};
 
 export function ReportPage({ name }: { name: string }) {
   const { query, progress } = useAnswer(name);
@@ -31,11 +37,15 @@ export function ReportPage({ name }: { name: string }) {
           <>
             <Headline answer={answer} />
             <SearchProgress name={name} progress={progress ?? answer.progress} />
+            {isUnfinished(answer) && (
+              <Notice tone="accent">Look-ups are still running. This page updates by itself.</Notice>
+            )}
             <Caveats
               gaps={gapsToShow(answer)}
               notes={[...describeSearch(progress ?? answer.progress), ...answer.notes]}
             />
             <AffectedHosts answer={answer} />
+            <UnsearchedHosts answer={answer} />
             <ResultTable answer={answer} />
             <Origin answer={answer} />
           </>
@@ -62,13 +72,13 @@ function Caveats({ gaps, notes }: Pick<Answer, "gaps" | "notes">) {
   );
 }
 
-/** Leaves out the gaps that `SearchProgress` shows, and names the page's button in place of a command. */
+/** Leaves out the gaps that `SearchProgress` shows, and names controls in place of commands. */
 function gapsToShow({ gaps, progress }: Answer): Answer["gaps"] {
   const held = heldReads(progress).map(({ corpus }) => corpus);
   return gaps
     .filter(({ kind }) => kind !== "pending" || !progress.searching)
     .filter(({ kind, corpus }) => kind !== "held" || !held.includes(corpus ?? ""))
-    .map((gap) => (gap.kind === "later_files" ? { ...gap, action: REFRESH_ACTION } : gap));
+    .map((gap) => ({ ...gap, action: ACTIONS[gap.kind] ?? gap.action }));
 }
 
 function Origin({ answer: { report, alerts_on_possible } }: { answer: Answer }) {

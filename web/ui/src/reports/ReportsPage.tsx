@@ -8,10 +8,12 @@ import { type ClipboardEvent, useRef } from "react";
 
 import type { Schemas } from "../api/client";
 import { useSteps } from "../find/steps";
+import { VerdictBadge } from "../find/Verdict";
 import { formatCount } from "../lib/format";
 import { useFileDrop } from "../rules/drop";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, Card, EmptyState, ErrorNotice, Field, Link, Page, Query, Table, Text, Time } from "../ui";
+import { OutcomeBadge } from "./grades";
 import { reportPage, reportsQuery } from "./queries";
 import { useExtraction, usePastedText } from "./review";
 
@@ -116,6 +118,8 @@ function ReportTable({ reports }: { reports: Schemas["ReportSummary"][] }) {
         <thead>
           <tr>
             <th className="fill">Title</th>
+            <th>Result</th>
+            <th className="num">Affected hosts</th>
             <th>State</th>
             <th className="num">Indicators</th>
             <th>Added by</th>
@@ -123,13 +127,15 @@ function ReportTable({ reports }: { reports: Schemas["ReportSummary"][] }) {
           </tr>
         </thead>
         <tbody>
-          {shown.map(({ name, title, active, indicators, created_by, created_at }) => (
+          {shown.map(({ name, title, verdict, grade, affected_hosts, active, indicators, created_by, created_at }) => (
             <tr key={name}>
               <th scope="row" className="fill">
                 <Link className="row-link" to={reportPage(name)}>
                   <Text value={title} truncate />
                 </Link>
               </th>
+              <td>{grade ? <OutcomeBadge grade={grade} /> : <VerdictBadge verdict={verdict ?? "unknown"} />}</td>
+              <td className="num">{affected_hosts ? formatCount(affected_hosts) : <span className="muted">–</span>}</td>
               <td>
                 <ActiveBadge active={active} />
               </td>

@@ -9,17 +9,18 @@ import { type ReportProgress, useReportAction } from "./queries";
 type CorpusReads = Schemas["CorpusReads"];
 
 export function SearchProgress({ name, progress }: { name: string; progress: ReportProgress }) {
-  const { searching, total_files, pending_files } = progress;
+  const { searching, total_files, pending_files, scanning_bytes } = progress;
   const searched = Math.max(0, total_files - pending_files);
   return (
     <>
       {searching && (
-        <div className="row">
-          <div className="spacer">
+        <div className="row wrap">
+          <div className="report-progress">
             <Progress label="Searched files" value={searched / total_files} />
           </div>
           <span className="muted num">
             {formatCount(searched)} of {plural(total_files, "file")} searched
+            {scanning_bytes > 0 && `, ${formatBytes(scanning_bytes)} read by running scans`}
           </span>
         </div>
       )}

@@ -8,6 +8,8 @@ import { useTenant } from "../session/tenant";
 
 export type Answer = Schemas["ReportAnswer"];
 export type ReportProgress = Schemas["ReportProgress"];
+/** Exactly one field must be set. */
+export type SightingFilter = { host?: string; sha256?: string; value?: string };
 
 const REFRESH_MS = 10_000;
 const SEARCHING_REFRESH_MS = 1000;
@@ -18,22 +20,53 @@ export function reportPage(name: string): string {
   return `/reports/${name}`;
 }
 
+/** Lists the reports. Reading their verdicts is audited, so the list is not polled. */
 export function reportsQuery(tenant: string) {
   return queryOptions({
     queryKey: [tenant, "reports"],
     queryFn: async ({ signal }) =>
       (await unwrap(api.GET("/tenants/{tenant}/reports", { params: { path: { tenant } }, signal }))).items,
-    refetchInterval: REFRESH_MS,
   });
 }
 
-/** Returns a report's answer, and its latest progress. The answer is reloaded only after the progress has changed. */
+/** Returns the matches of all reports for each of `filters`. Each read is audited, so none is polled. */
+export function useSightings(filters: SightingFilter[]) {
+  const { tenant, can } = useTenant();
+  return useQuery({
+    queryKey: [tenant, "reports", filters],
+    queryFn: async ({ signal }): Promise<Schemas["Sightings"]> => {
+      const pages = [];
+      for (const query of filters) {
+        pages.push(
+          await unwrap(api.GET("/tenants/{tenant}/sightings", { params: { path: { tenant }, query }, signal })),
+        );
+      }
+      return {
+        items: pages.flatMap(({ items }) => items),
+        total: pages.reduce((sum, { total }) => sum + total, 0),
+        notes: [...new Set(pages.flatMap(({ notes }) => notes))],
+      };
+    },
+    enabled: can("Reports/ReadReportHits"),
+    gcTime: 0,
+    refetchOnWindowFocus: false,
+    refetchOnReconnect: false,
+  });
+}
+
+/** Returns whether the answer's look-ups ran out of time. The leader continues them in the background. */
+export function isUnfinished(answer: Answer | undefined): boolean {
+  return answer?.gaps.some(({ kind }) => kind === "unfinished") ?? false;
+}
+
+/** Returns a report's answer, and its latest progress. A finished answer is reloaded only if the progress changes. */
 export function useAnswer(report: string) {
   const { tenant } = useTenant();
   const params = { path: { tenant, report } };
   const answer = useQuery({
     queryKey: [tenant, "reports", report, "answer"],
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/reports/{report}", { params, signal })),
+    refetchInterval: ({ state }) => isUnfinished(state.data) && ANSWER_INTERVAL_MS,
     gcTime: 0,
     refetchOnWindowFocus: false,
     refetchOnReconnect: false,

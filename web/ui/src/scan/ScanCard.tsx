@@ -4,6 +4,7 @@ import { LoaderCircle } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import { MatchList } from "../files/MatchList";
+import { describeCauses } from "../hunts/outcomes";
 import { formatBytes, plural } from "../lib/format";
 import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityRank, Text } from "../ui";
 import type { Scan } from "./scans";
@@ -55,7 +56,7 @@ function Verdict({ result: { verdict, causes, findings } }: { result: Schemas["S
     </Badge>
   ) : (
     <Badge tone="warning" dot>
-      Incomplete: {causes.join(", ").replaceAll("_", " ")}
+      Incomplete: {describeCauses(causes)}
     </Badge>
   );
 }

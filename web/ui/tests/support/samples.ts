@@ -49,7 +49,7 @@ export function sha256(content: string | Buffer): string {
   return createHash("sha256").update(content).digest("hex");
 }
 
-function noise(seed: string, length: number): Buffer {
+export function noise(seed: string, length: number): Buffer {
   return createHash("shake256", { outputLength: length }).update(seed).digest();
 }
 
@@ -62,7 +62,7 @@ export function writeFiles(directory: string, files: Files) {
 }
 
 /** Returns a gzipped tar archive, which is built in the temporary directory `scratch`. */
-function archive(scratch: string, files: Files): Buffer {
+export function archive(scratch: string, files: Files): Buffer {
   writeFiles(scratch, files);
   execFileSync("tar", ["-czf", "archive", "--", ...Object.keys(files)], { cwd: scratch });
   const bytes = readFileSync(join(scratch, "archive"));

@@ -1,0 +1,117 @@
+// Shows what reports have found on a host, in a file or for a value.
+
+import "./reports.css";
+
+import type { Schemas } from "../api/client";
+import { unhashedFilePage } from "../files/links";
+import { useSteps } from "../find/steps";
+import { FilePath } from "../findings/FilePath";
+import { HostLink } from "../hosts/HostLink";
+import { formatCount, plural } from "../lib/format";
+import { Badge, Button, Card, describe, Link, Notice, Table, Text, Time } from "../ui";
+import { EVIDENCE, Fold, GRADE_NAMES, GRADE_TONES } from "./grades";
+import { Notes } from "./Indicator";
+import { reportPage, type SightingFilter, useSightings } from "./queries";
+
+const TITLE = "Found by reports";
+const FIRST_ROWS = 10;
+
+/** Renders nothing if every report was checked and none has a match. */
+export function Sightings({ filters }: { filters: SightingFilter[] }) {
+  const { data, error, refetch } = useSightings(filters);
+  if (error) {
+    const retry = (
+      <Button size="small" onClick={() => refetch()}>
+        Retry
+      </Button>
+    );
+    return (
+      <Notice tone="warning" title="Reports were not checked" action={retry}>
+        {describe(error)}
+      </Notice>
+    );
+  }
+  if (!data) return null;
+  const { items, total, notes } = data;
+  const count = `${total > items.length ? `${formatCount(items.length)} of ` : ""}${plural(total, "match", "matches")}`;
+  return (
+    <>
+      {items.length > 0 && (
+        <Card title={TITLE} actions={<span className="muted num">{count}</span>} flush>
+          <SightingTable items={items} showsHost={filters.every(({ host }) => !host)} />
+        </Card>
+      )}
+      <ReportNotes notes={notes} />
+    </>
+  );
+}
+
+/** Lists the reasons why the matches of some reports are incomplete. */
+export function ReportNotes({ notes }: { notes: string[] }) {
+  if (notes.length === 0) return null;
+  return (
+    <Fold title="Matches of reports may be missing" count={notes.length}>
+      <Notes notes={notes} />
+    </Fold>
+  );
+}
+
+function SightingTable({ items, showsHost }: { items: Schemas["Sighting"][]; showsHost: boolean }) {
+  const { shown, more } = useSteps(items, FIRST_ROWS);
+  return (
+    <>
+      <Table className="report-results" aria-label={TITLE}>
+        <thead>
+          <tr>
+            <th className="fill">Indicator and report</th>
+            <th>Evidence</th>
+            <th className="fill">Where</th>
+            <th className="num">File first seen</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map((sighting, index) => (
+            <SightingRow key={index} sighting={sighting} showsHost={showsHost} />
+          ))}
+        </tbody>
+      </Table>
+      {more}
+    </>
+  );
+}
+
+function SightingRow({ sighting, showsHost }: { sighting: Schemas["Sighting"]; showsHost: boolean }) {
+  const { report, title, indicator, label, grade, evidence, host, corpus, path, member, gone, first_seen } = sighting;
+  return (
+    <tr>
+      <th scope="row" className="fill">
+        <Text value={indicator} mono truncate />
+        {label && label !== indicator && (
+          <div className="muted small">
+            <Text value={label} truncate />
+          </div>
+        )}
+        <Link className="link small" to={reportPage(report)}>
+          <Text value={title} truncate />
+        </Link>
+      </th>
+      <td>
+        <Badge tone={GRADE_TONES[grade]}>{GRADE_NAMES[grade]}</Badge>
+      </td>
+      <td className="fill">
+        <div className="row wrap">
+          {showsHost && host && <HostLink host={host} />}
+          <span className="muted">{EVIDENCE[evidence]}</span>
+          {/* The path of a gone file may hold other content by now. Its report links to the right version. */}
+          <Link className="file-link spacer" to={gone ? reportPage(report) : unhashedFilePage({ corpus, path })}>
+            <FilePath finding={{ corpus, path, member: { path: member } }} host={host} />
+          </Link>
+          {gone && <Badge>Gone</Badge>}
+        </div>
+      </td>
+      <td className="num muted">
+        <Time value={first_seen} exact />
+      </td>
+    </tr>
+  );
+}

@@ -128,6 +128,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         leader: Arc::clone(&client),
         session_leader: connected_to.subscribe(),
         worker: name.clone(),
+        excluded_dirs: excluded_dirs.clone(),
         pool: reserved.handle(),
         scanners,
         launcher: launcher.clone(),

@@ -31,7 +31,7 @@ impl Archive {
     /// Unpacks one level, and adds its size to `unpacked_bytes`.
     pub(crate) fn unpack(name: &str, bytes: &[u8], unpacked_bytes: &mut u64) -> Result<Self> {
         let max_total_bytes = MAX_UNPACKED_BYTES.saturating_sub(*unpacked_bytes);
-        let limits = ArchiveLimits { max_depth: 1, max_members: MAX_MEMBERS, max_total_bytes };
+        let limits = ArchiveLimits { max_depth: 1, max_members: MAX_MEMBERS, max_total_bytes, max_container_bytes: 0 };
         let options =
             archive::Options { limits, max_member_bytes: MAX_UNPACKED_BYTES, passwords: &[], is_expired: &|| false };
         let mut members = Vec::new();
@@ -126,6 +126,8 @@ fn explain(unopened: &Unopened) -> Error {
         | ArchiveProblem::DepthLimit
         | ArchiveProblem::TimeLimit
         | ArchiveProblem::FindingsLimit
+        | ArchiveProblem::TemporarySpace
+        | ArchiveProblem::ContainerBytes
         | ArchiveProblem::ScanFailed => Error::damaged(detail),
     }
 }

@@ -26,7 +26,7 @@ pub fn values(spec: &CorpusSpec) -> Vec<(&'static str, String)> {
         ("all_hashes", flag(spec.all_hashes)),
         ("read_budget", or_off(spec.read_budget)),
         ("gating_rulesets", list(&spec.gating_rulesets)),
-        ("host_pattern", or_off(spec.host_pattern.as_ref())),
+        ("host_pattern", or_off(spec.host_pattern.as_ref().map(types::HostPattern::summary))),
     ]
 }
 

@@ -16,6 +16,7 @@ mod bucket_span;
 mod buckets;
 mod container;
 mod copy;
+mod levels;
 pub(crate) mod unmounted;
 mod upload;
 

@@ -185,7 +185,7 @@ test("a report from the look-up screen is reviewed, reopened, exported and delet
   await button(page, "Find").click();
   await button(page, "Check as a report").click();
 
-  await expect(page.getByLabel("Title")).toHaveValue(sha256(LOADER));
+  await expect(page.getByLabel("Title")).toHaveValue("List of 3 indicators");
   await page.getByLabel("Title").fill(title);
   await page.getByLabel("Include other.example.net").uncheck();
   await button(page, "Left out by default (1)").click();

@@ -99,9 +99,10 @@ struct FeatureArgs {
     #[arg(long, value_name = "LIMIT", value_parser = parse::read_budget)]
     read_budget: Option<String>,
     /// The part of a path that names the host, such as '{host}/', 'collections/*/{host}/' or
-    /// 'Collection-{host}-????-??-??T*.zip', or none. A change needs no rescan
+    /// 'Collection-{host}-????-??-??T*.zip', or none. May be repeated, and the first that matches wins. A change needs
+    /// no rescan
     #[arg(long, value_name = "PATTERN", value_parser = parse::host_pattern)]
-    host_pattern: Option<String>,
+    host_pattern: Vec<String>,
     /// Give each file a verdict from this ruleset; see `dragnet verdict`. May be repeated, and replaces the earlier
     /// gating rulesets. Requires the curator role
     #[arg(long = "gating-ruleset", value_name = "NAME")]
@@ -157,7 +158,7 @@ impl SettingArgs {
             no_compaction: switch(features.no_compaction, features.compaction),
             all_hashes: switch(features.all_hashes, features.no_all_hashes),
             read_budget: parsed(features.read_budget, ReadBudget::parse_setting)?,
-            host_pattern: parsed(features.host_pattern, HostPattern::parse_setting)?,
+            host_pattern: parsed(protocol::non_empty(features.host_pattern.join("\n")), HostPattern::parse_setting)?,
             gating_rulesets: list(features.gating_rulesets, features.no_gating_rulesets),
         })
     }

@@ -122,7 +122,7 @@ impl Status {
             if settings.all_hashes { ", SHA-1 and MD5" } else { "; also SHA-1 and MD5 for files with findings" };
         lines.push(format!("hashes       SHA-256{hashes}"));
         lines.extend(settings.read_budget.iter().map(|budget| format!("read budget  {budget} per ruleset version")));
-        lines.extend(settings.host_pattern.iter().map(|it| format!("host pattern {}", one_line(it.as_str()))));
+        lines.extend(settings.host_pattern.iter().map(|it| format!("host pattern {}", one_line(&it.summary()))));
         if !settings.gating_rulesets.is_empty() {
             lines.push(format!("gated by     {}", join_names(&settings.gating_rulesets)));
         }

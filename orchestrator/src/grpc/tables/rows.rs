@@ -291,7 +291,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(!spec.no_compaction),
             integer(spec.all_hashes),
             or_null(spec.read_budget, text),
-            or_null(spec.host_pattern.as_ref(), text),
+            or_null(spec.host_pattern.as_ref(), |pattern| text(pattern.summary())),
             text(json!(spec.gating_rulesets)),
             integer(spec.max_container_bytes()),
         ])?;

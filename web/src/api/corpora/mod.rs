@@ -173,7 +173,7 @@ fn limit<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Api
 
 /// Converts a path or URL to a corpus URL, as `dragnet corpus add` does. Unlike that command, does not resolve symbolic
 /// links.
-fn corpus_url(location: &str) -> Result<String, ApiError> {
+pub(super) fn corpus_url(location: &str) -> Result<String, ApiError> {
     if location.chars().count() > MAX_URL_CHARS {
         return Err(ApiError::invalid(format!("url must have at most {MAX_URL_CHARS} characters")));
     }

@@ -73,6 +73,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_disabled_rules(),
             cell_with_held_rules(),
             cell_with_reports(),
+            into_cell(Scenario::with_recorded_reports()),
             cell_with_feed_details(1),
             cell_with_feed_details(2),
             cell_with_hosts(),

@@ -35,7 +35,7 @@ impl ObjectKey {
         };
         let attempt = keys::Attempt::parse(key).filter(|attempt| attempt.corpus.tenant == *tenant);
         let identities = keys::parse_identities(key).filter(|(owner, _)| owner == tenant);
-        let parsed = attempt.map(|_| Self::Attempt).or(identities.map(|_| Self::Identities | Self::ReportRecord));
+        let parsed = attempt.map(|_| Self::Attempt).or(identities.map(|_| Self::Identities));
         let record = keys::parse_report_record(key).filter(|(owner, _)| owner == tenant);
         let parsed = parsed.or(record.map(|_| Self::ReportRecord));
         let parsed = parsed.or_else(|| keys::parse_ruleset(key).map(Self::Ruleset));

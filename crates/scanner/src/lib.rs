@@ -22,6 +22,7 @@ mod fork_server;
 pub mod inspector;
 mod namespaces;
 mod notices;
+mod one_pass;
 mod passwords;
 mod process;
 mod sandbox;

@@ -8,6 +8,7 @@
 //! The caller chooses the files, opens them, and resends those that a dead scanner did not finish. It attaches a
 //! context to each file, and gets the context back in exactly one [`Event`] unless it stops the driver first.
 
+mod container_hash;
 mod event;
 mod extension;
 mod watched;
@@ -28,7 +29,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 use types::Engine;
 
-use self::extension::Extension;
+use self::{container_hash::ContainerHash, extension::Extension};
 use crate::{
     Launcher, Passwords, ProcessError,
     process::Process,
@@ -40,6 +41,8 @@ use crate::{
 
 /// Number of consecutive scanner failures that counts as a crash loop.
 const MAX_CONSECUTIVE_FAILURES: u32 = 5;
+/// Time between checks of a container's hashes, once its scan has ended.
+const HASH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An open file to scan. See [`FileToScan`] for the meaning of the fields that both types have.
 #[derive(Debug)]
@@ -99,6 +102,8 @@ struct Running {
     position: Option<Position>,
     /// Whether the scanner has its temporary file.
     has_spill: bool,
+    /// A reply that waits for the hashes of a container.
+    delayed: Option<Reply>,
 }
 
 #[derive(Debug)]
@@ -110,6 +115,7 @@ struct InFlight<T> {
     starts_batch: bool,
     /// `None` without a container limit.
     extension: Option<Extension>,
+    container_hash: Option<ContainerHash>,
 }
 
 impl<T> Driver<T> {
@@ -176,7 +182,8 @@ impl<T> Driver<T> {
     pub fn progress_bytes(&self) -> u64 {
         let last_started = self.running.as_ref().map(|running| running.last_started);
         let current = self.in_flight.iter().find(|file| Some(file.sequence) == last_started);
-        current.and_then(|file| file.extension.as_ref()).map_or(0, |extension| extension.offset)
+        let hashed = current.and_then(|file| file.container_hash.as_ref()).map_or(u64::MAX, ContainerHash::offset);
+        current.and_then(|file| file.extension.as_ref()).map_or(0, |extension| extension.offset.min(hashed))
     }
 
     /// Makes this driver's scanners accept rules for `engine`. Call this before [`Driver::load`].
@@ -219,6 +226,7 @@ impl<T> Driver<T> {
             passwords: Arc::default(),
             position: None,
             has_spill: false,
+            delayed: None,
         });
         self.record(LifecycleEvent::Started);
         Ok(true)
@@ -293,12 +301,15 @@ impl<T> Driver<T> {
                 .filter(|unpack| unpack.has_containers())
                 .map(|unpack| Extension::new(unpack, size, self.limits.progress_timeout));
             has_containers |= extension.is_some();
+            let is_oversized = unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(size));
+            let container_hash = if is_oversized { ContainerHash::start(&file, size, hash, all_hashes) } else { None };
             self.in_flight.push_back(InFlight {
                 context,
                 sequence,
                 is_isolated,
                 starts_batch: files.is_empty(),
                 extension,
+                container_hash,
             });
             files.push(FileToScan {
                 sequence,
@@ -329,7 +340,10 @@ impl<T> Driver<T> {
     /// Afterwards, call [`Driver::next_event`] until it returns `None`.
     pub fn wait(&mut self) {
         let (timeout, is_idle) = (self.poll_timeout(), self.is_idle());
-        let Some(Running { process, is_broken, .. }) = &mut self.running else { return };
+        let Some(Running { process, is_broken, delayed, .. }) = &mut self.running else { return };
+        if delayed.is_some() {
+            return std::thread::sleep(HASH_POLL_INTERVAL.min(self.poll_interval));
+        }
         let waited = process.connection.flush().and_then(|()| if is_idle { Ok(()) } else { process.wait(timeout) });
         *is_broken |= waited.is_err();
     }
@@ -339,7 +353,15 @@ impl<T> Driver<T> {
     pub fn next_event(&mut self) -> Option<Event<T>> {
         loop {
             let running = self.running.as_mut()?;
-            match running.process.connection.receive::<Reply>() {
+            let received = match running.delayed.take() {
+                Some(reply) => Ok(Received::Frame(reply)),
+                None => running.process.connection.receive::<Reply>(),
+            };
+            match received {
+                Ok(Received::Frame(reply)) if awaits_hashes(&reply, &self.in_flight) => {
+                    running.delayed = Some(reply);
+                    return None;
+                }
                 Ok(Received::Frame(Reply::Scanned { results, engine_us, false_negatives, costs })) => {
                     let files = self.complete(results, false_negatives);
                     return Some(Event::Scanned { files, engine_time: Duration::from_micros(engine_us), costs });
@@ -381,11 +403,16 @@ impl<T> Driver<T> {
     /// Pairs each result with its file, and removes those files from `in_flight`.
     fn complete(&mut self, results: Vec<FileResult>, mut false_negatives: Vec<FalseNegative>) -> Vec<ScannedFile<T>> {
         let mut files = Vec::with_capacity(results.len().min(self.in_flight.len()));
-        for FileResult { sequence, outcome } in results {
-            let Some(InFlight { context, .. }) = self.in_flight.pop_front_if(|file| file.sequence == sequence) else {
+        for FileResult { sequence, mut outcome } in results {
+            let Some(InFlight { context, container_hash, .. }) =
+                self.in_flight.pop_front_if(|file| file.sequence == sequence)
+            else {
                 warn!(sequence, "ignoring unexpected result from scanner");
                 continue;
             };
+            if let Some(hash) = container_hash {
+                hash.add_to(&mut outcome);
+            }
             let false_negatives = false_negatives.extract_if(.., |missed| missed.sequence == sequence).collect();
             files.push(ScannedFile { context, outcome, false_negatives });
         }
@@ -469,6 +496,15 @@ impl Running {
         }
         Ok(())
     }
+}
+
+/// Returns whether `reply` has the result for a container that is still being hashed.
+fn awaits_hashes<T>(reply: &Reply, in_flight: &VecDeque<InFlight<T>>) -> bool {
+    let Reply::Scanned { results, .. } = reply else { return false };
+    results
+        .iter()
+        .zip(in_flight)
+        .any(|(result, file)| file.container_hash.as_ref().is_some_and(|hash| hash.delays(&result.outcome)))
 }
 
 /// Makes the kernel load a batch in parallel, while the scanner works on earlier files. Its own readahead takes over in

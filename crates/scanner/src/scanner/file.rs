@@ -145,7 +145,9 @@ impl FileScan<'_> {
         let mut results = Results { hits: Vec::new(), rule_failures: Vec::new(), candidates: None };
         let unpacked = self.container(hasher).and_then(|it| it.scan_members(scanner, bytes, &mut results, None));
         (self.send_position)(size);
-        let hashes = self.hashes(hasher.without_deadline(), bytes, &[], !results.hits.is_empty());
+        // The driver hashes the file, unless it was smaller when it was sent.
+        let is_hashed = self.request.unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(self.request.size));
+        let hashes = if is_hashed { None } else { self.hashes(hasher, bytes, &[], !results.hits.is_empty()) };
         scanned(size, hashes, results, unpacked, None, None)
     }
 

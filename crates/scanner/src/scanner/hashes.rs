@@ -14,10 +14,10 @@ use md5::{Digest as _, Md5};
 use tokio::time::Instant;
 use types::{ContentHashes, Digest, FileHash};
 
-use crate::wire::HashPolicy;
-
-/// Number of bytes hashed between checks of the deadline, or per read.
-const CHUNK_BYTES: usize = 256 << 10;
+use crate::{
+    one_pass::{CHUNK_BYTES, finish},
+    wire::HashPolicy,
+};
 
 /// Returns the SHA-256 of `content`. It is computed only if it is not among the `known` hashes of that content.
 pub(super) fn sha256(content: &[u8], known: &[FileHash]) -> Digest {
@@ -46,14 +46,10 @@ pub(super) fn sha256_of_file(file: &File, buffer: &mut Vec<u8>) -> io::Result<Di
     }
 }
 
-fn finish<const BYTES: usize>(context: Context) -> [u8; BYTES] {
-    context.finish().as_ref().try_into().expect("the array has the algorithm's output length")
-}
-
 /// Adds MD5 and SHA-1 to the SHA-256 of a file and its members, as the request asks.
 #[derive(Clone, Copy)]
 pub(super) struct Hasher<'a> {
-    policy: HashPolicy,
+    pub(super) policy: HashPolicy,
     deadline: Option<Instant>,
     limit: &'a TimeLimit,
     stitched: Option<Stitched>,

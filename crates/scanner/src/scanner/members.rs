@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     Passwords, SharedBudget,
+    one_pass::OnePass,
     spill::SpillFile,
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
@@ -182,9 +183,10 @@ impl MemberScan<'_> {
 
     /// Hashes and lists a container that is too large for the engines.
     fn visit_oversized(&mut self, member: Visited<'_>) {
-        let Container { hasher, clock, .. } = self.container;
-        clock.report();
-        self.identify(member, hasher.without_deadline(), &[], false);
+        let Container { unpack, hasher, clock, .. } = self.container;
+        let all = unpack.list_members.applies(false) && hasher.policy.applies(false);
+        let known: Vec<_> = OnePass::hash(member.content, all, &|| clock.report()).known().collect();
+        self.identify(member, hasher.without_deadline(), &known, false);
     }
 
     /// Records a member in the requested lists, and hashes it at most once. `known` has the hashes that the scan

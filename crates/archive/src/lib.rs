@@ -44,6 +44,7 @@ mod error;
 mod format;
 mod iso;
 mod layout;
+mod long_pass;
 mod mail;
 mod names;
 mod nsis;

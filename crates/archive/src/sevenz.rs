@@ -9,8 +9,9 @@ use crate::{
     compression::MAX_WINDOW_BYTES,
     content::Content,
     error::{Error, Fault, Result},
+    long_pass::{Poll, crc32, is_zero},
     passwords::MAX_SLOW_SEARCHES,
-    source::{clamp, is_zero, le64},
+    source::{clamp, le64},
     time,
     walker::Walker,
 };
@@ -50,7 +51,11 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let rest = clamp(bytes, end, u64::MAX);
     if size == 0 {
         // 7-Zip writes the header's position last, so the position is missing if 7-Zip was interrupted.
-        return if is_zero(rest) { Ok(()) } else { Err(Fault::damaged("the archive was not finished").into()) };
+        return if is_zero(rest, walker.deadline()) {
+            Ok(())
+        } else {
+            Err(Fault::damaged("the archive was not finished").into())
+        };
     }
     let (archive, password) = read_header(bytes, walker)?;
     Reader::new(bytes, archive).unpack(password.as_ref(), walker)?;
@@ -161,7 +166,7 @@ fn unpack_entry(
 ) -> Result {
     let mut content = walker.read_member(reader)?;
     let decoder_fault = content.fault.clone().filter(|fault| fault.problem == ArchiveProblem::Damaged);
-    verify(&mut content, checksum);
+    verify(&mut content, checksum, walker.deadline());
     if let Some(fault) = content.fault.take_if(|fault| *is_guess && may_be_wrong_password(fault)) {
         walker.recycle(content);
         return Err(fault.into());
@@ -180,8 +185,8 @@ fn modified_at(entry: &ArchiveEntry) -> Option<Timestamp> {
     time::windows(entry.last_modified_date.into()).filter(|_| entry.has_last_modified_date)
 }
 
-fn verify(content: &mut Content, checksum: Option<u64>) {
-    if content.fault.is_none() && checksum.is_some_and(|crc| crc != u64::from(crc32fast::hash(content.bytes()))) {
+fn verify(content: &mut Content, checksum: Option<u64>, poll: Poll<'_>) {
+    if content.fault.is_none() && checksum.is_some_and(|crc| crc != u64::from(crc32(content.bytes(), poll))) {
         content.fault = Some(Fault::damaged("wrong checksum"));
     }
 }

@@ -18,10 +18,10 @@ use crate::{
     content::Content,
     error::{Error, Fault, Result, catch_panic},
     layout::Layout,
-    names,
+    long_pass, names,
     passwords::PasswordSearch,
     position::Position,
-    source::{is_zero, to_usize},
+    source::to_usize,
 };
 
 const MAX_DETAIL_BYTES: usize = 200;
@@ -236,7 +236,7 @@ impl<'a> Walker<'a> {
 
     /// Scans the data after the end of the current archive as an extra member. Does nothing if the data is all zeros.
     pub(crate) fn trailing(&mut self, bytes: &[u8]) -> Result {
-        if is_zero(bytes) { Ok(()) } else { self.member(names::TRAILING_DATA, bytes) }
+        if long_pass::is_zero(bytes, self.deadline()) { Ok(()) } else { self.member(names::TRAILING_DATA, bytes) }
     }
 
     /// Records a member that cannot be read at all.

@@ -21,6 +21,7 @@ use self::{
 use crate::{
     error::{Error, Fault, Result},
     iso,
+    long_pass::Poll,
     source::{array, is_zero, le32},
     walker::Walker,
 };
@@ -147,7 +148,11 @@ fn read_unknown(disk: &Disk<'_>, range: &Range<u64>, name: &str, walker: &mut Wa
     if range.end > disk.size {
         walker.problem(Fault::truncated());
     }
-    if stored().all(is_zero) {
+    if stored()
+        .flat_map(|it| it.chunks(SECTOR_BYTES))
+        .enumerate()
+        .all(|(index, sector)| is_empty_sector(index, sector, walker.deadline()))
+    {
         return walker.check_deadline();
     }
     walker.unreadable(name, Fault::unsupported("unknown file system"))?;
@@ -161,10 +166,13 @@ fn read_unknown(disk: &Disk<'_>, range: &Range<u64>, name: &str, walker: &mut Wa
 fn read_unallocated(disk: &Disk<'_>, mut used: Vec<Range<u64>>, walker: &mut Walker<'_>) -> Result {
     used.sort_by_key(|range| range.start);
     used.push(disk.size..disk.size);
-    let mut offset = 0;
+    let (mut offset, poll) = (0, walker.deadline());
     for range in used {
         let sectors = || disk.stored(offset, range.start.saturating_sub(offset)).flat_map(|it| it.chunks(SECTOR_BYTES));
-        let mut in_use = sectors().enumerate().filter(|(_, sector)| !is_zero(sector)).map(|(index, _)| index);
+        let mut in_use = sectors()
+            .enumerate()
+            .filter(|(index, sector)| !is_empty_sector(*index, sector, poll))
+            .map(|(index, _)| index);
         if let Some(first) = in_use.next() {
             let spans = sectors().take(in_use.last().unwrap_or(first) + 1).skip(first);
             walker.stream(UNALLOCATED, &mut SpanReader::new(spans.map(|data| Ok(Span::Data(data)))))?;
@@ -172,6 +180,14 @@ fn read_unallocated(disk: &Disk<'_>, mut used: Vec<Range<u64>>, walker: &mut Wal
         offset = offset.max(range.end);
     }
     Ok(())
+}
+
+/// Returns whether a sector is all zeros. Polls once per 4 MiB of a series of sectors; see [`crate::long_pass`].
+fn is_empty_sector(index: usize, sector: &[u8], poll: Poll<'_>) -> bool {
+    if (index + 1).is_multiple_of((4 << 20) / SECTOR_BYTES) {
+        poll();
+    }
+    is_zero(sector)
 }
 
 /// Decodes a little-endian UTF-16 name.

@@ -10,7 +10,11 @@ use pbkdf2::hmac::{Hmac, Mac as _};
 use sha1::Sha1;
 
 use super::entry::Entry;
-use crate::{error::Fault, source::le16};
+use crate::{
+    error::Fault,
+    long_pass::{self, Poll},
+    source::le16,
+};
 
 const AES_METHOD: u16 = 99;
 const AES_FIELD: u16 = 0x9901;
@@ -57,7 +61,7 @@ impl<'a> Encrypted<'a> {
     /// Returns a reader of the plaintext, unless a quick test shows that the password is wrong.
     ///
     /// The test passes for 1 in 256 wrong passwords with ZipCrypto, and for 1 in 65,536 with AES.
-    pub(super) fn open(&self, password: &[u8]) -> Option<Plaintext<'a>> {
+    pub(super) fn open(&self, password: &[u8], poll: Poll<'_>) -> Option<Plaintext<'a>> {
         let cipher = match self.scheme {
             Scheme::ZipCrypto { header, check } => {
                 let (mut keys, mut header) = (ZipCrypto::new(password), *header);
@@ -69,7 +73,9 @@ impl<'a> Encrypted<'a> {
                 let derived = &mut [0; 2 * 32 + 2][..2 * key_bytes + 2];
                 pbkdf2::pbkdf2_hmac::<Sha1>(password, salt, AES_ROUNDS, derived);
                 let (key, mac_key) = derived.strip_suffix(verifier)?.split_at(key_bytes);
-                let hmac = Hmac::<Sha1>::new_from_slice(mac_key).ok()?.chain_update(self.ciphertext);
+                let hmac = Hmac::<Sha1>::new_from_slice(mac_key).ok()?;
+                let hmac =
+                    long_pass::steps(self.ciphertext, 0, poll).fold(hmac, |hmac, (_, step)| hmac.chain_update(step));
                 Cipher::Aes { stream: Box::new(Aes::new(key)?), is_authentic: hmac.verify_truncated_left(mac).is_ok() }
             }
         };

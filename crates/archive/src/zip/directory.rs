@@ -2,11 +2,12 @@
 
 use std::{ops::Range, sync::LazyLock};
 
-use memchr::memmem::{self, Finder};
+use memchr::memmem::Finder;
 
 use super::entry::{CENTRAL_SIGNATURE, Entry};
 use crate::{
     error::Fault,
+    long_pass::{self, Poll},
     source::{clamp, le16, le32, le64, to_usize},
 };
 
@@ -30,7 +31,7 @@ pub(crate) fn has_directory(bytes: &[u8]) -> bool {
 /// Returns the ZIP file that is appended to `bytes`, if any. The ZIP file's end record and comment must be at the very
 /// end of `bytes`.
 pub(crate) fn appended(bytes: &[u8]) -> Option<&[u8]> {
-    let directory = if has_directory(bytes) { Directory::find(bytes)? } else { return None };
+    let directory = if has_directory(bytes) { Directory::find(bytes, &|| false)? } else { return None };
     let end = clamp(bytes, directory.end_record, u64::MAX);
     let (first, _) = *directory.list(bytes).0.first()?;
     (end.len() == END_BYTES + usize::from(le16(end, 20)?)).then(|| clamp(bytes, first, u64::MAX))
@@ -75,8 +76,8 @@ struct End {
 
 impl Directory {
     /// Finds the last non-empty central directory in `bytes`. Any amount of data may follow the directory.
-    pub(super) fn find(bytes: &[u8]) -> Option<Self> {
-        memmem::rfind_iter(bytes, END_SIGNATURE).find_map(|position| Self::parse(bytes, position as u64))
+    pub(super) fn find(bytes: &[u8], poll: Poll<'_>) -> Option<Self> {
+        long_pass::rfind(bytes, END_SIGNATURE, poll, |position| Self::parse(bytes, position as u64))
     }
 
     fn parse(bytes: &[u8], end_record: u64) -> Option<Self> {

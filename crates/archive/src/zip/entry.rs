@@ -2,10 +2,10 @@
 
 use std::iter;
 
-use memchr::memmem;
 use types::Timestamp;
 
 use crate::{
+    long_pass::{self, Poll},
     names,
     source::{clamp, le16, le32, le64},
     time,
@@ -166,8 +166,8 @@ impl<'a> Entry<'a> {
     ///
     /// The content's length is unknown, so this searches for a descriptor whose size field equals the number of bytes
     /// before it. If there is none, the size becomes `u64::MAX`.
-    pub(super) fn apply_descriptor(&mut self, data: &[u8]) {
-        let end = memmem::find_iter(data, b"PK").find_map(|at| {
+    pub(super) fn apply_descriptor(&mut self, data: &[u8], poll: Poll<'_>) {
+        let end = long_pass::find(data, b"PK", poll, |at| {
             let states = |end: usize, fields: usize| {
                 (le32(data, fields + 4).map(u64::from) == Some(end as u64)
                     || le64(data, fields + 4) == Some(end as u64))

@@ -13,6 +13,7 @@ use crate::{
     },
     content::Content,
     error::{Fault, Result},
+    long_pass::{Poll, crc32},
     source::to_usize,
     walker::Walker,
 };
@@ -41,7 +42,7 @@ impl Extractor {
             return Ok(());
         }
         let is_stored = !entry.is_encrypted() && (entry.method == STORED || data.is_empty());
-        if is_stored && check(entry, data, crc32fast::hash(data) == entry.crc).is_none() {
+        if is_stored && check(entry, data, crc32(data, walker.deadline()) == entry.crc).is_none() {
             return if entry.has_nothing_to_scan(data) { Ok(()) } else { walker.member(&name, data) };
         }
         let content = if entry.is_encrypted() {
@@ -52,7 +53,7 @@ impl Extractor {
             })
         } else {
             let mut content = self.decompress(entry, entry.method, data, walker)?;
-            verify(&mut content, entry, data, None);
+            verify(&mut content, entry, data, None, walker.deadline());
             content
         };
         if may_have_false_header(entry, &content)
@@ -80,12 +81,12 @@ impl Extractor {
     ) -> Result<Option<(Content, bool)>> {
         let stored = space.get(..to_usize(entry.size)).filter(|bytes| !bytes.is_empty() || data.is_empty());
         let (method, input) = match stored {
-            Some(bytes) if crc32fast::hash(bytes) == entry.crc => (STORED, bytes),
+            Some(bytes) if crc32(bytes, walker.deadline()) == entry.crc => (STORED, bytes),
             _ => (DEFLATE, data),
         };
         let content = self.decompress(entry, method, input, walker)?;
         let bytes = content.bytes();
-        if content.fault.is_some() || bytes.len() as u64 != entry.size || crc32fast::hash(bytes) != entry.crc {
+        if content.fault.is_some() || bytes.len() as u64 != entry.size || crc32(bytes, walker.deadline()) != entry.crc {
             walker.recycle(content);
             return Ok(None);
         }
@@ -101,10 +102,10 @@ impl Extractor {
             Err(fault) => return Ok(Err(fault)),
         };
         let content = walker.try_passwords(|walker, password| {
-            let Some(plaintext) = encrypted.open(password) else { return Ok(None) };
+            let Some(plaintext) = encrypted.open(password, walker.deadline()) else { return Ok(None) };
             let is_authentic = plaintext.is_authentic();
             let mut content = self.decompress(entry, encrypted.method, BufReader::new(plaintext), walker)?;
-            verify(&mut content, entry, data, is_authentic);
+            verify(&mut content, entry, data, is_authentic, walker.deadline());
             // Damage usually means that a wrong password has passed the quick test.
             let is_damaged = content.fault.as_ref().is_some_and(|fault| fault.problem == ArchiveProblem::Damaged);
             let is_convincing = match encrypted.method {
@@ -174,9 +175,9 @@ fn lzma(entry: &Entry<'_>, input: &mut impl BufRead) -> Result<Box<dyn Engine>, 
 
 /// Marks `content` as damaged if it fails its integrity check. `is_authentic` is the result of checking the entry's
 /// authentication code. If it is `None`, the CRC is checked instead.
-fn verify(content: &mut Content, entry: &Entry<'_>, data: &[u8], is_authentic: Option<bool>) {
+fn verify(content: &mut Content, entry: &Entry<'_>, data: &[u8], is_authentic: Option<bool>, poll: Poll<'_>) {
     if content.fault.is_none() {
-        let is_intact = is_authentic.unwrap_or_else(|| crc32fast::hash(content.bytes()) == entry.crc);
+        let is_intact = is_authentic.unwrap_or_else(|| crc32(content.bytes(), poll) == entry.crc);
         content.fault = check(entry, data, is_intact);
     }
 }

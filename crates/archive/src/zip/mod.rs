@@ -11,8 +11,6 @@ mod extract;
 
 use std::ops::Range;
 
-use memchr::memmem;
-
 pub(crate) use self::directory::{appended, ending_at, has_directory};
 use self::{
     directory::{Directory, END_SIGNATURE},
@@ -21,6 +19,7 @@ use self::{
 };
 use crate::{
     error::{Fault, Result},
+    long_pass,
     source::{clamp, is_zero},
     walker::Walker,
 };
@@ -38,7 +37,7 @@ fn is_empty_archive(bytes: &[u8]) -> bool {
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let size = bytes.len() as u64;
     let mut reader = Reader { bytes, walker, extractor: Extractor::new(), position: 0, overlap_left: size };
-    let end_record = match Directory::find(bytes) {
+    let end_record = match Directory::find(bytes, reader.walker.deadline()) {
         Some(directory) if directory.is_split => {
             reader.walker.problem(Fault::unsupported("split archive"));
             Some(directory.end_record)
@@ -100,7 +99,7 @@ impl Reader<'_, '_> {
             (local.compressed_size, local.crc) = (entry.compressed_size, entry.crc);
             let data = clamp(self.bytes, start, space.end.saturating_sub(start));
             if !entry.has_descriptor_in(data) {
-                local.apply_descriptor(data);
+                local.apply_descriptor(data, self.walker.deadline());
             }
         }
         // Programs that read the file as a stream see only the local header.
@@ -121,8 +120,8 @@ impl Reader<'_, '_> {
     /// Reads the entries whose local headers start between the current position and `end`.
     fn read_unlisted(&mut self, end: u64) -> Result {
         while self.position + LOCAL_SIGNATURE.len() as u64 <= end {
-            let Some(distance) = memmem::find(clamp(self.bytes, self.position, end - self.position), LOCAL_SIGNATURE)
-            else {
+            let gap = clamp(self.bytes, self.position, end - self.position);
+            let Some(distance) = long_pass::find(gap, LOCAL_SIGNATURE, self.walker.deadline(), Some) else {
                 self.position = end;
                 break;
             };
@@ -133,7 +132,7 @@ impl Reader<'_, '_> {
                 continue;
             };
             if entry.has_descriptor() {
-                entry.apply_descriptor(&rest[header_bytes..]);
+                entry.apply_descriptor(&rest[header_bytes..], self.walker.deadline());
             }
             self.read(&entry, self.position + header_bytes as u64, 0)?;
         }

@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use crate::wire::Unpack;
 
-/// The lowest expected speed of a pass over a whole container, such as a hash or a checksum. The scanner reports
-/// nothing during a pass.
+/// The lowest expected speed of a pass over a whole container, such as a hash or a checksum.
 const MIN_PASS_BYTES_PER_SECOND: u64 = 16 << 20;
+/// The time that each report grants in addition to the usual timeout. It covers a slow disk and a long reply.
+const STEP: Duration = Duration::from_secs(60);
 /// The timeouts that may follow the extra time: one for the running member and one for the rest, both with overtime.
 const FINAL_TIMEOUTS: u32 = 3;
 
 /// The extra time for one file. It starts with the scanner's first report of a position, so other files get none.
 #[derive(Debug)]
 pub(super) struct Extension {
-    /// The time that each report grants.
-    step: Duration,
     total: Duration,
     first_report: Option<Duration>,
     until: Duration,
@@ -25,18 +24,18 @@ pub(super) struct Extension {
 impl Extension {
     pub(super) fn new(unpack: &Unpack, size: u64, timeout: Duration) -> Self {
         let nested_bytes = unpack.limits.grown(size).max_total_bytes.min(unpack.limits.max_container_bytes);
-        let step = Duration::from_secs(1 + size.max(nested_bytes) / MIN_PASS_BYTES_PER_SECOND);
-        // At the deadline, a nested container and the file itself may still have to be hashed.
-        let margin = timeout.saturating_mul(FINAL_TIMEOUTS).saturating_add(step * 2);
+        let pass = Duration::from_secs(1 + size.max(nested_bytes) / MIN_PASS_BYTES_PER_SECOND);
+        // At the deadline, a nested container may still have to be verified and hashed.
+        let margin = timeout.saturating_mul(FINAL_TIMEOUTS).saturating_add(pass * 2);
         let total = unpack.extra_time(size, timeout).unwrap_or_default().saturating_add(margin);
-        Self { step, total, first_report: None, until: Duration::ZERO, offset: 0 }
+        Self { total, first_report: None, until: Duration::ZERO, offset: 0 }
     }
 
     /// Records the `reported` offset if there is one, and returns whether the scanner counts as making progress.
     pub(super) fn update(&mut self, now: Duration, reported: Option<u64>) -> bool {
         if let Some(offset) = reported {
             self.offset = self.offset.max(offset);
-            self.until = (now + self.step).min(self.first_report.get_or_insert(now).saturating_add(self.total));
+            self.until = (now + STEP).min(self.first_report.get_or_insert(now).saturating_add(self.total));
         }
         now < self.until
     }
@@ -55,8 +54,8 @@ mod tests {
         let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
         let unpack = Unpack::new(limits, 1 << 20, Arc::default());
         let mut extension = Extension::new(&unpack, 1 << 30, Duration::from_secs(10));
-        // A step takes 65 s, and the total is 320 + 30 + 130 s.
-        let polls = [(0, None), (10, Some(0)), (74, None), (75, None), (489, Some(9)), (490, Some(5))];
+        // A report grants 60 s, and the total is 320 + 30 + 130 s.
+        let polls = [(0, None), (10, Some(0)), (69, None), (70, None), (489, Some(9)), (490, Some(5))];
         let is_alive = polls.map(|(now, reported)| extension.update(Duration::from_secs(now), reported));
         assert_eq!((is_alive, extension.offset), ([false, true, true, false, true, false], 9));
     }

@@ -59,7 +59,7 @@ impl<'a> Clock<'a> {
         }
     }
 
-    /// Reports the position. The supervisor then allows time for a pass over a whole container.
+    /// Reports the position, which shows the supervisor that the scanner has not hung.
     pub(super) fn report(&self) {
         (self.send_position)(self.position.get());
     }

@@ -11,7 +11,7 @@ use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use telemetry::chain;
 use tokio::task::spawn_blocking;
-use types::Digest;
+use types::{ContentHashes, Digest, FileOrdinal};
 
 use super::look_up::paths::root_of;
 use crate::{
@@ -207,6 +207,32 @@ pub(super) async fn find_member_path(
             if let Ok(Ok(Some(path))) = object.read(runner.inputs.store()).await {
                 return Some(path);
             }
+        }
+    }
+    None
+}
+
+/// Returns the recorded hashes of `entry`, if one of `segments` lists it and can be read. A local file must also have
+/// been listed with its present `ctime`, because a writer can set the modification time back.
+pub(super) async fn find_hashes(
+    runner: &Runner,
+    corpus: &Corpus,
+    segments: Vec<u32>,
+    entry: &FileEntry,
+    ctime: Option<i64>,
+) -> Option<ContentHashes> {
+    let store = runner.inputs.store();
+    for page in list_selected(&runner.leader, corpus, segments).await.ok()? {
+        for segment in page.segments {
+            let digest = segment.manifest().ok()?;
+            let files = manifest(store, digest).await.ok()?.files;
+            let Some(index) = files.iter().position(|it| it == entry) else { continue };
+            let ordinal = FileOrdinal(u32::try_from(index).ok()?);
+            if ctime.is_some() && objects::ctimes(digest).read(store).await.ok()?.ok()?.get(ordinal) != ctime {
+                continue;
+            }
+            let select = move |identities: Identities| identities.files.get(index)?.as_ref().map(|row| row.hashes);
+            return objects::identities(&corpus.key.tenant, digest).map(select).read(store).await.ok()?.ok()?;
         }
     }
     None

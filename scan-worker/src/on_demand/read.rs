@@ -20,9 +20,9 @@ use tokio::{
     sync::{Semaphore, mpsc},
     task::spawn_blocking,
 };
-use types::{ArchiveProblem, ArchiveReport, Digest, Exception};
+use types::{ArchiveProblem, ArchiveReport, ContentHashes, Digest, Exception};
 
-use super::find::{find_member_path, find_path};
+use super::find::{find_hashes, find_member_path, find_path};
 use crate::{
     job::{Corpus, Runner},
     origin::{OpenError, Origin, require_container},
@@ -193,9 +193,11 @@ impl OpenFile {
     async fn inspect(&self, runner: &Runner, launcher: &Launcher, parts: Parts) -> Result<Outcome, Failure> {
         let Parts { member, details, format, strings_from, windows } = parts;
         let member_path = Box::pin(self.member_path(runner, member)).await.unwrap_or_default();
+        let recorded = if member.is_none() { Box::pin(self.recorded_hashes(runner)).await } else { None };
         let name = self.entry.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         let request = inspector::Request {
             sha256: self.sha256,
+            recorded,
             name: String::from_utf8_lossy(name).into_owned(),
             encoding: self.source.object_reads(&self.entry).encoding,
             member,
@@ -236,6 +238,17 @@ impl OpenFile {
     async fn member_path(&self, runner: &Runner, member: Option<Digest>) -> Option<Vec<String>> {
         let member = member.filter(|_| self.is_oversized())?;
         find_member_path(runner, &self.corpus, self.likely_segments.clone(), self.sha256, member).await
+    }
+
+    /// Returns the hashes from the scan of a container, which could take minutes to compute again.
+    async fn recorded_hashes(&self, runner: &Runner) -> Option<ContentHashes> {
+        if !self.is_oversized() {
+            return None;
+        }
+        let metadata = self.file.metadata().ok()?;
+        let ctime = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
+        let ctime = matches!(self.source, Origin::Directory(_)).then_some(ctime);
+        find_hashes(runner, &self.corpus, self.likely_segments.clone(), &self.entry, ctime).await
     }
 
     /// Explains why the inspector did not find a member.

@@ -7,13 +7,11 @@ use std::ops::{
 };
 
 use archive::{Extras, Spill, Visited};
-use md5::{Digest as _, Md5};
-use sha1::Sha1;
 use tokio::time::Instant;
-use types::{ArchiveProblem, ArchiveReport, ContentEncoding, Digest, FileFormat, Member};
+use types::{ArchiveProblem, ArchiveReport, ContentEncoding, ContentHashes, Digest, FileFormat, Member};
 
 use super::{Details, Outcome, Report, Request, strings};
-use crate::spill::SpillFile;
+use crate::{one_pass::OnePass, spill::SpillFile};
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;
@@ -23,13 +21,16 @@ const MAX_NAMES_BYTES: usize = 1 << 20;
 
 pub(super) fn examine(bytes: &[u8], request: &Request, spill: Option<SpillFile>) -> Outcome {
     let is_verified_by_member = request.member.is_some() && request.is_oversized(bytes);
-    if !is_verified_by_member && Digest::of(bytes) != request.sha256 {
+    let all = request.details && request.member.is_none();
+    let recorded = request.recorded.filter(|hashes| !all || hashes.is_complete());
+    let hashes = recorded.or_else(|| (!is_verified_by_member).then(|| OnePass::hash(bytes, all, &|| ())));
+    if hashes.is_some_and(|hashes| hashes.sha256 != request.sha256) {
         return Outcome::Changed;
     }
     let examiner = Examiner { request, spill, deadline: Instant::now() + request.time_limit };
     match request.member {
         Some(sha256) => examiner.find_member(bytes, sha256, &request.member_path),
-        None => examiner.describe(bytes, &request.name, request.encoding),
+        None => examiner.describe(bytes, &request.name, request.encoding, hashes),
     }
 }
 
@@ -50,7 +51,7 @@ impl Examiner<'_> {
                 return Continue(());
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
-            found = Some(self.describe(content, name, ContentEncoding::default()));
+            found = Some(self.describe(content, name, ContentEncoding::default(), None));
             // `Break` needs an `ArchiveProblem`. Any value will do, because the report is discarded.
             Break(ArchiveProblem::MemberLimit)
         });
@@ -61,11 +62,17 @@ impl Examiner<'_> {
         }
     }
 
-    fn describe(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Outcome {
+    fn describe(
+        &self,
+        content: &[u8],
+        name: &str,
+        encoding: ContentEncoding,
+        hashes: Option<ContentHashes>,
+    ) -> Outcome {
         Outcome::Inspected(Box::new(Report {
             size: content.len() as u64,
             windows: self.request.windows.iter().map(|range| window(content, range).to_vec()).collect(),
-            details: self.request.details.then(|| self.details(content, name, encoding)),
+            details: self.request.details.then(|| self.details(content, name, encoding, hashes)),
             format: self.request.format.then(|| self.format(content)),
             strings: self.request.strings_from.map(|offset| strings::page(content, offset)),
         }))
@@ -79,7 +86,7 @@ impl Examiner<'_> {
         engine::describe(content)
     }
 
-    fn details(&self, content: &[u8], name: &str, encoding: ContentEncoding) -> Details {
+    fn details(&self, content: &[u8], name: &str, encoding: ContentEncoding, hashes: Option<ContentHashes>) -> Details {
         let (mut members, mut names_bytes) = (Vec::new(), 0);
         let is_oversized = self.request.is_oversized(content);
         let mut archive = self.unpack(content, name, encoding, &[], &mut |Visited { path, content, .. }| {
@@ -96,7 +103,9 @@ impl Examiner<'_> {
                 part.detail.push_str("the list of a large container ends here, but scans continue");
             }
         }
-        Details { md5: Md5::digest(content).into(), sha1: Sha1::digest(content).into(), archive, members }
+        let hashes = hashes.unwrap_or_else(|| OnePass::hash(content, true, &|| ()));
+        let (md5, sha1) = hashes.md5.zip(hashes.sha1).expect("all hashes are computed for details");
+        Details { md5, sha1, archive, members }
     }
 
     /// Unpacks `bytes`. Returns `None` if unpacking is disabled or `bytes` is not an archive.
@@ -137,6 +146,7 @@ mod tests {
     fn request(content: &[u8]) -> Request {
         Request {
             sha256: Digest::of(content),
+            recorded: None,
             name: "sample".to_owned(),
             encoding: ContentEncoding::default(),
             member: None,
@@ -169,6 +179,14 @@ mod tests {
     #[test]
     fn other_content_is_not_described() {
         assert_eq!(examine(b"abd", &request(b"abc"), None), Outcome::Changed);
+    }
+
+    #[test]
+    fn recorded_hashes_are_used_if_they_are_complete() {
+        let partial = ContentHashes::new(Digest::of(b"abc"));
+        let md5 = |recorded| report(b"abc", &Request { recorded, ..request(b"abc") }).details.unwrap().md5;
+        assert_eq!(md5(Some(ContentHashes { md5: Some([1; 16]), sha1: Some([2; 20]), ..partial })), [1; 16]);
+        assert_eq!(md5(Some(partial))[..3], [0x90, 0x01, 0x50]);
     }
 
     #[test]

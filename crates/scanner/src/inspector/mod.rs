@@ -30,7 +30,7 @@ use tokio::{
     process::Command,
     time::timeout,
 };
-use types::{ArchiveLimits, ArchiveReport, ContentEncoding, Digest, FileFormat, FileStrings, Member};
+use types::{ArchiveLimits, ArchiveReport, ContentEncoding, ContentHashes, Digest, FileFormat, FileStrings, Member};
 
 use crate::{
     Launcher, Passwords,
@@ -56,6 +56,8 @@ pub struct Request {
     ///
     /// It is not checked for a member of an oversized file, because the member's own hash verifies the result.
     pub sha256: Digest,
+    /// The hashes from a scan, if the file is known to be unchanged since then. They are not computed again.
+    pub recorded: Option<ContentHashes>,
     /// The last component of the file's path. Used to name the single member of a compressed stream, such as a gzip
     /// file.
     pub name: String,

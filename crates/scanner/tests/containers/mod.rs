@@ -77,6 +77,7 @@ pub(super) fn assert_inspector_finds_a_spilled_member_with_any_hint() {
     for hint in ["z.zip!/t!/a", "z.zip!/b"] {
         let request = inspector::Request {
             sha256: Digest::of(&content),
+            recorded: None,
             name: "sample".to_owned(),
             encoding: ContentEncoding::default(),
             member: Some(Digest::of(b"first")),

@@ -114,6 +114,7 @@ pub(super) fn assert_scanner_hashes_and_lists_only_on_request() {
 fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {
     let request = inspector::Request {
         sha256: Digest::of(content),
+        recorded: None,
         name: "sample".to_owned(),
         encoding: ContentEncoding::default(),
         member: None,

@@ -1,10 +1,10 @@
 //! Starts this program again as a scanner or compiler, and selects the role of a process that was started so.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io,
     os::{
-        fd::OwnedFd,
+        fd::{OwnedFd, RawFd},
         unix::process::{CommandExt as _, ExitStatusExt as _},
     },
     path::Path,
@@ -132,13 +132,28 @@ impl<'a> Role<'a> {
 
 /// Runs this process as a scanner, inspector or compiler if it was started as one. Otherwise returns `None`.
 ///
-/// Call this before parsing arguments or starting a thread.
+/// Call this before parsing arguments, opening a file or starting a thread.
 pub fn run_if_child() -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).take(4).collect();
     let role = Role::parse(arguments.iter().map_while(|argument| argument.to_str()))?;
+    if role.needs_namespaces() {
+        close_inherited_descriptors();
+    }
     Some(match role.needs_namespaces().then(namespaces::enter) {
         Some(Ok(Some(child))) => namespaces::exit_like(child),
         Some(Ok(None)) => role.serve(true),
         Some(Err(_)) | None => role.serve(false),
     })
+}
+
+/// Closes all descriptors but the standard streams. The parent may have inherited writable files, such as a shell
+/// script's log, and the sandbox does not protect open files.
+#[expect(unsafe_code, reason = "the standard library cannot close a descriptor that has no owner")]
+fn close_inherited_descriptors() {
+    let Ok(entries) = fs::read_dir("/proc/self/fd") else { return };
+    let open: Vec<RawFd> = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
+    for descriptor in open.into_iter().filter(|descriptor| *descriptor > libc::STDERR_FILENO) {
+        // SAFETY: the process has one thread and owns no file yet. The directory's descriptor is closed already.
+        unsafe { libc::close(descriptor) };
+    }
 }

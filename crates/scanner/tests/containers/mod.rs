@@ -33,9 +33,12 @@ pub(super) fn assert_nested_container_is_spilled_if_there_is_space() {
     let text = "rule every_file { condition: true }".to_owned();
     let program = rules::program(&rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]), None);
     let mut driver = Driver::new(Limits::for_file_timeout(launcher().file_timeout), Duration::from_secs(1));
+    let (pipe, inheritable) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::NONBLOCK).unwrap();
     assert!(driver.start(&launcher()).unwrap());
+    drop(inheritable);
     driver.load(PROGRAM, vec![LoadPart { name: "n".to_owned(), units: program.units.encode() }], false).unwrap();
     assert!(matches!(next_event(&mut driver), Event::Loaded { failures, .. } if failures.is_empty()));
+    assert_eq!(rustix::io::read(&pipe, &mut [0_u8; 1]), Ok(0), "the scanner holds an inherited descriptor");
 
     let content = collection();
     for (min_free_bytes, matched, listed, problems) in [

@@ -165,7 +165,8 @@ impl Runner {
         // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
         // only for a large segment.
         let lease = (files.index_percent.is_none() || job.segment.is_large()).then_some(job.lease);
-        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease };
+        let owner =
+            TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease, job: Some(job.lease) };
         let Some(budget) = cancel.run_until_cancelled(self.reserve_findings(job, &passes, meter)).await else {
             return Ok(None);
         };

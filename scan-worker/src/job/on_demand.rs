@@ -45,7 +45,7 @@ impl Runner {
         passwords: &[v1::Secret],
     ) -> Result<v1::ScanFileResponse, String> {
         let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the request has no ruleset")?;
-        let owner = TaskOwner { tenant, meter: Meter::default(), lease: None };
+        let owner = TaskOwner { tenant, meter: Meter::default(), lease: None, job: None };
         let OnDemandFile { source, entry, max_file_bytes, archives, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });

@@ -29,7 +29,7 @@ impl PoolScan<'_> {
         mut result: TaskResult,
     ) -> Result<TaskResult, ScanError> {
         let (mut enrichment, mut number) = (mem::take(&mut files.member_enrichment), 0);
-        let is_live = self.owner.lease.is_some_and(|lease| self.pool.is_prioritized(lease));
+        let is_live = self.owner.job.is_some_and(|lease| self.pool.is_prioritized(lease));
         while !pending.is_empty() {
             let (mut round, mut round_files) = plan(files.clone(), pending, number).await?;
             round_files.member_enrichment = round.to_scan.iter().filter_map(|it| enrichment.remove_entry(it)).collect();

@@ -81,7 +81,7 @@ impl Runner {
         files.enrichment = requested.iter().filter_map(|(file, vars)| Some((*file, vars.as_ref()?.into()))).collect();
         let pass_targets = (0..prepared.len()).map(|target| PassTarget { target, full: false }).collect();
         let pass = Pass { pass_targets, files: ordinals.into_iter().collect() };
-        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None };
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None, job: None };
         let programs = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
         let (task, scanned) = Task::new(owner, files, programs, vec![pass], FindingsBudget::default());
         let scanned = self.run_task(task, scanned, cancel).await;

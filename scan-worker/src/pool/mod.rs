@@ -27,6 +27,7 @@ mod program;
 mod reuse;
 mod scanner_thread;
 mod scanners;
+mod spare;
 mod task;
 
 pub use archives::ScannedArchive;
@@ -55,6 +56,7 @@ use types::LeaseId;
 
 use crate::metrics::Metrics;
 use scanner_thread::ScannerThread;
+use spare::Role;
 
 /// Another worker steals `1 / STEAL_DIVISOR` of the remaining work at a time. The amount shrinks as jobs near their
 /// end, so all workers finish at about the same time.
@@ -95,9 +97,17 @@ impl Pool {
         let queue = Arc::new(Queue::new(buffer.clone()));
         let (exit_guard, exited) = mpsc::channel(1);
         let mut threads = Vec::new();
-        for number in 0..scanners {
-            let slot =
-                ScannerThread::new(Arc::clone(&queue), launcher.clone(), limits, metrics.clone(), Arc::clone(costs));
+        queue.lock().unoccupied = scanners;
+        for number in 0..=scanners {
+            let role = if number < scanners { Role::Regular { is_occupied: false } } else { Role::Spare };
+            let slot = ScannerThread::new(
+                Arc::clone(&queue),
+                role,
+                launcher.clone(),
+                limits,
+                metrics.clone(),
+                Arc::clone(costs),
+            );
             let exit_guard = ExitGuard(exit_guard.clone());
             let thread = std::thread::Builder::new().name(format!("slot-{number}")).spawn(move || {
                 let _exit_guard = exit_guard;
@@ -215,6 +225,8 @@ struct Queue {
     results: Arc<Mutex<reuse::ResultCache>>,
     state: Mutex<QueueState>,
     ready: Condvar,
+    /// Wakes the spare thread when [`QueueState::unoccupied`] changes.
+    occupied: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -226,6 +238,8 @@ struct QueueState {
     /// The ID of the latest work stealing offer. An offer is a set of files that another worker may scan.
     last_steal_id: u64,
     priorities: priority::Priorities,
+    /// Number of regular threads that are not scanning a container.
+    unoccupied: u32,
     stopping: bool,
 }
 
@@ -247,7 +261,13 @@ enum Next {
 
 impl Queue {
     fn new(buffer: Buffer) -> Self {
-        Self { buffer, results: Arc::default(), state: Mutex::default(), ready: Condvar::new() }
+        Self {
+            buffer,
+            results: Arc::default(),
+            state: Mutex::default(),
+            ready: Condvar::new(),
+            occupied: Condvar::new(),
+        }
     }
 
     /// Takes the next batch of files. `weight` limits the batch's estimated work, in bytes to scan. If `wait` is true,
@@ -309,6 +329,7 @@ impl Queue {
 
     fn stop(&self) {
         self.lock().stopping = true;
+        self.occupied.notify_all();
         self.ready.notify_all();
     }
 

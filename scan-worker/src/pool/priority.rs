@@ -45,14 +45,19 @@ impl Drop for Priority {
 impl QueueState {
     /// Like [`next_batch`], but prefers the tasks that have priority.
     pub(super) fn take_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
-        let Priorities { leases, streak } = &mut self.priorities;
-        if *streak < MAX_OVERTAKING_BATCHES {
-            let preferred = self.tasks.iter().filter(|task| task.owner.lease.is_some_and(|it| leases.contains(&it)));
-            if let Some(batch) = next_batch(&preferred.cloned().collect::<Vec<_>>(), false, weight) {
-                *streak += 1;
-                return Some(batch);
-            }
+        if self.priorities.streak < MAX_OVERTAKING_BATCHES
+            && let Some(batch) = self.take_live_batch(false, weight)
+        {
+            self.priorities.streak += 1;
+            return Some(batch);
         }
-        next_batch(&self.tasks, is_idle, weight).inspect(|_| *streak = 0)
+        next_batch(&self.tasks, is_idle, weight).inspect(|_| self.priorities.streak = 0)
+    }
+
+    /// Like [`next_batch`], but only for the tasks that have priority.
+    pub(super) fn take_live_batch(&self, is_idle: bool, weight: u64) -> Option<Batch> {
+        let leases = &self.priorities.leases;
+        let live = self.tasks.iter().filter(|task| task.owner.job.is_some_and(|it| leases.contains(&it)));
+        next_batch(&live.cloned().collect::<Vec<_>>(), is_idle, weight)
     }
 }

@@ -23,6 +23,7 @@ use super::{
     program::{AnalyzedRules, Program},
     reuse::{Mismatch, Reuse, ReusedFile},
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
+    spare::Role,
     task::{Batch, FileOutcome, FileResult, Task},
 };
 use crate::{
@@ -53,6 +54,7 @@ const CANCEL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A thread that owns one scanner per tenant. The thread sends files to only one scanner at a time.
 pub(super) struct ScannerThread {
     queue: Arc<Queue>,
+    role: Role,
     launcher: Launcher,
     metrics: Metrics,
     costs: Arc<Costs>,
@@ -72,6 +74,7 @@ pub(super) struct ScannerThread {
 impl ScannerThread {
     pub(super) fn new(
         queue: Arc<Queue>,
+        role: Role,
         launcher: Launcher,
         limits: Limits,
         metrics: Metrics,
@@ -79,6 +82,7 @@ impl ScannerThread {
     ) -> Self {
         Self {
             queue,
+            role,
             launcher,
             metrics,
             costs,
@@ -95,6 +99,7 @@ impl ScannerThread {
     pub(super) fn run(mut self) {
         while !self.queue.is_stopping() {
             self.take_work();
+            self.report_occupancy();
             if self.scanner.driver.is_running() {
                 self.poll_scanner();
             } else if self.waiting.is_some() {
@@ -120,13 +125,15 @@ impl ScannerThread {
 
     /// Fills the scanner's pipeline with available work. Blocks for work if the scanner is idle.
     fn take_work(&mut self) {
+        self.report_occupancy();
         self.charge();
         loop {
             if self.waiting.is_none() {
                 if !self.has_capacity() {
                     return;
                 }
-                match self.queue.next(self.scanner.driver.is_idle(), self.batch_weight) {
+                let next = if self.role == Role::Spare { Queue::next_for_spare } else { Queue::next };
+                match next(&self.queue, self.scanner.driver.is_idle(), self.batch_weight) {
                     Next::Batch(batch) => self.waiting = Some(batch),
                     Next::Waited(task, time) => {
                         self.metrics.record_data_wait(time);
@@ -168,7 +175,23 @@ impl ScannerThread {
 
     fn has_capacity(&self) -> bool {
         let bytes: u64 = self.scanner.driver.in_flight().map(|file| file.task.files.size(file.file)).sum();
-        self.scanner.driver.has_capacity(MAX_BATCHES_IN_FLIGHT) && bytes < MAX_BYTES_IN_FLIGHT
+        self.scanner.driver.has_capacity(MAX_BATCHES_IN_FLIGHT) && bytes < MAX_BYTES_IN_FLIGHT && !self.has_container()
+    }
+
+    /// Returns whether a file in flight may take longer than its timeout.
+    fn has_container(&self) -> bool {
+        self.scanner.driver.in_flight().any(|InFlight { task, file, .. }| {
+            task.files.unpack.as_ref().is_some_and(|unpack| unpack.is_large(task.files.size(*file)))
+        })
+    }
+
+    fn report_occupancy(&mut self) {
+        let has_container = self.has_container();
+        if let Role::Regular { is_occupied } = &mut self.role
+            && mem::replace(is_occupied, has_container) != has_container
+        {
+            self.queue.occupancy_changed(has_container);
+        }
     }
 
     /// Sends the waiting batch. If the scanner has not loaded the batch's rules, sends the rules instead. Returns

@@ -46,7 +46,12 @@ fn submit_with_targets(
     let source = Origin::Directory(Source::open("file:///").unwrap());
     let pass_targets = (0..parts.len()).map(|target| PassTarget { target, full: false }).collect();
     let pass = Pass { pass_targets, files: (0..files).map(FileOrdinal).collect() };
-    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(index)) };
+    let owner = TaskOwner {
+        tenant: Tenant::default(),
+        meter: Meter::default(),
+        lease: Some(lease(index)),
+        job: Some(lease(index)),
+    };
     let unpack = Unpack { hash_members: true, ..Unpack::new(ArchiveLimits::DEFAULT, FILE_BYTES, Arc::default()) };
     let files = SegmentFiles { unpack: Some(unpack), ..SegmentFiles::new(source, manifest, None, FILE_BYTES) };
     let (task, scanned) = Task::new(owner, files, parts, vec![pass], FindingsBudget::default());
@@ -97,7 +102,7 @@ fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
     let source = Origin::Directory(Source::open("file:///").unwrap());
     let files = SegmentFiles { index_percent: Some(4), ..SegmentFiles::new(source, manifest, None, FILE_BYTES) };
     let pass = Pass { pass_targets: Vec::new(), files: files.ordinals().collect() };
-    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(1)) };
+    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(1)), job: None };
     let (task, mut scanned) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
     pool.park(Arc::clone(&task));
     assert_eq!(scan(&pool, true), None);
@@ -215,7 +220,12 @@ async fn submit_objects(pool: &Handle, index: u64, files: u32, is_stalled: bool)
     let entry = FileEntry { key: b"file".to_vec(), size: FILE_BYTES, etag };
     let manifest = Arc::new(Manifest { files: vec![entry; files as usize], discriminator: 0 });
     let pass = Pass { pass_targets: Vec::new(), files: (0..files).map(FileOrdinal).collect() };
-    let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(index)) };
+    let owner = TaskOwner {
+        tenant: Tenant::default(),
+        meter: Meter::default(),
+        lease: Some(lease(index)),
+        job: Some(lease(index)),
+    };
     let files = SegmentFiles::new(Origin::Bucket(Bucket::new(Downloader::new(store))), manifest, None, FILE_BYTES);
     let (task, _) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
     pool.submit(Arc::clone(&task));

@@ -7,7 +7,7 @@ use types::{ArchiveLimits, ArchiveProblem};
 use crate::{
     archives::{pack, run, totals},
     buckets::{MARKER_RULE, listed},
-    fixture::{Fixture, Segment, delta, target},
+    fixture::{Fixture, Results, Segment, delta, target},
     identities::{self, MEMBERS},
 };
 
@@ -94,4 +94,23 @@ async fn later_versions_keep_a_containers_findings_and_its_problem() {
     by_size.corpus.as_mut().unwrap().archives = Some(ArchiveLimits::DEFAULT.into());
     let (_, off) = run(&fixture, by_size).await;
     assert_eq!((off.done(1).findings, off.excepted(1, &segment)["container"]), (1, FileException::TooLarge));
+}
+
+#[tokio::test]
+async fn new_file_is_scanned_while_containers_occupy_every_scanner() {
+    let fixture = Fixture::new(&["--scanners", "1", "--file-timeout", "1h"]).await;
+    fixture.write("container", container(&fixture));
+    let endless = "rule slow { condition: filesize > 9 and for all i in (1..1000000000000) : (i != 0) }";
+    let sweep = job(&fixture, &fixture.segment(0).await, target(2, &fixture.rules(1, endless).await));
+    fixture.leader.grant(v1::grant::Job::Scan(sweep));
+    fixture.busy_scanner(None).await;
+
+    std::fs::remove_file(fixture.path("container")).unwrap();
+    fixture.write("new", "find me");
+    let mut live = job(&fixture, &fixture.segment(1).await, target(1, &fixture.rules(1, MARKER_RULE).await));
+    // Building an index turns work stealing off, which must not affect the priority.
+    live.corpus.as_mut().unwrap().index_percent = 4;
+    let grant = v1::Grant { job: Some(v1::grant::Job::Scan(live)), is_live_scan: true, ..Default::default() };
+    let lease = fixture.leader.grant_with(grant);
+    assert_eq!(Results(fixture.leader.settled(lease).await.results).done(1).matched, 1);
 }

@@ -90,10 +90,14 @@ impl FakeLeader {
 
     /// Grants a job as soon as the worker has asked for one.
     pub(crate) fn grant(&self, job: v1::grant::Job) -> v1::LeaseId {
+        self.grant_with(v1::Grant { job: Some(job), ..Default::default() })
+    }
+
+    pub(crate) fn grant_with(&self, grant: v1::Grant) -> v1::LeaseId {
         let mut state = self.state();
         state.last_index += 1;
         let lease = v1::LeaseId { index: state.last_index, slot: 0 };
-        state.to_grant.push_back(v1::Grant { lease: Some(lease), attempt: 1, job: Some(job), ..Default::default() });
+        state.to_grant.push_back(v1::Grant { lease: Some(lease), attempt: 1, ..grant });
         state.send_grants();
         lease
     }

@@ -59,10 +59,14 @@ impl Unpack {
         self.limits.max_container_bytes > 0
     }
 
+    /// Returns whether an archive of `size` bytes gets more time than other files.
+    pub fn is_large(&self, size: u64) -> bool {
+        self.is_oversized(size) || (self.has_containers() && size >= BYTES_PER_TIMEOUT)
+    }
+
     /// Returns the time that an archive of `size` bytes gets in addition to `timeout`, or `None` if it is not large.
     pub(crate) fn extra_time(&self, size: u64, timeout: Duration) -> Option<Duration> {
-        let is_large = self.is_oversized(size) || (self.has_containers() && size >= BYTES_PER_TIMEOUT);
-        is_large
+        self.is_large(size)
             .then(|| timeout.saturating_mul(u16::try_from(size.div_ceil(BYTES_PER_TIMEOUT)).unwrap_or(u16::MAX).into()))
     }
 

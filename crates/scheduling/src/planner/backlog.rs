@@ -186,7 +186,8 @@ impl CorpusBacklog {
         for class in (0..CLASSES).filter(|class| *class != WorkClass::Fresh as usize) {
             self.first[class] = fresh & &self.classes[class];
         }
-        let is_small = |ordinal: &u32| corpus.segment(SegmentOrdinal(*ordinal)).is_some_and(live::is_small);
+        let is_small =
+            |ordinal: &u32| corpus.segment(SegmentOrdinal(*ordinal)).is_some_and(|it| live::is_small(it, &corpus.spec));
         self.live = fresh.iter().rev().take(LIVE_WINDOW).filter(is_small).collect();
     }
 

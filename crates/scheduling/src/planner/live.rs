@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{CorpusId, SegmentDescriptor, SegmentOrdinal, SessionId, Tenant, Timestamp};
+use types::{CorpusId, CorpusSpec, SegmentDescriptor, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
 use super::{FreeSlots, Listings, Planner, Reservations, Round, TenantWork, interleave_sessions};
 use crate::{Grant, State, Work};
@@ -31,7 +31,9 @@ impl State {
     }
 
     fn is_live_segment(&self, id: CorpusId, segment: SegmentOrdinal) -> bool {
-        let Some(corpus) = self.corpus(id).filter(|corpus| corpus.segment(segment).is_some_and(is_small)) else {
+        let Some(corpus) =
+            self.corpus(id).filter(|corpus| corpus.segment(segment).is_some_and(|it| is_small(it, &corpus.spec)))
+        else {
             return false;
         };
         let is_hunting = |ruleset| self.ruleset(ruleset).is_some_and(|ruleset| self.hunts_in(ruleset, corpus));
@@ -40,8 +42,10 @@ impl State {
     }
 }
 
-pub(super) fn is_small(segment: &SegmentDescriptor) -> bool {
-    segment.files == 1 || (segment.files <= MAX_LIVE_FILES && segment.bytes <= MAX_LIVE_BYTES)
+pub(super) fn is_small(segment: &SegmentDescriptor, spec: &CorpusSpec) -> bool {
+    // A container could hold a live slot for hours.
+    let may_be_container = segment.bytes > spec.max_file_bytes && segment.bytes <= spec.max_stored_bytes();
+    (segment.files == 1 && !may_be_container) || (segment.files <= MAX_LIVE_FILES && segment.bytes <= MAX_LIVE_BYTES)
 }
 
 pub(super) fn is_bulk(state: &State, work: &Work) -> bool {

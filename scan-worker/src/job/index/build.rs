@@ -145,7 +145,7 @@ impl Runner {
             return Ok(Some(TaskResult::default()));
         }
         let pass = Pass { pass_targets: Vec::new(), files: to_read };
-        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None };
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None, job: None };
         let budget = FindingsBudget::new(files.scale());
         let (task, result) = Task::new(owner, files, Vec::new(), vec![pass], budget);
         let Some(result) = self.run_task(task, result, cancel).await else { return Ok(None) };

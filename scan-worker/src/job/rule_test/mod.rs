@@ -166,7 +166,7 @@ impl Runner {
         datasets: &[Name],
         meter: &Meter,
     ) -> Result<Merged, Failure> {
-        let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None };
+        let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None, job: None };
         let prepared = vec![draft.prepare()];
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
         let mut passes = plan_passes(&files, &prepared);

@@ -48,6 +48,8 @@ pub struct TaskOwner {
     pub meter: Meter,
     /// The job's lease, if this worker holds it. Other workers can steal files only from a task that has a lease.
     pub lease: Option<LeaseId>,
+    /// The lease of the scan job whose priority applies. Unlike `lease`, it is also set if files must not be stolen.
+    pub job: Option<LeaseId>,
 }
 
 /// The two sets of rules that a job may run for one ruleset. The new rules run on files that have a previous result.

@@ -1,6 +1,6 @@
 //! New files overtake a retrohunt and the first scan of a corpus, in the queue and through live slots.
 
-use types::{CorpusId, CorpusSelection, EventSource, Tenant};
+use types::{ArchiveLimits, CorpusId, CorpusSelection, EventSource, SegmentDescriptor, Tenant};
 
 use super::disabled_rules::commit;
 use crate::{
@@ -131,4 +131,18 @@ fn listing_after_restoring_an_older_format_finds_new_files() {
     scenario.append_checked(&listing, 1);
     scenario.finish_listing(&listing);
     assert_eq!(segments(&scenario.grant_many("a", 9)), [2, 0, 1]);
+}
+
+#[test]
+fn new_container_is_a_bulk_job_that_other_new_files_overtake() {
+    let (mut scenario, corpus) = Scenario::with_late_corpus();
+    scenario.accept(Command::EnableFormat14);
+    let limits = ArchiveLimits { max_container_bytes: 32 << 30, ..ArchiveLimits::DEFAULT };
+    scenario.respecify(corpus, |spec| spec.archives = Some(limits));
+    let listing = scenario.start_listing(corpus);
+    let new = [20 << 30, 20 << 30, 1 << 30].map(|bytes| SegmentDescriptor { bytes, ..scenario.segment(1) });
+    scenario.accept(Command::AppendSegments { lease: listing.lease, segments: new.into(), gone: Vec::new() });
+    scenario.finish_listing(&listing);
+    assert_eq!(segments(&scenario.grant_many("busy", 1)), [2]);
+    assert_eq!(segments(&scenario.grant_live("busy", 3)), [4]);
 }

@@ -2,12 +2,15 @@
 
 use protocol::v1::{self, FileException};
 use testbucket::s3::S3;
-use types::{ArchiveLimits, ArchiveProblem};
+use types::{
+    ArchiveLimits, ArchiveProblem, FileOrdinal, RulesetVersion, SegmentOrdinal,
+    lifecycle::{Comparison, Ending, Fate, key_hash},
+};
 
 use crate::{
     archives::{pack, run, totals},
     buckets::{MARKER_RULE, listed},
-    fixture::{Fixture, Results, Segment, delta, target},
+    fixture::{Fixture, Results, Segment, corpus_key, delta, ruleset_key, target},
     identities::{self, MEMBERS},
 };
 
@@ -113,4 +116,27 @@ async fn new_file_is_scanned_while_containers_occupy_every_scanner() {
     let grant = v1::Grant { job: Some(v1::grant::Job::Scan(live)), is_live_scan: true, ..Default::default() };
     let lease = fixture.leader.grant_with(grant);
     assert_eq!(Results(fixture.leader.settled(lease).await.results).done(1).matched, 1);
+}
+
+#[tokio::test]
+async fn replaced_container_ends_a_finding_only_if_all_members_were_scanned() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("container", container(&fixture));
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    let (first, _) = run(&fixture, job(&fixture, &fixture.segment(0).await, target(1, &rules))).await;
+    let (segment, file) = (SegmentOrdinal(0), FileOrdinal(0));
+    let key = store::keys::findings(&ruleset_key(1), RulesetVersion(1), &corpus_key(), segment, first.into());
+    let ending = Ending { sequence: 7, key_hash: key_hash(b"container"), segment, file, is_interrupted: false };
+    let (endings, objects) = (vec![ending.into()], [(0, key)].into());
+    fixture.leader.state().earlier = Some(v1::FindEarlierResponse { endings, objects, ..Default::default() });
+
+    let stopped = Comparison { fates: vec![(7, Fate::Interrupted)], ..Comparison::default() };
+    // With 2,000 lines, the member exceeds the size limit.
+    for (ordinal, lines, expected) in [(1, 2_000, None), (2, 1, Some(stopped))] {
+        let script = format!("rm c.zip; seq {lines} > text; zip -q0 c.zip a b text; cat c.zip");
+        fixture.write("container", pack(fixture.dir.path(), &script));
+        let compared = v1::ScanTarget { compares: true, has_endings: true, is_tracked: true, ..target(1, &rules) };
+        let (_, results) = run(&fixture, job(&fixture, &fixture.segment(ordinal).await, compared)).await;
+        assert_eq!(results.done(1).comparison, expected.map(v1::LifecycleComparison::from));
+    }
 }

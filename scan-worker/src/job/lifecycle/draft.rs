@@ -19,6 +19,8 @@ pub(super) struct Scan<'a> {
     pub(super) hashes: &'a Hashes,
     /// The files without a complete result.
     pub(super) incomplete: BTreeSet<u32>,
+    /// The incomplete files that lack only a container's own bytes, each with the size limit for scanned members.
+    pub(super) containers: BTreeMap<u32, u64>,
     /// The files of an untracked segment that had findings with the same content in its predecessors.
     pub(super) inherited: BTreeSet<u32>,
 }
@@ -26,7 +28,9 @@ pub(super) struct Scan<'a> {
 impl Scan<'_> {
     /// Returns whether the result would have a finding like `old` if its rule still matched `file`.
     pub(super) fn would_find(&self, file: u32, old: &Finding) -> bool {
-        let is_complete = !self.incomplete.contains(&file) && self.hashes.get(FileOrdinal(file)).is_some();
+        let has_member = self.containers.get(&file).zip(old.member.as_ref()).is_some_and(|(max, it)| it.size <= *max);
+        let is_complete =
+            (has_member || !self.incomplete.contains(&file)) && self.hashes.get(FileOrdinal(file)).is_some();
         // A rule that is missing from its namespace may be withheld, or disabled in another one.
         let may_be_skipped = self.target.is_partial || self.rules.delta.disabled_rules.contains_key(&old.rule);
         is_complete && !self.target.disables(old) && (!may_be_skipped || self.rules.has_rule_of(old))

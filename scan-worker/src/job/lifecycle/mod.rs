@@ -28,6 +28,7 @@ use types::{FileOrdinal, Lock as _, lifecycle::Comparison};
 
 use super::{
     InputError, Runner, ScanJob, Target,
+    containers::fully_unpacked,
     merge::{Merged, is_reusable},
     prepare::PreparedTarget,
     scan::ScannedSegment,
@@ -161,7 +162,7 @@ impl Runner {
         inherited: BTreeSet<u32>,
         merged: &mut Merged,
     ) -> Result<(), Error> {
-        let Merged { rows, done, rule_failures: _ } = merged;
+        let Merged { rows, done, rule_failures } = merged;
         let new = if done.unchanged { BTreeSet::new() } else { baseline.new_rows(target, rows) };
         let changed: BTreeSet<u32> = new.iter().map(|at| rows[*at].file).collect();
         let keys = segment.keys(job, target, &changed);
@@ -171,7 +172,8 @@ impl Runner {
         let mut history = self.load_history(job, target, &keys, rows, &segment.reader).await?;
         history.changed_at = changed.iter().filter_map(|&file| Some((file, segment.changed_at(file)?))).collect();
         let incomplete = done.excepted.iter().chain(&done.partly_scanned).map(|it| it.file).collect();
-        let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete, inherited };
+        let containers = fully_unpacked(done, rule_failures);
+        let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete, containers, inherited };
         let draft = Draft::new(scan, rows, new, history);
         let answers = self.load_answers(job, target, draft.questions()).await?;
 

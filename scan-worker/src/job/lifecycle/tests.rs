@@ -122,6 +122,7 @@ impl Case {
             rules: &rules,
             hashes: &hashes,
             incomplete: self.incomplete,
+            containers: BTreeMap::new(),
             inherited: self.inherited,
         };
         let new = (0..rows.len()).collect();

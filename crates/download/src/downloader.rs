@@ -10,13 +10,13 @@ use std::{
 
 use bytes::Bytes;
 use futures::{
-    StreamExt as _, TryStreamExt as _,
+    StreamExt as _, TryFutureExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use store::{Entry, Read, ReadEvent, ReadObserver, Store, Version};
 use tracing::warn;
 
-use crate::{Usage, concurrency::Concurrency, hedge::Hedger, memfd};
+use crate::{Usage, concurrency::Concurrency, hedge::Hedger, memfd, temp_space};
 
 /// Maximum size of one request. Cloud providers recommend 8 to 16 MB.
 pub const RANGE_BYTES: u64 = 8 << 20;
@@ -53,6 +53,8 @@ pub(crate) enum AttemptError {
     Final(Failure),
     /// An error that may concern the object or the whole storage.
     Store(store::Error),
+    /// A failure to write the local file.
+    Io(io::Error),
 }
 
 /// Downloads the objects of one bucket. Clones share connections and the concurrency limit.
@@ -86,12 +88,20 @@ impl Downloader {
 
     /// Like [`Self::download`], but into `file`, and repeats only the ranges that fail.
     ///
-    /// A server that contradicts its listing gives [`Failure::Gone`].
+    /// A server that contradicts its listing gives [`Failure::Gone`], and a full disk [`Failure::Unreadable`].
     pub async fn download_into(&self, entry: &Entry, file: File, usage: &Usage) -> Result<Downloaded, Failure> {
         let version = OnceLock::new();
         let (target, first) = (&file, &version);
+        let classify = move |error: AttemptError| match error {
+            AttemptError::Io(error) if temp_space::is_full(&error) => {
+                AttemptError::Final(Failure::Unreadable(temp_space::describe(&error, entry.bytes)))
+            }
+            error => error,
+        };
         let read_range = |range: Range<u64>| {
-            self.try_twice(&entry.key, move |_| self.read_range(entry, range.clone(), target, first, usage))
+            self.try_twice(&entry.key, move |_| {
+                self.read_range(entry, range.clone(), target, first, usage).map_err(classify)
+            })
         };
         stream::iter(ranges(entry.bytes, RANGE_BYTES))
             .map(Ok)
@@ -145,6 +155,9 @@ impl Downloader {
                 Ok(downloaded) => return Ok(downloaded),
                 Err(AttemptError::Final(failure)) => return Err(failure),
                 Err(AttemptError::Store(error)) => error,
+                Err(AttemptError::Io(error)) => {
+                    return Err(Failure::Transient(format!("failed to store a downloaded object: {error}")));
+                }
             };
             if error.is_throttled() || Box::pin(self.store.is_outage(&error, key)).await {
                 return Err(Failure::Transient(error.summary()));
@@ -274,7 +287,7 @@ impl From<store::Error> for AttemptError {
 
 impl From<io::Error> for AttemptError {
     fn from(error: io::Error) -> Self {
-        Self::Final(Failure::Transient(format!("failed to store a downloaded object: {error}")))
+        Self::Io(error)
     }
 }
 
@@ -321,6 +334,9 @@ mod tests {
         let on_disk = downloader.download_into(&entry, memfd::create_on_disk().unwrap(), &usage).await.unwrap().file;
         assert!(on_disk.write_all_at(b"x", 0).is_err(), "a scanner could change the file");
         assert!(read_all(on_disk) == old);
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        let failed = downloader.download_into(&entry, full, &usage).await;
+        assert!(matches!(failed, Err(Failure::Unreadable(reason)) if reason.ends_with("needs 11 MiB")));
 
         objects.put(&key, vec![0; old.len()].into()).await.unwrap();
         assert_eq!(downloader.download(&entry, &usage).await.err(), Some(Failure::Gone));

@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
 
@@ -33,7 +33,7 @@ pub struct TempSpace {
 struct Disk {
     /// Held from the check of the free space to the allocation. It also keeps small files from starving a large one.
     turn: Mutex<()>,
-    allocations: AtomicUsize,
+    allocated_bytes: AtomicU64,
     released: Notify,
 }
 
@@ -41,6 +41,7 @@ struct Disk {
 #[derive(Debug)]
 pub struct Allocation {
     disk: Arc<Disk>,
+    bytes: u64,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -73,14 +74,14 @@ impl TempSpace {
         let needed = bytes.saturating_add(self.min_free_bytes);
         loop {
             let released = self.disk.released.notified();
-            let has_others = self.disk.allocations.load(SeqCst) > 0;
-            let created = spawn_blocking(move || create(bytes, needed)).await;
+            let others = self.disk.allocated_bytes.load(SeqCst);
+            let created = spawn_blocking(move || create(bytes, needed, others)).await;
             match created.map_err(|error| Failure::Transient(error.to_string()))? {
                 Ok(file) => {
-                    self.disk.allocations.fetch_add(1, SeqCst);
-                    return Ok((file, Allocation { disk: Arc::clone(&self.disk), _slot: slot }));
+                    self.disk.allocated_bytes.fetch_add(bytes, SeqCst);
+                    return Ok((file, Allocation { disk: Arc::clone(&self.disk), bytes, _slot: slot }));
                 }
-                Err(error) if has_others && is_full(&error) => released.await,
+                Err(error) if others > 0 && is_full(&error) => released.await,
                 Err(error) => return Err(Failure::Unreadable(describe(&error, needed))),
             }
         }
@@ -89,29 +90,32 @@ impl TempSpace {
 
 impl Drop for Allocation {
     fn drop(&mut self) {
-        self.disk.allocations.fetch_sub(1, SeqCst);
+        self.disk.allocated_bytes.fetch_sub(self.bytes, SeqCst);
         self.disk.released.notify_waiters();
     }
 }
 
-/// Creates a file of `bytes` bytes if `needed` bytes are free.
-fn create(bytes: u64, needed: u64) -> io::Result<File> {
+/// Creates a file of `bytes` bytes if `needed` bytes are free. The other allocations total `others` bytes.
+fn create(bytes: u64, needed: u64, others: u64) -> io::Result<File> {
     let file = memfd::create_on_disk()?;
     let stats = fstatvfs(&file)?;
-    if stats.f_bavail.saturating_mul(stats.f_frsize) < needed {
+    let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+    if free < needed {
         return Err(io::ErrorKind::StorageFull.into());
     }
     match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+        // The other files have reserved nothing either, and may still grow.
+        Err(Errno::OPNOTSUPP) if free - needed < others => Err(io::ErrorKind::StorageFull.into()),
         Ok(()) | Err(Errno::OPNOTSUPP) => Ok(file),
         Err(error) => Err(error.into()),
     }
 }
 
-fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-fn describe(error: &io::Error, needed: u64) -> String {
+pub(crate) fn describe(error: &io::Error, needed: u64) -> String {
     let dir = env::temp_dir();
     if is_full(error) {
         format!("not enough temporary space in {}: needs {} MiB", dir.display(), needed.div_ceil(1 << 20))

@@ -3,10 +3,13 @@
 //! Scans and index jobs of the same segment can overlap, so an update merges its rows into the object with a
 //! conditional write. `job::identities` decides which rows to add.
 
-use std::sync::Arc;
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use corpus::{Contents, Hashes, Identities, MemberIdentity};
+use corpus::{Contents, Hashes, Identities, MemberBudget, MemberIdentity};
 use protocol::v1;
 use store::{CasResult, ObjectVersion, Store, keys};
 use tokio::task::spawn_blocking;
@@ -74,8 +77,11 @@ impl StoredIdentities {
             let encode = move || {
                 let is_new: Vec<_> = newer.files.iter().map(Option::is_some).collect();
                 let versions = newer.versions.clone();
-                let merged = merge(stored.as_deref(), newer, &hashes);
-                let is_changed = stored.is_none_or(|stored| *stored != merged);
+                // A keyed hash detects a change without a copy of the member lists.
+                let hasher = RandomState::new();
+                let before = stored.as_deref().map(|stored| hasher.hash_one(stored));
+                let merged = merge(stored.map(Arc::unwrap_or_clone).unwrap_or_default(), newer, &hashes);
+                let is_changed = before.is_none_or(|before| before != hasher.hash_one(&merged));
                 let (bytes, counts) = (is_changed.then(|| merged.encode(&manifest)), count_members(&merged));
                 // Another attempt takes the new rows from the result, because a copy can need hundreds of megabytes.
                 let files = merged.files.into_iter().zip(is_new).map(|(row, is_new)| row.filter(|_| is_new)).collect();
@@ -103,8 +109,7 @@ impl StoredIdentities {
     }
 }
 
-fn merge(stored: Option<&Identities>, newer: Identities, hashes: &Hashes) -> Identities {
-    let mut merged = stored.cloned().unwrap_or_default();
+fn merge(mut merged: Identities, newer: Identities, hashes: &Hashes) -> Identities {
     merged.merge(newer);
     merged.align_with(hashes);
     // Each scan replaces the members of an incomplete archive, in an order that depends on its hits.
@@ -113,6 +118,8 @@ fn merge(stored: Option<&Identities>, newer: Identities, hashes: &Hashes) -> Ide
             members.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
         }
     }
+    // Encoding would apply this limit to a copy.
+    merged.limit_members(MemberBudget::OBJECT);
     merged
 }
 

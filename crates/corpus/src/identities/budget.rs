@@ -51,7 +51,7 @@ impl Identities {
 
     /// Drops the members that exceed `budget`, and marks their archives as incomplete. Members with an MD5 are dropped
     /// last, because they include those with findings.
-    pub(super) fn limit_members(&mut self, mut budget: MemberBudget) {
+    pub fn limit_members(&mut self, mut budget: MemberBudget) {
         for has_md5 in [true, false] {
             let mut keep = |it: &MemberIdentity| it.hashes.md5.is_some() != has_md5 || budget.take(&it.path);
             for file in self.files.iter_mut().flatten() {

@@ -192,9 +192,19 @@ pub(crate) fn read_member(fields: &mut FieldReader<'_>) -> Option<MemberIdentity
     Some(MemberIdentity {
         size: read_u64(fields)?,
         hashes: read_hashes(fields)?,
-        path: (0..read_len(fields)?).map(|_| read_name(fields)).collect::<Option<_>>()?,
+        path: read_path(fields)?,
         modified_at: None,
     })
+}
+
+fn read_path(fields: &mut FieldReader<'_>) -> Option<Vec<String>> {
+    let names = read_len(fields)?;
+    // Most paths have 1 name, but a vector that grows makes room for 4.
+    let mut path = Vec::with_capacity(names.min(4));
+    for _ in 0..names {
+        path.push(read_name(fields)?);
+    }
+    Some(path)
 }
 
 fn read_name(fields: &mut FieldReader<'_>) -> Option<String> {

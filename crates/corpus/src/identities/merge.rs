@@ -64,6 +64,17 @@ impl Identities {
         }
     }
 
+    /// Returns whether [`Self::align_with`] would change nothing.
+    pub fn is_aligned_with(&self, hashes: &Hashes) -> bool {
+        let is_aligned = |file: FileOrdinal| {
+            let Some(sha256) = hashes.get(file) else { return true };
+            let Some(Identity { hashes: known, contents, .. }) = self.get(file) else { return false };
+            let is_classified = matches!(contents, Contents::Archive { .. }) || *contents == Contents::NOT_ARCHIVE;
+            known.sha256 == sha256 && (is_classified || !hashes.is_non_archive(file))
+        };
+        self.files.len() >= hashes.0.len() && (0..).take(hashes.0.len()).map(FileOrdinal).all(is_aligned)
+    }
+
     fn extend_to(&mut self, files: usize) {
         self.files.resize(files.max(self.files.len()), None);
     }
@@ -105,7 +116,7 @@ fn supersedes(newer: &Contents, older: &Contents) -> bool {
 /// Gives each of `members` the hashes that `others` has for the same content.
 fn copy_hashes(members: &mut [MemberIdentity], others: &[MemberIdentity]) {
     let known = others.iter().map(|other| &other.hashes).filter(|it| it.md5.is_some() || it.sha1.is_some());
-    let known: HashMap<Digest, &ContentHashes> = known.map(|hashes| (hashes.sha256, hashes)).collect();
+    let known: HashMap<&Digest, &ContentHashes> = known.map(|hashes| (&hashes.sha256, hashes)).collect();
     for member in members {
         if let Some(other) = known.get(&member.hashes.sha256) {
             member.hashes = combine(member.hashes, other);

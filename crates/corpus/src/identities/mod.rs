@@ -28,7 +28,7 @@ pub use budget::MemberBudget;
 pub use summary::Summary;
 
 /// The identity of each file of a segment, by ordinal. A file that was never hashed has none.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Identities {
     pub files: Vec<Option<Identity>>,
     /// The version IDs of objects in a bucket with versioning. If the file has an identity, that version was read.
@@ -36,7 +36,7 @@ pub struct Identities {
 }
 
 /// The facts that identify the content of a stored file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Identity {
     pub hashes: ContentHashes,
     /// The time of the scan that first hashed the file, if that scan recorded it.
@@ -48,7 +48,7 @@ pub struct Identity {
 }
 
 /// The result of looking for archive members in a file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Contents {
     /// No scan has tried to unpack the file.
     Unknown,
@@ -66,7 +66,7 @@ pub enum Contents {
 }
 
 /// The name and hashes of a file inside an archive.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct MemberIdentity {
     /// See [`types::Member::path`].
     pub path: Vec<String>,

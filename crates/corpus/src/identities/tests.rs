@@ -317,3 +317,10 @@ fn merge_gives_each_copy_of_a_member_its_own_time() {
     merged.merge(dated_members(&[("c", Some(7)), ("a", Some(5))]));
     assert_eq!(merged, dated_members(&[("a", Some(5)), ("b", None), ("c", Some(7))]));
 }
+
+#[test]
+fn container_with_70_000_members_is_stored_whole() {
+    let members: Vec<_> = (1..=70_000).map(|time| ("m", Some(time))).collect();
+    let identities = dated_members(&members);
+    assert!(Identities::decode(&MANIFEST, &identities.encode(&MANIFEST)).unwrap() == identities);
+}

@@ -47,7 +47,7 @@ pub(super) struct Identified {
 
 impl SegmentIdentities {
     pub(super) async fn new(stored: Option<StoredIdentities>, hashes: Option<Hashes>) -> Result<Self, Error> {
-        Ok(Self { known: Arc::new(align(stored.as_ref(), hashes).await?), stored })
+        Ok(Self { known: align(stored.as_ref(), hashes).await?, stored })
     }
 }
 
@@ -59,13 +59,15 @@ impl IdentityUpdate {
     }
 }
 
-/// Returns a copy of the `stored` rows in which each of `hashes` has a row.
-async fn align(stored: Option<&StoredIdentities>, hashes: Option<Hashes>) -> Result<Identities, Error> {
+/// Returns the `stored` rows with a row for each of `hashes`. They are copied only if that changes them.
+async fn align(stored: Option<&StoredIdentities>, hashes: Option<Hashes>) -> Result<Arc<Identities>, Error> {
     let rows = stored.and_then(|stored| stored.rows.clone());
-    let Some(hashes) = hashes else { return Ok(Identities::default()) };
+    let Some(hashes) = hashes else { return Ok(Arc::default()) };
     let aligned = spawn_blocking(move || {
-        let mut rows = rows.as_deref().cloned().unwrap_or_default();
-        rows.align_with(&hashes);
+        let mut rows = rows.unwrap_or_default();
+        if !rows.is_aligned_with(&hashes) {
+            Arc::make_mut(&mut rows).align_with(&hashes);
+        }
         rows
     });
     Ok(aligned.await?)
@@ -126,4 +128,25 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         *row = merged.files.pop().flatten();
     }
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{Digest, FileOrdinal, Tenant};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn job_shares_the_stored_rows_unless_the_hashes_differ() {
+        let (store, tenant) = (testbucket::Bucket::in_memory().store(), Tenant::default());
+        let read = || StoredIdentities::read(&store, &tenant, Digest::of(b"manifest"));
+        let (old, new) = (Digest::of(b"old"), Digest::of(b"new"));
+        read().await.unwrap().update(Identities::default(), Hashes::new(vec![Some(old)])).await.unwrap();
+        let stored = read().await.unwrap();
+        for sha256 in [old, new] {
+            let known = align(Some(&stored), Some(Hashes::new(vec![Some(sha256)]))).await.unwrap();
+            assert_eq!(known.get(FileOrdinal(0)).unwrap().hashes.sha256, sha256);
+            assert_eq!(Arc::ptr_eq(&known, stored.rows.as_ref().unwrap()), sha256 == old);
+        }
+    }
 }

@@ -288,3 +288,24 @@ fn files_pass_through_a_router() {
     assert_downloads(&web, &curator, sha256, "");
     web.login("analyst", Some("red")).get(&format!("{T}/files/{sha256}/download")).error(403);
 }
+
+#[test]
+fn container_is_searched_and_downloaded() {
+    let web = Web::start();
+    web.cluster.write_dir("scratch", &[("member.txt", &sample())]);
+    // The container has several chunks.
+    shell(&web, "mkdir files; cd scratch; head -c 3000000 /dev/urandom | split -b 500000; zip -q ../files/c.zip *");
+    let (files, path) = (absolute(&web, "files"), absolute(&web, "files/c.zip"));
+    run(&web, &["approval", "add", &files]);
+    run(&web, &["corpus", "add", "files", &files, "--max-file-size", "1MiB", "--max-container-size", "1GiB"]);
+    push_rules(&web);
+    let (admin, container, member) = (web.admin(), hash_of(&path), Digest::of(sample().as_bytes()));
+    summary(&admin, member, 1);
+
+    let found = admin.post(&format!("{T}/search"), &json!({"pattern": "hay needle"})).ok()["items"][0].clone();
+    assert_eq!(json!([found["sha256"], found["member_sha256"]]), json!([container, member]));
+    let absent = run(&web, &["search", "absent text"]).pop().unwrap();
+    assert_eq!(absent["summary"]["verdict"], "not_seen");
+    assert!(absent.to_string().contains("container_bytes"), "{absent}");
+    assert_downloads(&web, &admin, container, &format!("?corpus=files&path={}", encode(&path)));
+}

@@ -4,7 +4,7 @@ use types::{ArchiveLimits, CorpusId, CorpusSelection, EventSource, SegmentDescri
 
 use super::disabled_rules::commit;
 use crate::{
-    Command, Lane, ListingResult, Priority, Share, Work,
+    Capabilities, Command, Lane, ListingResult, Priority, Share, Work,
     tests::harness::{Job, Scenario, destination_spec, found, push, put_destination},
 };
 
@@ -139,6 +139,8 @@ fn new_container_is_a_bulk_job_that_other_new_files_overtake() {
     scenario.accept(Command::EnableFormat14);
     let limits = ArchiveLimits { max_container_bytes: 32 << 30, ..ArchiveLimits::DEFAULT };
     scenario.respecify(corpus, |spec| spec.archives = Some(limits));
+    let session = scenario.session("busy");
+    scenario.planner.set_capabilities(session, Capabilities { containers: true, ..Capabilities::default() });
     let listing = scenario.start_listing(corpus);
     let new = [20 << 30, 20 << 30, 1 << 30].map(|bytes| SegmentDescriptor { bytes, ..scenario.segment(1) });
     scenario.accept(Command::AppendSegments { lease: listing.lease, segments: new.into(), gone: Vec::new() });

@@ -42,6 +42,7 @@ pub(crate) enum Error {
     Damaged { key: String, reason: String },
     #[error("the rule failures of segment {segment} are missing from {prefix}")]
     RuleFailuresMissing { prefix: String, segment: SegmentOrdinal },
+    /// The leader recognizes this message, and stops retrying.
     #[error("the segments together list more archive members than one segment can")]
     TooManyMembers,
     #[error("failed to encode the merged findings")]

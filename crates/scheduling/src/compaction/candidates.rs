@@ -19,6 +19,11 @@ use crate::{Corpus, Coverage, State};
 const MIN_SOURCES_WHILE_GROWING: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 pub(super) const MAX_FINDINGS: u64 = 50_000;
+/// Maximum number of archive members in one merge, if the corpus opens containers. An identities object holds that many
+/// with paths of 250 bytes.
+pub(super) const MAX_MEMBERS: u64 = 1 << 20;
+/// Part of a worker's error for a merge whose members do not fit in an identities object.
+const TOO_MANY_MEMBERS: &str = "list more archive members than one segment can";
 /// Maximum estimated size of a merged content index. The worker holds it in memory twice.
 pub(super) const MAX_INDEX_BYTES: u64 = 256 << 20;
 /// Number of mergeable segments from which one merge's sources are chosen. Sorting them takes a few milliseconds.
@@ -130,6 +135,15 @@ impl State {
         Some(estimate_index_bytes(percent.into(), bytes, members))
     }
 
+    /// Returns the number of a segment's members that count towards [`MAX_MEMBERS`], as far as hunts have seen them.
+    fn counted_members(&self, id: CorpusId, corpus: &Corpus, segment: SegmentOrdinal) -> u64 {
+        if corpus.spec.max_container_bytes() == 0 {
+            return 0;
+        }
+        let archives = self.coverage_of(id).filter_map(|(_, coverage)| coverage.archives_of(segment));
+        archives.map(|it| it.totals().members).max().unwrap_or(0)
+    }
+
     /// Chooses segments to merge from `group`, smallest first. Returns `None` if no merge is worthwhile.
     pub(super) fn choose(
         &self,
@@ -149,17 +163,27 @@ impl State {
         // Each failure halves the number of sources, which isolates a damaged segment by bisection.
         let failures = corpus.compaction.failures_of(sizes.first()?.1);
         let max_sources = (MAX_MERGE_SOURCES.min(sizes.len()) >> failures.min(u16::BITS)).max(2);
+        // Bisection has reached pairs by then. Unlike damage, too many members are never repaired.
+        let is_overfull = corpus.compaction.last_error.as_ref().is_some_and(|it| it.contains(TOO_MANY_MEMBERS));
+        if is_overfull && failures >= MAX_MERGE_SOURCES.ilog2() {
+            return None;
+        }
 
         let mut findings: Vec<_> = self.coverage_of(id).map(|(_, coverage)| (coverage, 0)).collect();
         let (mut chosen, mut total, mut balanced, mut is_full) = (Vec::new(), 0, 0, false);
+        let mut all_members = 0;
         for (size, segment) in sizes {
+            let members = self.counted_members(id, corpus, segment);
             let found = |coverage: &Coverage| coverage.findings_of(segment).map_or(0, |it| u64::from(it.findings));
-            if findings.iter().any(|(coverage, _)| found(coverage) > MAX_FINDINGS / 2) {
+            if members > MAX_MEMBERS / 2 || findings.iter().any(|(coverage, _)| found(coverage) > MAX_FINDINGS / 2) {
                 continue;
             }
             findings.iter_mut().for_each(|(coverage, sum)| *sum += found(coverage));
-            is_full =
-                chosen.len() == max_sources || total + size > FULL || findings.iter().any(|it| it.1 > MAX_FINDINGS);
+            all_members += members;
+            is_full = chosen.len() == max_sources
+                || total + size > FULL
+                || all_members > MAX_MEMBERS
+                || findings.iter().any(|it| it.1 > MAX_FINDINGS);
             if is_full {
                 break;
             }

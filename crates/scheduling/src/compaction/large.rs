@@ -3,7 +3,7 @@
 use roaring::RoaringBitmap;
 use types::{BASE_SEGMENT_BYTES, CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentOrdinal, Timestamp};
 
-use super::candidates::{MAX_FINDINGS, MAX_INDEX_BYTES, estimate_index_bytes, has_room};
+use super::candidates::{MAX_FINDINGS, MAX_INDEX_BYTES, MAX_MEMBERS, estimate_index_bytes, has_room};
 use crate::{Corpus, State};
 
 /// Number of segments that a corpus without a content index keeps at least, so that a sweep has a job for every worker.
@@ -83,16 +83,18 @@ impl State {
     }
 
     /// Returns the number of full segments that a corpus needs under each limit of [`Self::choose`].
-    fn segments_by_limit(&self, id: CorpusId, corpus: &Corpus) -> [u64; 4] {
+    fn segments_by_limit(&self, id: CorpusId, corpus: &Corpus) -> [u64; 5] {
         // Earlier versions count too, because a new version's totals start at 0.
         let hunts = || self.coverage_of(id).flat_map(|(_, coverage)| coverage.hunts()).map(|(_, hunt)| hunt);
         let members = hunts().map(|hunt| hunt.archives.expanded_bytes).max().unwrap_or(0);
+        let with_containers = hunts().filter(|_| corpus.spec.max_container_bytes() > 0);
         let percent = corpus.spec.index.map_or(0, |index| u64::from(index.percent));
         [
             corpus.files.div_ceil(MAX_SEGMENT_FILES as u64),
             corpus.bytes.div_ceil(corpus.max_merged_bytes()),
             estimate_index_bytes(percent, corpus.bytes, members).div_ceil(MAX_INDEX_BYTES),
             hunts().map(|hunt| hunt.findings).max().unwrap_or(0).div_ceil(MAX_FINDINGS),
+            with_containers.map(|hunt| hunt.archives.members).max().unwrap_or(0).div_ceil(MAX_MEMBERS),
         ]
     }
 }

@@ -1,10 +1,10 @@
 //! Which segments the leader chooses to merge, and when.
 
-use types::CorpusId;
+use types::{ArchiveLimits, CorpusId, CorpusSpec, SegmentArchives};
 
 use super::merges::settle;
 use crate::{
-    CompactionResult, MergePlanner,
+    AttemptResult, Command, CompactionResult, MergePlanner, ScanDone,
     tests::harness::{Scenario, clean, found},
 };
 
@@ -52,6 +52,43 @@ fn pending_segments_and_too_many_findings_are_left_out() {
     assert_eq!(candidates(&scenario, corpus, true), None);
     (0..).zip(&outcomes).for_each(|(segment, outcome)| scenario.scan_first((corpus, rules), segment, outcome));
     assert_eq!(candidates(&scenario, corpus, true), Some(vec![1, 2, 3]));
+}
+
+#[test]
+fn members_limit_a_merge_if_the_corpus_opens_containers() {
+    let (mut scenario, corpus, rules) = Scenario::with_segments(4);
+    let stored = scenario.state.corpus(corpus).unwrap().clone();
+    let put = |limits| Command::PutCorpus {
+        key: stored.key.clone(),
+        spec: CorpusSpec { archives: Some(limits), ..stored.spec.clone() },
+    };
+    scenario.accept(put(ArchiveLimits::DEFAULT));
+    for (segment, members) in (0..).zip([600_000, 500_000, 500_000, 500_000]) {
+        let archives = Some(SegmentArchives { files: 1, members, ..SegmentArchives::default() });
+        scenario.scan_first(
+            (corpus, rules),
+            segment,
+            &AttemptResult::Done(ScanDone { archives, ..ScanDone::default() }),
+        );
+    }
+    assert_eq!(candidates(&scenario, corpus, true), Some(vec![0, 1, 2, 3]));
+    scenario.accept(put(ArchiveLimits::MAX));
+    assert_eq!(candidates(&scenario, corpus, true), Some(vec![1, 2]));
+}
+
+#[test]
+fn only_a_merge_with_too_many_members_is_given_up() {
+    let too_many = "the segments together list more archive members than one segment can";
+    for (reason, expected) in [(too_many, None), ("lost", Some(vec![0, 1]))] {
+        let (mut scenario, corpus) = unscanned(&[1, 1]);
+        for _ in 0..9 {
+            let sources = candidates(&scenario, corpus, true).unwrap();
+            let job = scenario.start_merge(corpus, &sources);
+            scenario.accept(settle(job.lease, CompactionResult::Failed { reason: reason.to_owned() }));
+            scenario.wait_ms(1 << 30);
+        }
+        assert_eq!(candidates(&scenario, corpus, true), expected);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use types::{CorpusId, IdentityLevel, SegmentOrdinal};
+use types::{CorpusId, Exception, IdentityLevel, SegmentOrdinal};
 
 use crate::{Command, Corpus, State};
 
@@ -100,13 +100,15 @@ impl State {
     /// Returns the commands that repeat a corpus's backfill after its size or archive limits have changed. The jobs read
     /// only the files that the change affects.
     ///
-    /// Returns none if the corpus has an active hunt, whose rescans read those files.
+    /// An active hunt's rescans read those files. Then only the segments that may have unopened containers are repeated,
+    /// so that look-ups have an open gap until the members are known.
     pub fn backfills_for_new_limits(&self, id: CorpusId) -> Vec<Command> {
-        let Some(corpus) = self.corpus(id).filter(|_| self.active_hunts(id).next().is_none()) else {
-            return Vec::new();
-        };
-        let segments: Vec<_> =
-            corpus.identities.containing(IdentityLevel::WRITTEN).iter().map(SegmentOrdinal).collect();
+        let Some(corpus) = self.corpus(id) else { return Vec::new() };
+        let mut segments = corpus.identities.containing(IdentityLevel::WRITTEN);
+        if self.active_hunts(id).next().is_some() {
+            segments &= self.segments_with_possible_containers(id, corpus);
+        }
+        let segments: Vec<_> = segments.iter().map(SegmentOrdinal).collect();
         let repeat = |segments: &[SegmentOrdinal]| Command::Repair {
             corpus: id,
             rescan: Vec::new(),
@@ -114,5 +116,16 @@ impl State {
             lost_identities: segments.to_vec(),
         };
         segments.chunks(MAX_REPEATED).map(repeat).collect()
+    }
+
+    /// Returns the segments that may have a file which was skipped for its size, if the corpus opens containers.
+    fn segments_with_possible_containers(&self, id: CorpusId, corpus: &Corpus) -> RoaringBitmap {
+        let may_have_skipped = |segment: SegmentOrdinal| {
+            let mut hunts = self.coverage_of(id).filter(|(_, hunt)| hunt.done_version(segment).is_some());
+            hunts.all(|(_, hunt)| hunt.plain_exceptions_of(segment).any(|(_, it)| it == Exception::TooLarge))
+        };
+        let limit = corpus.spec.max_file_bytes;
+        let large = corpus.segments().filter(|(_, it)| it.bytes.min(corpus.spec.max_container_bytes()) > limit);
+        large.filter(|(segment, _)| may_have_skipped(*segment)).map(|(segment, _)| segment.0).collect()
     }
 }

@@ -119,3 +119,87 @@ async fn smallest_size(
     let Ok(manifest) = objects::manifest(digest).read_within(store, READ_TIMEOUT).await? else { return Ok(None) };
     Ok(files.iter().filter_map(|file| manifest.files.get(file.0 as usize)).map(|file| file.size).min())
 }
+
+#[cfg(test)]
+mod tests {
+    use corpus::{FileEntry, Manifest};
+    use scheduling::{AttemptResult, Command, Grant, IndexResult, ScanDone, SegmentGrant, Work};
+    use testbucket::Bucket;
+    use types::{ArchiveLimits, CorpusSpec, IdentityLevel, LeaseId, SegmentArchives};
+
+    use super::*;
+    use crate::testing::fixtures::{SESSION, commit, state_with};
+
+    const CORPUS: CorpusId = CorpusId(1);
+    const SEGMENT: SegmentOrdinal = SegmentOrdinal(0);
+
+    fn manifest() -> Manifest {
+        Manifest { files: vec![FileEntry { key: "a.zip".into(), size: 100, etag: String::new() }], discriminator: 0 }
+    }
+
+    fn set_limit(state: &mut State, index: u64, max_container_bytes: u64) {
+        let stored = state.corpus(CORPUS).unwrap().clone();
+        let archives = Some(ArchiveLimits { max_container_bytes, ..ArchiveLimits::DEFAULT });
+        commit(state, index, Command::PutCorpus { key: stored.key, spec: CorpusSpec { archives, ..stored.spec } });
+    }
+
+    fn grant(work: Work) -> Command {
+        Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] }
+    }
+
+    /// Returns a state whose only file was too large under this container limit, and a check from before its listing.
+    fn skipped(limit: u64) -> (State, Checked) {
+        let mut state = state_with(&[("red", 0)]);
+        set_limit(&mut state, 100, limit);
+        let checked = Checked::new(&state, state.corpus(CORPUS).unwrap());
+        let scan = SegmentGrant { session: SESSION, corpus: CORPUS, segment: SEGMENT, rulesets: vec![RulesetId(1)] };
+        let outcome = AttemptResult::Done(ScanDone {
+            excepted: vec![(FileOrdinal(0), Exception::TooLarge)],
+            archives: Some(SegmentArchives::default()),
+            identity_level: Some(IdentityLevel::WRITTEN | IdentityLevel::MEMBERS),
+            ..ScanDone::default()
+        });
+        let lease = |index| LeaseId { index, slot: 0 };
+        let commands = [
+            grant(Work::List { corpus: CORPUS }),
+            Command::AppendSegments { lease: lease(101), segments: vec![manifest().descriptor()], gone: Vec::new() },
+            Command::GrantSegments { grants: vec![scan] },
+            Command::SettleCompact { lease: lease(103), outcome, others: Vec::new() },
+        ];
+        for (index, command) in (101..).zip(commands) {
+            commit(&mut state, index, command);
+        }
+        (state, checked)
+    }
+
+    #[tokio::test]
+    async fn file_within_the_container_limit_is_rescanned_unless_its_result_is_newer() {
+        let (store, (digest, bytes)) = (Bucket::in_memory().store(), manifest().encode());
+        store.put(&store::keys::manifest(&digest), bytes).await.unwrap();
+        for (limit, is_newer, expected) in [(0, false, 0), (99, false, 0), (100, false, 1), (100, true, 0)] {
+            let (state, earlier) = skipped(limit);
+            let corpus = state.corpus(CORPUS).unwrap();
+            let mut checked = if is_newer { earlier } else { Checked::new(&state, corpus) };
+            let fitting = checked.find_fitting(&state, &store, CORPUS, corpus, &mut Pass::default()).await;
+            assert_eq!((fitting.len(), checked.results.len()), (expected, 1 - expected), "{limit} {is_newer}");
+        }
+    }
+
+    #[test]
+    fn look_ups_ignore_too_large_from_a_lower_limit_until_the_backfill_ends() {
+        let (mut state, checked) = skipped(0);
+        let exceptions = |state: &State| state.missing_hash_causes(CORPUS, SEGMENT).excepted.len();
+        assert_eq!((exceptions(&state), state.backfills_for_new_limits(CORPUS).len()), (1, 0));
+        set_limit(&mut state, 105, 100);
+        assert!(!checked.has_limits_of(state.corpus(CORPUS).unwrap()));
+        let repeat = state.backfills_for_new_limits(CORPUS).pop().unwrap();
+        commit(&mut state, 106, repeat);
+        assert_eq!(exceptions(&state), 0);
+
+        commit(&mut state, 107, grant(Work::Index { corpus: CORPUS, segment: SEGMENT }));
+        let identity_level = Some(IdentityLevel::WRITTEN | IdentityLevel::MEMBERS);
+        let result = IndexResult::Done { format: 0, identity_level };
+        commit(&mut state, 108, Command::SettleIndex { lease: LeaseId { index: 107, slot: 0 }, result });
+        assert_eq!(exceptions(&state), 1);
+    }
+}

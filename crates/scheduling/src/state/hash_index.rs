@@ -11,7 +11,7 @@ use crate::{Coverage, HashIndexCommand, Lacking, Rejection};
 /// The facts from which a look-up tells why a segment's files lack hashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MissingHashCauses {
-    /// The exceptions of all hunts.
+    /// The exceptions of all hunts, without `too_large` while a backfill may still open containers.
     pub excepted: BTreeSet<(FileOrdinal, Exception)>,
     /// Whether no hunt has scanned the segment, and a backfill has hashed every file that it can.
     pub hashed_without_hunt: bool,
@@ -20,9 +20,13 @@ pub struct MissingHashCauses {
 impl State {
     pub fn missing_hash_causes(&self, id: CorpusId, segment: SegmentOrdinal) -> MissingHashCauses {
         let Some(corpus) = self.corpus(id) else { return MissingHashCauses::default() };
+        let is_identified = corpus.identities.level_of(segment).contains(corpus.spec.identity_level());
+        // Workers take `too_large` as proof that a file is no container, but it may be from a lower limit.
+        let may_open = !is_identified && corpus.spec.max_container_bytes() > corpus.spec.max_file_bytes;
+        let excepted = self.coverage_of(id).flat_map(|(_, hunt)| hunt.excepted_of(segment));
         MissingHashCauses {
-            excepted: self.coverage_of(id).flat_map(|(_, hunt)| hunt.excepted_of(segment)).collect(),
-            hashed_without_hunt: corpus.identities.level_of(segment).contains(corpus.spec.identity_level())
+            excepted: excepted.filter(|(_, exception)| !may_open || *exception != Exception::TooLarge).collect(),
+            hashed_without_hunt: is_identified
                 && self.coverage_of(id).all(|(_, hunt)| hunt.done_version(segment).is_none()),
         }
     }

@@ -58,6 +58,8 @@ pub(super) enum Kind {
     Advance,
     /// A command of log format 12. From the first one on, other commands and workers use that format too.
     Format12,
+    /// Gives a corpus a container size limit. Its results then have the problems of containers.
+    Containers,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -113,6 +115,7 @@ impl Leader {
 
     fn command(&mut self, state: &State, kind: Kind, rng: &mut Rng) -> Command {
         match kind {
+            Kind::Containers => set_containers(state, rng),
             Kind::PutCorpus => put_corpus(rng),
             Kind::DeleteCorpus => Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) },
             Kind::Approvals => Command::Approvals(approvals(state, rng)),
@@ -179,7 +182,7 @@ impl Leader {
                     large_segments: identities,
                     object_versions: identities,
                     compares: false,
-                    containers: false,
+                    containers: true,
                 },
             );
         }
@@ -288,6 +291,14 @@ fn put_corpus(rng: &mut Rng) -> Command {
         ..CorpusSpec::default()
     };
     Command::PutCorpus { key: corpus_key(key), spec: with_scale_settings(spec, rng) }
+}
+
+fn set_containers(state: &State, rng: &mut Rng) -> Command {
+    let corpora: Vec<_> = state.corpora().map(|(_, corpus)| corpus).collect();
+    let Some(corpus) = rng.try_pick(&corpora) else { return put_corpus(rng) };
+    let limits = ArchiveLimits { max_container_bytes: rng.pick(&[1, 1 << 30, 1 << 40]), ..ArchiveLimits::DEFAULT };
+    let spec = CorpusSpec { max_file_bytes: 100, archives: Some(limits), ..corpus.spec.clone() };
+    Command::PutCorpus { key: corpus.key.clone(), spec }
 }
 
 fn approvals(state: &State, rng: &mut Rng) -> ApprovalCommand {
@@ -463,12 +474,14 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
         return None;
     };
     let files = state.corpus(*corpus)?.segment(*segment)?.files;
+    let max_container_bytes = state.corpus(*corpus)?.spec.max_container_bytes();
+    let limits = ArchiveLimits { max_container_bytes, ..ArchiveLimits::DEFAULT };
     let mut results = Vec::new();
     for Target { ruleset, to, .. } in targets {
         let mut outcome = random_result(files, rng);
         if let AttemptResult::Done(done) = &mut outcome {
             let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
-            done.archives = is_opened.then(|| random_archives(files, done, rng));
+            done.archives = is_opened.then(|| random_archives(files, done, limits, rng));
             report_index(done, files, rng);
             if state.format() >= crate::PARTLY_SCANNED_FORMAT && done.matched > 0 && rng.one_in(2) {
                 done.partly_scanned = vec![(FileOrdinal(rng.below_u32(files + 1)), rng.pick(&Exception::ALL))];
@@ -507,17 +520,18 @@ fn random_result(files: u32, rng: &mut Rng) -> AttemptResult {
 }
 
 /// Returns archives for a result. They are occasionally inconsistent with it.
-fn random_archives(files: u32, done: &ScanDone, rng: &mut Rng) -> SegmentArchives {
+fn random_archives(files: u32, done: &ScanDone, limits: ArchiveLimits, rng: &mut Rng) -> SegmentArchives {
     let mut listed: Vec<_> = done.excepted.iter().map(|(file, _)| *file).filter(|_| rng.one_in(2)).collect();
     if done.matched > 0 || rng.one_in(20) {
         listed.push(FileOrdinal(if rng.one_in(20) { files } else { rng.below_u32(files) }));
     }
     let mut archives = SegmentArchives::default();
+    // The last 2 problems need log format 14.
+    let possible = if limits.max_container_bytes > 0 { &ArchiveProblem::ALL[8..] } else { &ArchiveProblem::ALL[..11] };
     for file in listed {
-        // The later problems need log format 14.
-        let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(&ArchiveProblem::ALL[..11])).collect();
+        let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(possible)).collect();
         let unpacker = Unpacker { formats_version: 1, passwords_id: rng.below_u32(2) };
-        archives.listed.insert(file, listed_archive(&problems, ArchiveLimits::DEFAULT, unpacker));
+        archives.listed.insert(file, listed_archive(&problems, limits, unpacker));
     }
     if rng.one_in(2) {
         (archives.files, archives.members, archives.expanded_bytes) = (1, 7, rng.next_u64());

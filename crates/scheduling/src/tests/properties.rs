@@ -160,6 +160,17 @@ fn rare_cases(state: &State, event: &Event) -> Vec<&'static str> {
 }
 
 #[test]
+fn histories_with_containers_match_the_reference_model() {
+    let (mut runner, mut log) = (TestRunner::deterministic(), Vec::new());
+    for _ in 0..20 {
+        let mut steps = steps_with_format_12().new_tree(&mut runner).unwrap().current();
+        steps.iter_mut().skip(6).step_by(25).for_each(|(kind, _)| *kind = Kind::Containers);
+        run(&steps, &mut log);
+    }
+    assert!(log.iter().any(|(_, command)| format!("{command:?}").contains("ContainerBytes")));
+}
+
+#[test]
 fn generator_advances_segments() {
     let mut runner = TestRunner::deterministic();
     let advances = |_: &u32| {

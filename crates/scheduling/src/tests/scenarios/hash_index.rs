@@ -135,13 +135,13 @@ fn run_with_few_valid_rows_is_rewritten_in_many_parts() {
 fn counts_of_covered_segments_are_never_stale_in_random_histories() {
     let inputs = |state: &State, id, segment: u32| {
         let (corpus, segment) = (state.corpus(id).unwrap(), SegmentOrdinal(segment));
-        let settings = (corpus.spec.max_file_bytes, corpus.spec.identity_level());
+        let settings = (corpus.spec.max_file_bytes, corpus.spec.max_stored_bytes(), corpus.spec.identity_level());
         let files = (corpus.segment(segment).copied(), corpus.gone_of(segment).count());
         (settings, files, state.missing_hash_causes(id, segment))
     };
     let common = [Kind::Plan, Kind::Plan, Kind::SettleScan, Kind::SettleScan, Kind::SettleListing, Kind::SettleJob];
     let rare = [Kind::PutCorpus, Kind::Push, Kind::SetState, Kind::End, Kind::Rescan, Kind::Retention, Kind::Expire];
-    let kinds = [&common[..], &common[..], &rare[..], &[Kind::GrantJob, Kind::Format12][..]].concat();
+    let kinds = [&common[..], &common[..], &rare[..], &[Kind::GrantJob, Kind::Format12, Kind::Containers][..]].concat();
     for seed in 0..40 {
         let (rng, mut leader, mut state) = (&mut Rng::new(seed), Leader::new(), State::default());
         let mut indexed = BTreeMap::new();

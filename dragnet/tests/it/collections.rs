@@ -96,3 +96,56 @@ fn second_version_adds_to_the_findings(fixture: &CorpusFixture) {
     fixture.ok(&["rules", "push", "first.yar"]);
     eventually("both rules have matched each log", || fixture.objects(&["findings"]).len() == 6);
 }
+
+/// Writes a readable collection, and one with an unknown password.
+const COLLECT_LOCKED: &str = "
+mkdir host files/open files/locked
+for n in 1 2 3; do head -c 3000 /dev/urandom > host/$n.bin; done
+printf payload > host/lanterndrop.exe
+tar czf files/open/uac.tar.gz host
+zip -qr -P not-on-any-list files/locked/collection.zip host/1.bin host/2.bin
+";
+
+/// Runs `check` on a new corpus that opens containers and has no hunt.
+fn with_new_corpus(check: impl FnOnce(&CorpusFixture)) {
+    let fixture = CorpusFixture::start();
+    assert!(Command::new("sh").args(["-ec", COLLECT_LOCKED]).current_dir(fixture.path("")).status().unwrap().success());
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&[
+        "corpus",
+        "add",
+        "files",
+        "files",
+        "--host-pattern={host}/",
+        "--max-file-size=4KiB",
+        "--max-container-size=1GiB",
+    ]);
+    check(&fixture);
+}
+
+#[test]
+fn report_of_only_hashes_or_names_needs_no_other_hunt() {
+    let hashes = ["payload", "absent"].map(|content| Digest::of(content.as_bytes()).to_string());
+    for values in [hashes, ["lanterndrop.exe", "lanternmiss.exe"].map(str::to_owned)] {
+        with_new_corpus(|fixture| {
+            fixture.write("report.txt", &values.join("\n"));
+            let answer = lines(fixture, &["report", "add", "report.txt"]);
+            for (value, verdict) in values.iter().zip(["seen", "unknown"]) {
+                let line = answer.iter().find(|line| line["result"]["value"] == value.as_str()).unwrap();
+                assert_eq!(line["result"]["verdict"], verdict, "{line}");
+            }
+            let named = answer.last().unwrap()["summary"]["unsearched_hosts"].as_array().unwrap();
+            assert_eq!(Vec::from_iter(named.iter().map(|it| it["host"].as_str().unwrap())), ["locked"]);
+        });
+    }
+}
+
+#[test]
+fn container_does_not_pass_a_gate_that_is_added_later() {
+    with_new_corpus(|fixture| {
+        fixture.hunt("gate");
+        fixture.ok(&["corpus", "set", "files", "--gating-ruleset", "gate"]);
+        let answer = lines(fixture, &["verdict", "files", "open/uac.tar.gz", "--wait", "60s"]).remove(0);
+        assert_eq!([&answer["verdict"], &answer["causes"][0]], ["incomplete", "too_large"]);
+    });
+}

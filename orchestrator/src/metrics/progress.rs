@@ -101,3 +101,26 @@ impl JobProgress {
         self.0.locked().values().flatten().filter(|job| corpora.contains(&job.corpus)).copied().collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Command, SegmentGrant};
+    use types::SegmentOrdinal;
+
+    use super::*;
+    use crate::testing::fixtures::{SESSION, commit, state_with};
+
+    #[test]
+    fn bytes_count_only_for_the_ruleset_and_corpus_of_a_live_lease() {
+        let (mut state, progress) = (state_with(&[("red", 1), ("blue", 1)]), JobProgress::default());
+        let (corpus, ruleset) = (CorpusId(1), RulesetId(1));
+        let grant = SegmentGrant { session: SESSION, corpus, segment: SegmentOrdinal(0), rulesets: vec![ruleset] };
+        commit(&mut state, 100, Command::GrantSegments { grants: vec![grant] });
+        let job = v1::JobProgress { lease: Some(LeaseId { index: 100, slot: 0 }.into()), files: 0, bytes: 7 };
+        progress.report(&state, SESSION, &v1::Progress { jobs: vec![job] });
+        let bytes = |(ruleset, corpus)| progress.bytes_of(&state, RulesetId(ruleset), &[CorpusId(corpus)]);
+        assert_eq!([(1, 1), (2, 1), (1, 2)].map(bytes), [1, 0, 0], "the segment has 1 byte");
+        commit(&mut state, 101, Command::EndSessions { sessions: vec![SESSION] });
+        assert_eq!(progress.bytes_of(&state, ruleset, &[corpus]), 0);
+    }
+}

@@ -73,7 +73,7 @@ impl Need<'_> {
         match self {
             Self::Scan(_) | Self::YaraXScan(_) => true,
             Self::Order(kind) | Self::InLane(kind, _) => {
-                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent | v1::OrderKind::EstimateReads)
+                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent)
             }
         }
     }
@@ -609,6 +609,21 @@ mod tests {
         assert_eq!(busy.worker, "newer");
         assert!(assign(v1::OrderKind::ReadContent).is_none());
         assert_eq!(assign(v1::OrderKind::LookUpFiles).unwrap().0.worker, "older");
+    }
+
+    #[test]
+    fn worker_that_opens_containers_is_preferred_for_scans_and_needed_for_their_estimates() {
+        use v1::OrderKind::{EstimateReads, Preview};
+        let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
+        let assign = |need| dispatcher.try_assign(&Tenant::default(), need);
+        let estimate = |limit| Need::Order(crate::leader::orders::kind_for_containers(EstimateReads, limit));
+        let _older = dispatcher.register(with_kinds(&[EstimateReads]), None, orders.clone());
+        assert_eq!([Need::Scan(&[]), estimate(0), estimate(1)].map(|need| assign(need).is_some()), [true, true, false]);
+        let newer = v1::ScanReady { worker: "newer".to_owned(), ..with_kinds(&[EstimateReads, Preview]) };
+        let _newer = dispatcher.register(newer, None, orders);
+        let (busy, _result) = assign(estimate(1)).unwrap();
+        assert_eq!(busy.worker, "newer");
+        assert!(assign(Need::Scan(&[])).is_none());
     }
 
     #[test]

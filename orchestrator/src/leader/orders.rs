@@ -41,6 +41,13 @@ pub(crate) fn kind_for(kind: OrderKind, engine: Engine) -> OrderKind {
     }
 }
 
+/// Returns the kind of order that a worker must support to run an order of `kind` and honor this container size limit.
+///
+/// Large containers came in the same release as previews.
+pub(crate) fn kind_for_containers(kind: OrderKind, max_container_bytes: u64) -> OrderKind {
+    if max_container_bytes > 0 { OrderKind::Preview } else { kind }
+}
+
 /// Reserves the main lane of a worker that supports this kind of on-demand request.
 pub(crate) async fn assign<'n>(
     dispatcher: &'n Dispatcher,

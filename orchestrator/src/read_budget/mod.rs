@@ -213,10 +213,12 @@ impl ReadBudgets {
             (rules.key.clone(), stored.key.name.clone(), state.read_budget(stored, &rules.key));
         let plan = state.coverage(corpus, ruleset).and_then(|coverage| coverage.read_plan(version));
         let is_awaited = plan.is_some_and(|plan| plan.stage == ReadStage::Estimating);
+        // An older worker would leave large containers out, and so admit a hunt that exceeds the budget.
+        let kind = orders::kind_for_containers(OrderKind::EstimateReads, stored.spec.max_container_bytes());
         let order = run_blocking(|| order::build(&state, corpus, ruleset))?;
         drop(state);
         let estimated = match order {
-            Some(order) => self.ask_worker(&key.tenant, order, is_awaited).await,
+            Some(order) => self.ask_worker(&key.tenant, kind, order, is_awaited).await,
             None => Ok(ReadPlan { stage: ReadStage::Running, budget_bytes, ..ReadPlan::default() }),
         };
         if !is_awaited {
@@ -237,6 +239,7 @@ impl ReadBudgets {
     async fn ask_worker(
         &self,
         tenant: &Tenant,
+        kind: OrderKind,
         order: v1::EstimateReadsOrder,
         is_awaited: bool,
     ) -> Result<ReadPlan, Status> {
@@ -244,22 +247,22 @@ impl ReadBudgets {
             (self.store.url().to_owned(), self.store.marker().unwrap_or_default().to_owned());
         let order = Part::EstimateReads(v1::EstimateReadsOrder { storage_url, storage_marker, ..order });
         let (worker, report) = if is_awaited {
-            orders::run(&self.dispatcher, tenant, OrderKind::EstimateReads, order, TIMEOUT).await?
+            orders::run(&self.dispatcher, tenant, kind, order, TIMEOUT).await?
         } else {
-            self.run_when_idle(tenant, order).await?
+            self.run_when_idle(tenant, kind, order).await?
         };
         let Report::Estimated(plan) = report else { return Err(orders::unexpected_result(&worker)) };
         order::plan(plan)
     }
 
     /// Like [`orders::run`], but starts no worker and gives way to other requests.
-    async fn run_when_idle(&self, tenant: &Tenant, order: Part) -> Result<(String, Report), Status> {
+    async fn run_when_idle(&self, tenant: &Tenant, kind: OrderKind, order: Part) -> Result<(String, Report), Status> {
         let deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
-            if !self.dispatcher.supports(tenant, OrderKind::EstimateReads) {
+            if !self.dispatcher.supports(tenant, kind) {
                 return Err(Status::failed_precondition("no worker that can estimate reads is connected"));
             }
-            if let Some((assignment, result)) = self.dispatcher.assign_idle(tenant, OrderKind::EstimateReads) {
+            if let Some((assignment, result)) = self.dispatcher.assign_idle(tenant, kind) {
                 assignment.send(order).await.map_err(|()| orders::disconnected(&assignment.worker))?;
                 return Ok((assignment.worker.clone(), orders::wait(&assignment.worker, result, TIMEOUT).await?));
             }

@@ -24,10 +24,12 @@ pub(super) async fn run(
     page: &Page,
     gaps: &mut v1::AnswerCoverage,
 ) -> Result<v1::LookUpFilesResponse, Status> {
-    let Some(corpus) = page.corpus.clone() else {
+    let Some(mut corpus) = page.corpus.clone() else {
         gaps.add(page.suspended_gap());
         return Ok(skip_suspended(page));
     };
+    let kind = if matches!(query, Query::Names(_)) { OrderKind::LookUpNames } else { OrderKind::LookUpFiles };
+    let kind = adapt_to_workers(kind, &mut corpus, |kind| node.on_demand.supports(tenant, kind));
     let store = &node.storage.store;
     let order = Part::LookUpFiles(v1::LookUpFilesOrder {
         storage_url: store.url().to_owned(),
@@ -37,7 +39,6 @@ pub(super) async fn run(
         segments: page.segments.clone(),
         time_limit_ms: u64::try_from(PAGE_TIME.as_millis()).unwrap_or(u64::MAX),
     });
-    let kind = if matches!(query, Query::Names(_)) { OrderKind::LookUpNames } else { OrderKind::LookUpFiles };
     let (worker, report) = orders::run(&node.on_demand, tenant, kind, order, WORKER_TIMEOUT).await?;
     let Report::LookedUp(report) = report else { return Err(orders::unexpected_result(&worker)) };
     let next = (report.next_segment, report.next_file);
@@ -47,6 +48,20 @@ pub(super) async fn run(
     gaps.add_look_up(page.name.as_str(), &response, &query.kinds());
     gaps.add_ignored_members(page.name.as_str(), &response, query);
     Ok(response)
+}
+
+/// Returns the kind of order for a look-up in `corpus`, given the kinds that the connected workers support.
+///
+/// An older worker reports an unhashed container as too large, which is a permanent gap. If there is no other worker,
+/// this raises the order's size limit for files, so that the gap is open.
+fn adapt_to_workers(kind: OrderKind, corpus: &mut v1::CorpusRef, supports: impl Fn(OrderKind) -> bool) -> OrderKind {
+    let limit = corpus.archives.map_or(0, |limits| limits.max_container_bytes);
+    let newer = orders::kind_for_containers(kind, limit);
+    if supports(newer) || !supports(kind) {
+        return newer;
+    }
+    corpus.max_file_bytes = corpus.max_file_bytes.max(limit);
+    kind
 }
 
 /// Returns whether `places` answer every part of `query`, so that no gap can make an answer unknown.
@@ -95,6 +110,19 @@ fn files_before(segments: &[v1::SearchSegment], next: Position) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::grpc::search::reports::tests::segments;
+
+    #[test]
+    fn older_worker_gets_the_container_limit_as_its_file_limit() {
+        let (old, new) = (OrderKind::LookUpFiles, OrderKind::Preview);
+        for (max_container_bytes, kinds, expected) in
+            [(0, vec![old], (old, 1)), (9, vec![old], (old, 9)), (9, vec![old, new], (new, 1)), (9, vec![], (new, 1))]
+        {
+            let archives = Some(v1::ArchiveLimits { max_container_bytes, ..Default::default() });
+            let mut corpus = v1::CorpusRef { max_file_bytes: 1, archives, ..Default::default() };
+            let kind = adapt_to_workers(old, &mut corpus, |kind| kinds.contains(&kind));
+            assert_eq!((kind, corpus.max_file_bytes), expected);
+        }
+    }
 
     #[test]
     fn page_covers_the_files_before_the_next_position() {

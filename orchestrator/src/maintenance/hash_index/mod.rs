@@ -183,7 +183,7 @@ impl Indexer<'_> {
                 (corpus.wants_hash_index() || (corpus.wants_hash_index_for_lists() && has_list(corpus)))
                     && state.is_corpus_active(*id)
                     && job::corpus_ref(state, *id).is_some()
-                    && self.dispatcher.supports(&corpus.key.tenant, OrderKind::HashIndex)
+                    && self.dispatcher.supports(&corpus.key.tenant, kind_of(corpus))
             });
             wanted.map(|(id, corpus)| (id, corpus.key.clone())).collect()
         })
@@ -267,15 +267,19 @@ impl Indexer<'_> {
         id: CorpusId,
         task: &(dyn Fn(&State, &Corpus) -> Task + Sync),
     ) -> Result<v1::HashIndexReport, Status> {
-        let prepare = |state: &State| -> Option<(Tenant, Part)> {
+        let prepare = |state: &State| -> Option<(Tenant, OrderKind, Part)> {
             let corpus = state.corpus(id)?;
             let reference =
                 v1::CorpusRef { identity_level: corpus.spec.identity_level().0, ..job::corpus_ref(state, id)? };
-            Some((corpus.key.tenant.clone(), order(&self.storage.store, reference, task(state, corpus))))
+            Some((
+                corpus.key.tenant.clone(),
+                kind_of(corpus),
+                order(&self.storage.store, reference, task(state, corpus)),
+            ))
         };
         let prepared = self.storage.replica.view.read(prepare);
-        let (tenant, part) = prepared.ok_or_else(|| Status::not_found("the corpus was deleted or suspended"))?;
-        let started = self.dispatcher.start_background(&tenant, OrderKind::HashIndex, part);
+        let (tenant, kind, part) = prepared.ok_or_else(|| Status::not_found("the corpus was deleted or suspended"))?;
+        let started = self.dispatcher.start_background(&tenant, kind, part);
         let (worker, result) = started.ok_or_else(|| Status::unavailable("no worker is connected"))?;
         let Report::HashIndex(report) = orders::wait(&worker, result, STEP_TIMEOUT).await? else {
             return Err(orders::unexpected_result(&worker));
@@ -293,6 +297,11 @@ impl Indexer<'_> {
     async fn propose(&self, corpus: CorpusId, command: HashIndexCommand) -> Result<(), Status> {
         Box::pin(self.proposer.propose(Command::HashIndex { corpus, command }, None)).await.map(drop)
     }
+}
+
+/// Returns the kind of order that builds a corpus's index. An older worker would record containers as too large.
+fn kind_of(corpus: &Corpus) -> OrderKind {
+    orders::kind_for_containers(OrderKind::HashIndex, corpus.spec.max_container_bytes())
 }
 
 fn record_of(pack: u64, segment: v1::IndexedSegment) -> (SegmentOrdinal, IndexedSegment) {

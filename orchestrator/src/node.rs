@@ -68,7 +68,7 @@ pub(crate) struct Node {
     pub(crate) alerts: Alerts,
     pub(crate) feeds: Feeds,
     pub(crate) read_budgets: ReadBudgets,
-    pub(crate) records: Records,
+    pub(crate) records: Arc<Records>,
     pub(crate) keyring: Keyring,
     /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
@@ -153,7 +153,12 @@ impl Node {
             ReadBudgets::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone());
 
         let node = Self {
-            records: Records::new(replica.clone(), proposer.clone(), on_demand.clone(), storage.store.clone()),
+            records: Arc::new(Records::new(
+                replica.clone(),
+                proposer.clone(),
+                on_demand.clone(),
+                storage.store.clone(),
+            )),
             added_hashes: AddedHashes::new(
                 advances,
                 look_ups,

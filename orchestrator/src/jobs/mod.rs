@@ -16,7 +16,10 @@ use std::{
 
 use futures::future::BoxFuture;
 use protocol::v1;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use types::{Backoff, Lock as _, Timestamp};
 
@@ -91,11 +94,9 @@ impl Jobs {
         }
     }
 
-    /// Runs a job's next step without a pause.
-    pub(crate) fn wake(&self, name: &str) {
-        if let Some(record) = self.0.locked().get(name) {
-            record.wake.notify_one();
-        }
+    /// Returns the signal that runs a job's next step without a pause.
+    pub(crate) fn waker(&self, name: &str) -> Arc<Notify> {
+        self.0.locked().get(name).map(|record| Arc::clone(&record.wake)).unwrap_or_default()
     }
 
     /// Repeats `job` until `stop` is cancelled.

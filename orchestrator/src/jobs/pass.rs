@@ -18,6 +18,11 @@ impl Failure {
         Self { message: message.into(), is_transient: true }
     }
 
+    /// Puts `context` before the message.
+    pub(crate) fn context(self, context: &str) -> Self {
+        Self { message: format!("{context}: {}", self.message), ..self }
+    }
+
     pub(crate) fn stuck(limit: Duration) -> Self {
         format!("it has been running for more than {} s", limit.as_secs()).into()
     }

@@ -1,12 +1,16 @@
-//! Decides which records to update and when to save them. Reports take turns.
+//! Decides which records to update and when to save them. Tenants run concurrently, and their reports take turns.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use objects::Object;
 use scheduling::{RECORDS_FORMAT, RulesetState, State};
 use store::keys;
-use tokio::time::Instant;
-use types::{Backoff, Digest, Lock as _, RulesetArtifact, RulesetId, WeightedCache};
+use tokio::{
+    sync::{Mutex, Notify, OwnedMutexGuard, Semaphore},
+    task::JoinSet,
+    time::Instant,
+};
+use types::{Backoff, Digest, Lock as _, RulesetArtifact, RulesetId, Tenant, WeightedCache};
 
 use super::{
     Record, Records, Subject,
@@ -19,7 +23,7 @@ use crate::{
     low_priority::run_blocking,
 };
 
-/// Time after which a turn starts no more work, and a step no more turns.
+/// Time after which a turn starts no more work, and a task no more turns.
 const TURN_TIME: Duration = Duration::from_secs(2);
 /// Time between the look-ups that no reader has requested. It grows while some of them fail.
 const INTERVAL: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(3600));
@@ -27,15 +31,36 @@ const INTERVAL: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_s
 const FINDINGS_SAVE_DELAY: Duration = Duration::from_secs(60);
 /// The same without new findings. Each save leaves an object to garbage collection.
 const SAVE_DELAY: Duration = Duration::from_secs(600);
+/// Time after which findings that arrive faster than they are read count as a failure.
+const MAX_FINDINGS_LAG: Duration = Duration::from_secs(3600);
+/// Number of tenants whose turns run at once. Each holds a copy of one record.
+const CONCURRENT_TENANTS: usize = 8;
 const DEFINITION_BYTES: usize = 16 << 20;
 
 type Definitions = WeightedCache<Arc<Definition>, DEFINITION_BYTES>;
+type Requests = BTreeMap<RulesetId, u64>;
+type Schedules = BTreeMap<RulesetId, Schedule>;
+type IdleTenants = BTreeMap<Tenant, OwnedMutexGuard<Schedules>>;
 
 /// The job's progress.
-#[derive(Default)]
 pub(crate) struct Recorder {
-    schedules: BTreeMap<RulesetId, Schedule>,
-    definitions: Definitions,
+    /// A tenant's schedules are locked while it has a task.
+    tenants: BTreeMap<Tenant, Arc<Mutex<Schedules>>>,
+    failures: BTreeMap<Tenant, Vec<Failure>>,
+    tasks: JoinSet<()>,
+    slots: Arc<Semaphore>,
+    definitions: Arc<Definitions>,
+}
+
+/// The inputs of the tasks that one step starts.
+struct Turns {
+    records: Arc<Records>,
+    definitions: Arc<Definitions>,
+    slots: Arc<Semaphore>,
+    /// Starts the job's next step.
+    wake: Arc<Notify>,
+    state: State,
+    requests: Requests,
 }
 
 /// The progress for one report. A round is a series of turns that ends when nothing more can be done.
@@ -50,70 +75,149 @@ struct Schedule {
     /// The start of the next round, unless a request or new findings come first.
     next_round: Option<Instant>,
     unsaved_since: Option<Instant>,
+    /// The end of the first of the consecutive turns that have left findings unread.
+    unread_since: Option<Instant>,
     skipped: Skipped,
     /// Number of consecutive rounds that have skipped some work.
     incomplete_rounds: u32,
     failure: Option<Failure>,
 }
 
+impl Default for Recorder {
+    fn default() -> Self {
+        let (tenants, failures, tasks, definitions) = Default::default();
+        Self { tenants, failures, tasks, slots: Arc::new(Semaphore::new(CONCURRENT_TENANTS)), definitions }
+    }
+}
+
 impl Recorder {
-    /// Gives a turn to the reports that have waited longest. Leader only.
-    pub(crate) async fn step(&mut self, records: &Records, pass: &mut Pass) -> Result<(), Failure> {
-        // The snapshot must be at least as new as those of the readers that made the requests.
-        let requests = records.requests.borrow().clone();
+    /// Starts a task for each idle tenant whose reports need a turn. Leader only.
+    pub(crate) fn step(&mut self, records: &Arc<Records>, wake: Arc<Notify>, pass: &mut Pass) {
+        while let Some(ended) = self.tasks.try_join_next() {
+            pass.check(ended.map_err(|error| error.to_string()));
+        }
+        // The snapshot must include the saves of earlier tasks, and all that the requesting readers have seen.
+        let (idle, requests) = (self.lock_idle(), records.requests.borrow().clone());
         let (started, (_, state)) = (Instant::now(), records.replica.view.clone_state());
-        let due = run_blocking(|| self.due(&state, &requests));
+        let due = run_blocking(|| self.plan(idle, &state, &requests));
         // Looking for work may take 5% of the time.
         pass.next_in((started.elapsed() * 20).max(Duration::from_secs(1)));
         records.unsaved.locked().retain(|id, it| state.ruleset(*id).is_some() && it.base == saved_digest(&state, *id));
-        let answer = |id: RulesetId| {
-            records.requests.send_if_modified(|now| now.get(&id) == requests.get(&id) && now.remove(&id).is_some());
-        };
-        requests.keys().copied().filter(|id| !self.schedules.contains_key(id)).for_each(answer);
+        let (definitions, slots) = (Arc::clone(&self.definitions), Arc::clone(&self.slots));
+        let turns = Arc::new(Turns { records: Arc::clone(records), definitions, slots, wake, state, requests });
+        turns.requests.keys().filter(|id| !is_served(&turns.state, **id)).for_each(|id| turns.answer(*id));
+        for (schedules, ids) in due {
+            self.tasks.spawn(Arc::clone(&turns).run(schedules, ids));
+        }
+        self.failures.values().flatten().for_each(|failure| pass.fail(failure.clone()));
+    }
 
+    fn lock_idle(&self) -> IdleTenants {
+        let all = self.tenants.iter();
+        all.filter_map(|(tenant, it)| Some((tenant.clone(), Arc::clone(it).try_lock_owned().ok()?))).collect()
+    }
+
+    /// Returns the reports that need a turn, for each idle or new tenant that has any.
+    fn plan(
+        &mut self,
+        mut idle: IdleTenants,
+        state: &State,
+        requests: &Requests,
+    ) -> Vec<(OwnedMutexGuard<Schedules>, Vec<RulesetId>)> {
+        let (mut reports, mut planned) = (BTreeMap::<&Tenant, Vec<RulesetId>>::new(), Vec::new());
+        for (id, ruleset) in state.rulesets().filter(|(id, _)| is_served(state, *id)) {
+            reports.entry(&ruleset.key.tenant).or_default().push(id);
+        }
+        for (tenant, ids) in reports {
+            let schedules = if self.tenants.contains_key(tenant) {
+                idle.remove(tenant)
+            } else {
+                Arc::clone(self.tenants.entry(tenant.clone()).or_default()).try_lock_owned().ok()
+            };
+            let Some(mut schedules) = schedules else { continue };
+            let due = due_reports(&mut schedules, ids, state, requests);
+            let failures =
+                schedules.iter().filter_map(|(id, it)| it.problem(Subject::new(state, *id)?, Instant::now()));
+            self.failures.insert(tenant.clone(), failures.collect());
+            if !due.is_empty() {
+                planned.push((schedules, due));
+            }
+        }
+        for tenant in idle.keys() {
+            self.tenants.remove(tenant);
+            self.failures.remove(tenant);
+        }
+        planned
+    }
+}
+
+fn is_served(state: &State, id: RulesetId) -> bool {
+    Subject::new(state, id).is_some_and(|it| state.check_write(&it.ruleset.key.tenant).is_ok())
+}
+
+/// Keeps the schedules of `ids`, and returns the reports that need a turn. A new request comes first.
+fn due_reports(schedules: &mut Schedules, ids: Vec<RulesetId>, state: &State, requests: &Requests) -> Vec<RulesetId> {
+    let (mut earlier, mut due) = (std::mem::take(schedules), Vec::new());
+    for id in ids {
+        let (schedule, is_requested) = (earlier.remove(&id).unwrap_or_default(), requests.contains_key(&id));
+        if is_requested
+            || schedule.is_in_round
+            || schedule.is_time()
+            || schedule.findings != Some(state.report_findings(id))
+        {
+            due.push((!is_requested || schedule.is_in_round, schedule.last_turn, id));
+        }
+        schedules.insert(id, schedule);
+    }
+    due.sort_unstable();
+    due.into_iter().map(|(.., id)| id).collect()
+}
+
+impl Turns {
+    /// Gives a turn to the first of one tenant's `due` reports.
+    async fn run(self: Arc<Self>, mut schedules: OwnedMutexGuard<Schedules>, due: Vec<RulesetId>) {
+        let _slot = self.slots.acquire().await; // the semaphore is never closed
         let deadline = Instant::now() + TURN_TIME;
         for id in due {
-            let Some((subject, schedule)) = Subject::new(&state, id).zip(self.schedules.get_mut(&id)) else { continue };
-            let turn = schedule.turn(records, &self.definitions, subject, requests.contains_key(&id));
+            let Some((subject, schedule)) = Subject::new(&self.state, id).zip(schedules.get_mut(&id)) else { continue };
+            let turn = schedule.turn(&self.records, &self.definitions, subject, self.requests.contains_key(&id));
             let failure = Box::pin(turn).await.err();
             if failure.is_some() {
                 (schedule.is_in_round, schedule.next_round) = (false, Some(Instant::now() + INTERVAL.initial));
             }
             schedule.failure = failure;
             if !schedule.is_in_round {
-                answer(id);
+                self.answer(id);
             }
             if Instant::now() >= deadline {
-                pass.next_in(Duration::ZERO);
                 break;
             }
         }
-        self.schedules.values().filter_map(|it| it.failure.clone()).for_each(|failure| pass.fail(failure));
-        Ok(())
+        drop(schedules);
+        // The step that a new request started has skipped this tenant.
+        let has_request = self.records.requests.borrow().iter().any(|(id, count)| self.requests.get(id) != Some(count));
+        if has_request || Instant::now() >= deadline {
+            self.wake.notify_one();
+        }
     }
 
-    /// Returns the reports that need a turn. A new request comes first.
-    fn due(&mut self, state: &State, requests: &BTreeMap<RulesetId, u64>) -> Vec<RulesetId> {
-        let (mut earlier, mut due) = (std::mem::take(&mut self.schedules), Vec::new());
-        for (id, _) in
-            state.rulesets().filter(|(_, it)| it.report.is_some() && state.check_write(&it.key.tenant).is_ok())
-        {
-            let (schedule, is_requested) = (earlier.remove(&id).unwrap_or_default(), requests.contains_key(&id));
-            if is_requested
-                || schedule.is_in_round
-                || schedule.is_time()
-                || schedule.findings != Some(state.report_findings(id))
-            {
-                due.push((!is_requested || schedule.is_in_round, schedule.last_turn, id));
-            }
-            self.schedules.insert(id, schedule);
-        }
-        due.sort_unstable();
-        due.into_iter().map(|(.., id)| id).collect()
+    /// Ends the wait of a report's readers, unless another has come since the snapshot.
+    fn answer(&self, id: RulesetId) {
+        self.records
+            .requests
+            .send_if_modified(|now| now.get(&id) == self.requests.get(&id) && now.remove(&id).is_some());
     }
 }
 
 impl Schedule {
+    /// Returns the reason why the saved record does not advance. Retention waits for it.
+    fn problem(&self, subject: Subject<'_>, now: Instant) -> Option<Failure> {
+        let is_lagging = self.unread_since.is_some_and(|since| since + MAX_FINDINGS_LAG <= now);
+        let lag = is_lagging.then(|| Failure::from("its findings arrive faster than they are read".to_owned()));
+        let (failure, key) = (self.failure.clone().or(lag)?, &subject.ruleset.key);
+        Some(failure.context(&format!("gone files may not expire until report {key} is recorded or removed")))
+    }
+
     fn is_time(&self) -> bool {
         self.last_turn.is_none() || self.next_round.is_some_and(|at| at <= Instant::now())
     }
@@ -150,6 +254,8 @@ impl Schedule {
             }
             self.is_in_round = !is_finished?;
         }
+        let has_unread = record.findings_read.map(|(digest, _)| digest) != self.findings;
+        self.unread_since = has_unread.then(|| self.unread_since.unwrap_or_else(Instant::now));
         if self.should_save(records, subject, &record) {
             Box::pin(records.save(subject, Arc::clone(&record))).await?;
             self.unsaved_since = None;
@@ -201,4 +307,35 @@ async fn read_definition(
         definition.ok_or_else(|| format!("the sources of report {} are lost; add it again", subject.ruleset.key))?;
     let bytes = definition.memory();
     Ok(cache.get_or_insert(digest, Arc::new(definition), bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::tests::{REPORT, add_report, state_with_report};
+
+    #[test]
+    fn running_turn_delays_only_its_own_tenant() {
+        let (mut state, mut recorder) = (state_with_report(1), Recorder::default());
+        let mut plan = |state: &State| recorder.plan(recorder.lock_idle(), state, &Requests::new());
+        let running = plan(&state);
+        assert_eq!(running[0].1, [REPORT]);
+        add_report(&mut state, 51, "blue");
+        let others: Vec<_> = plan(&state).into_iter().flat_map(|(_, ids)| ids).collect();
+        assert_eq!(others, [RulesetId(4)]);
+        drop(running);
+        assert_eq!(plan(&state).len(), 2);
+    }
+
+    #[test]
+    fn report_that_delays_retention_is_named() {
+        let (state, now) = (state_with_report(1), Instant::now());
+        let subject = Subject::new(&state, REPORT).unwrap();
+        let lagging = Schedule { unread_since: Some(now), ..Schedule::default() };
+        assert!(lagging.problem(subject, now).is_none());
+        for schedule in [lagging, Schedule { failure: Some(Failure::transient("timed out")), ..Schedule::default() }] {
+            let problem = format!("{:?}", schedule.problem(subject, now + MAX_FINDINGS_LAG));
+            assert!(problem.contains(&format!("may not expire until report {}", subject.ruleset.key)), "{problem}");
+        }
+    }
 }

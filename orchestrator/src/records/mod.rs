@@ -88,7 +88,7 @@ impl Records {
     /// Makes the job bring a record up to date.
     pub(crate) fn request(&self, jobs: &Jobs, id: RulesetId) {
         self.requests.send_modify(|requests| *requests.entry(id).or_default() += 1);
-        jobs.wake(JOB);
+        jobs.waker(JOB).notify_one();
     }
 
     /// Waits until the job has done all that it can for the requests about these reports.

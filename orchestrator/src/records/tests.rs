@@ -17,7 +17,7 @@ use super::{
 use crate::testing::fixtures::{SESSION, commit, scan_segment, state_with};
 
 const CORPUS: CorpusId = CorpusId(1);
-const REPORT: RulesetId = RulesetId(3);
+pub(super) const REPORT: RulesetId = RulesetId(3);
 
 pub(crate) fn change_report(state: &mut State, index: u64, change: ReportChange) {
     let key = RulesetKey { tenant: "red".parse().unwrap(), name: "report".parse().unwrap() };
@@ -26,11 +26,18 @@ pub(crate) fn change_report(state: &mut State, index: u64, change: ReportChange)
 
 /// Returns a state with two tenants, in which `red` has a report and this number of segments.
 pub(crate) fn state_with_report(segments: u8) -> State {
-    let (mut state, digest) = (state_with(&[("red", segments), ("blue", 1)]), Digest::of(b"report"));
+    let mut state = state_with(&[("red", segments), ("blue", 1)]);
+    add_report(&mut state, 50, "red");
+    state
+}
+
+pub(super) fn add_report(state: &mut State, index: u64, tenant: &str) {
+    let key = RulesetKey { tenant: tenant.parse().unwrap(), name: "report".parse().unwrap() };
+    let digest = Digest::of(b"report");
     let rules = ReportRules { digest, units: vec![digest], source_bytes: 1, by: "ada".to_owned() };
     let (title, corpora) = ("Moth".to_owned(), CorpusSelection::All);
-    change_report(&mut state, 50, ReportChange::Put { title, indicators: 1, needs_scan: false, corpora, rules });
-    state
+    let change = ReportChange::Put { title, indicators: 1, needs_scan: false, corpora, rules };
+    commit(state, index, Command::Report(Box::new(ReportCommand { key, change })));
 }
 
 fn change_spec(state: &mut State, index: u64, change: impl FnOnce(&mut CorpusSpec)) {

@@ -159,8 +159,11 @@ impl List<'_> {
             Box::pin(reports::step(&node.replica, &node.proposer, searches, pass))
         });
         self.add_with_reset(
-            Spec { stuck_after: HOUR, ..leader(records::JOB, SECOND) },
-            |node, recorder: &mut records::Recorder, pass| Box::pin(recorder.step(&node.records, pass)),
+            leader(records::JOB, SECOND),
+            |node, recorder: &mut records::Recorder, pass| {
+                recorder.step(&node.records, node.jobs.waker(records::JOB), pass);
+                Box::pin(std::future::ready(Ok(())))
+            },
             |node| node.records.clear(),
         );
     }

@@ -1,8 +1,10 @@
 //! Tests that a report keeps its answer across retention and restarts, and does not read the corpus's objects again.
 
-use std::fs;
+use std::{collections::BTreeSet, fs, iter, mem::MaybeUninit};
 
+use rustix::fs::inotify;
 use serde_json::{Value, json};
+use types::Digest;
 
 use crate::{
     cluster::{Cluster, eventually, stdout},
@@ -76,4 +78,51 @@ fn reopening_needs_no_worker_and_no_findings() {
         [0, 1].map(|at| fixture.run(&["report", "show", reports[at]["name"].as_str().unwrap(), "--json"]));
     assert_eq!(hits(&stdout(&moth)), ["1 gone=false", "2 gone=false"]);
     assert_eq!(absent.status.code(), Some(0), "{}", stdout(&absent));
+}
+
+/// Runs a command, and returns the number of segments' objects that were read meanwhile.
+fn objects_read(fixture: &CorpusFixture, args: &[&str]) -> usize {
+    let watcher = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC).unwrap();
+    let mut paths =
+        ["manifests", "hashes", "identities", "findings"].map(|it| fixture.path("objects").join(it)).to_vec();
+    while let Some(path) = paths.pop() {
+        match fs::read_dir(&path) {
+            Ok(entries) => paths.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => _ = inotify::add_watch(&watcher, &path, inotify::WatchFlags::ACCESS),
+        }
+    }
+    fixture.run(args);
+    let mut buffer = [MaybeUninit::uninit(); 4096];
+    let mut events = inotify::Reader::new(&watcher, &mut buffer);
+    iter::from_fn(|| events.next().ok().map(|event| event.wd())).collect::<BTreeSet<_>>().len()
+}
+
+#[test]
+fn reopening_reads_no_segment_at_ten_times_the_size() {
+    for segments in [4, 40] {
+        let fixture = CorpusFixture::start();
+        for host in 0..segments {
+            fixture.write(&format!("files/{host:02}/proxy.log"), &format!("GET moth.example.com {host}"));
+            // This file fills a segment, and is too large to be read.
+            let filler = fs::File::create(fixture.path(&format!("files/{host:02}/z"))).unwrap();
+            filler.set_len((16 << 20) - 8_192).unwrap();
+        }
+        fixture.write("moth.txt", REPORT);
+        let _worker = fixture.worker("worker-a");
+        let flags = ["--list-every", "1h", "--host-pattern", "{host}/", "--no-compaction", "--max-file-size", "1000"];
+        fixture.ok(&[&["corpus", "add", "files", "files"][..], &flags[..]].concat());
+        fixture.hunt("other");
+        assert!(objects_read(&fixture, &["report", "add", "moth.txt"]) >= segments);
+        let newest = || fixture.objects(&["report", "list"]).remove(0);
+        let report = newest();
+        let show = ["report", "show", report["name"].as_str().unwrap()];
+        eventually("reopening reads no object", || objects_read(&fixture, &show) == 0);
+        assert_eq!(newest()["affected_hosts"], segments);
+
+        // Only the larger corpus has a hash index.
+        eventually("the index has caught up", || fixture.corpus()["hash_index"]["caught_up"] != false);
+        fixture.write("hash.txt", &Digest::of(b"GET moth.example.com 3").to_string());
+        fixture.run(&["report", "add", "hash.txt"]);
+        eventually("the record has the hash", || newest()["affected_hosts"] == 1);
+    }
 }

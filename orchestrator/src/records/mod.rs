@@ -8,6 +8,7 @@ mod definition;
 mod hit;
 mod job;
 mod look_up;
+mod prefilter;
 mod record;
 mod stamps;
 #[cfg(test)]

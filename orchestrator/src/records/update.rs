@@ -22,6 +22,7 @@ use super::{
     definition::Definition,
     hit::Position,
     look_up::{LookUp, ORDER_KIND},
+    prefilter::Prefilter,
     record::{Header, LookedUp, MAX_HIT_BYTES, key_of},
     stamps::{BLOCK_SEGMENTS, Stamp, block_of},
 };
@@ -148,17 +149,26 @@ impl Update<'_> {
         let (state, mut has_worked) = (self.subject.state, false);
         for backlog in self.records.backlog(self.subject, &self.record).corpora {
             let id = backlog.id;
-            let Some(corpus) = job::corpus_ref(state, id).and(state.corpus(id)) else { continue };
+            let Some((reference, corpus)) = job::corpus_ref(state, id).zip(state.corpus(id)) else { continue };
             let mut blocks = backlog.times;
             blocks.extend(&backlog.look_ups);
             blocks.retain(|block| !self.skipped.blocks.contains(&(id, *block)));
+            // Searching only the newest block again is cheaper than reading the index.
+            let stale = backlog.look_ups.iter().filter(|block| blocks.contains(*block)).count();
+            let prefilter = if stale > usize::from(self.record.is_settled) {
+                Box::pin(Prefilter::read(self.records, corpus, reference, &self.definition.queries)).await
+            } else {
+                None
+            };
             for block in blocks {
                 if has_worked && Instant::now() >= self.deadline {
                     return false;
                 }
                 has_worked = true;
                 let found = match backlog.look_ups.binary_search(&block).ok().and(backlog.stamps.get(&block)) {
-                    Some(stamp) => Box::pin(self.look_up_indicators((id, corpus), block, *stamp)).await,
+                    Some(stamp) => {
+                        Box::pin(self.look_up_indicators((id, corpus), block, *stamp, prefilter.as_ref())).await
+                    }
                     None => Ok(()),
                 };
                 // The live look-ups of an answer report the same failure as a gap.
@@ -178,13 +188,17 @@ impl Update<'_> {
         (id, corpus): (CorpusId, &Corpus),
         block: u32,
         stamp: Stamp,
+        prefilter: Option<&Prefilter>,
     ) -> Result<(), Status> {
         let first = block * BLOCK_SEGMENTS;
-        let segments: Vec<_> = (first..=first + (BLOCK_SEGMENTS - 1)).map(SegmentOrdinal).collect();
         let (definition, mut error) = (Arc::clone(&self.definition), None);
         let (mut names, mut hashes) = (v1::AnswerCoverage::default(), v1::AnswerCoverage::default());
         for query in &definition.queries {
             let gaps = if matches!(query, Query::Names(_)) { &mut names } else { &mut hashes };
+            let mut segments: Vec<_> = (first..=first + (BLOCK_SEGMENTS - 1)).map(SegmentOrdinal).collect();
+            if let (Query::Hashes(_), Some(prefilter)) = (query, prefilter) {
+                gaps.include(prefilter.narrow(corpus, &mut segments, &query.kinds()));
+            }
             let mut look_up = LookUp::new(self.records, self.subject.state, (id, corpus), &segments, query);
             while let Some(page) = look_up.next_page().await? {
                 gaps.add_look_up(corpus.key.name.as_str(), &page, &query.kinds());

@@ -7,19 +7,18 @@ mod exclusion;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use corpus::hash_index::key_of;
-use protocol::v1::{self, OrderKind, hash_index_order::Task, scan_done_report::Result as Report};
-use scheduling::{ADVANCE_TIMEOUT_MS, Advance, Corpus};
+use scheduling::{ADVANCE_TIMEOUT_MS, Advance};
 use tokio::{
     sync::{Mutex, mpsc},
     time::timeout,
 };
 use tonic::Status;
-use types::{CorpusId, FileHash};
+use types::FileHash;
 
 use super::hash_index;
 use crate::{
     jobs::{Failure, Pass},
-    leader::{Handle, LookUps, job, on_demand::Dispatcher, orders},
+    leader::{Handle, LookUps, job, on_demand::Dispatcher},
     low_priority::{decoding, run_blocking},
     proposer::Proposer,
     storage::Storage,
@@ -89,7 +88,15 @@ impl AddedHashes {
         let (keys, mut done) = (Vec::from_iter(keys), 0);
         while done < keys.len() && !excluded.segments.is_empty() {
             let page = &keys[done..keys.len().min(done + KEYS_PER_ORDER)];
-            let report = self.find_rows(corpus, reference.clone(), page).await?;
+            let report = hash_index::find_rows(
+                &self.storage.store,
+                &self.proposer,
+                &self.dispatcher,
+                corpus,
+                reference.clone(),
+                page,
+            )
+            .await?;
             done += report.keys_done as usize;
             let (bytes, index) = (report.rows.iter().map(Vec::len).sum::<usize>(), corpus.hash_index.clone());
             let remove = move || {
@@ -99,34 +106,5 @@ impl AddedHashes {
             excluded = decoding(bytes, remove).await?;
         }
         Ok(Some(excluded))
-    }
-
-    /// Has a worker read the rows of the leading `keys`, at least one, from every run.
-    async fn find_rows(
-        &self,
-        corpus: &Corpus,
-        reference: v1::CorpusRef,
-        keys: &[u64],
-    ) -> Result<v1::HashIndexReport, Status> {
-        let (id, runs) = (CorpusId(reference.id), corpus.hash_index.runs());
-        let task = Task::Find(v1::FindHashRows {
-            runs: runs
-                .iter()
-                .map(|(id, run)| v1::HashRun { id: *id, buckets: run.buckets, segments: Vec::new() })
-                .collect(),
-            keys: keys.to_vec(),
-        });
-        let order = hash_index::order(&self.storage.store, reference, task);
-        let (worker, report) =
-            Box::pin(orders::run(&self.dispatcher, &corpus.key.tenant, OrderKind::HashIndex, order, TIMEOUT)).await?;
-        let Report::HashIndex(report) = report else { return Err(orders::unexpected_result(&worker)) };
-        if let Some(damaged) = report.damaged {
-            hash_index::discard(&self.proposer, id, damaged).await?;
-        }
-        if !report.error.is_empty() {
-            return Err(Status::unavailable(format!("worker {worker}: {}", report.error)));
-        }
-        let is_valid = report.rows.len() == runs.len() && (1..=keys.len()).contains(&(report.keys_done as usize));
-        if is_valid { Ok(report) } else { Err(orders::unexpected_result(&worker)) }
     }
 }

@@ -4,6 +4,7 @@
 //! cluster. The steps take no scan slot, and never start a worker. Builds go first, so a long merge delays nothing.
 
 pub(crate) mod counts;
+mod find;
 
 use std::{
     collections::BTreeMap,
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use types::{CorpusId, CorpusKey, FileOrdinal, SegmentOrdinal, Tenant};
 
+pub(crate) use self::find::find_rows;
 use crate::{
     jobs::{Failure, Pass},
     leader::{LookUps, job, on_demand::Dispatcher, orders},

@@ -163,15 +163,25 @@ impl Records {
         self.unsaved.locked().values().map(|it| it.bytes).sum::<usize>() > CACHE_BYTES
     }
 
+    async fn write(&self, key: &str, content: Vec<u8>) -> Result<(), Failure> {
+        let written = timeout(STORAGE_TIMEOUT, Box::pin(self.store.put(key, content.into()))).await;
+        written.map_err(|_| format!("timed out writing {key}"))??;
+        Ok(())
+    }
+
     /// Writes a record, and then commits the reference to it.
     async fn save(&self, subject: Subject<'_>, record: Arc<Record>) -> Result<(), Failure> {
         let Subject { state, id, ruleset: Ruleset { key, .. }, report: &Report { created_at, .. } } = subject;
         let (findings, as_of) = record.findings_read.unwrap_or((Digest::from_bytes([0; 32]), created_at));
         let copy = Arc::clone(&record);
         let (digest, content) = blocking(move || copy.encode()).await??;
-        let object = keys::report_record(&key.tenant, &digest);
-        let written = timeout(STORAGE_TIMEOUT, Box::pin(self.store.put(&object, content.into()))).await;
-        written.map_err(|_| format!("timed out writing {object}"))??;
+        self.write(&keys::report_record(&key.tenant, &digest), content).await?;
+        if let Some(previous) = saved_digest(state, id) {
+            // As after a merge, garbage collection then needs no retention period.
+            let previous = keys::report_record(&key.tenant, &previous).into_bytes();
+            let list = keys::replaced(&Digest::of(&previous));
+            self.write(&list, previous).await?;
+        }
         let bytes = record.memory();
         self.saved.get_or_insert(digest, record, bytes);
 

@@ -164,7 +164,7 @@ impl GarbageCollector<'_> {
     }
 
     /// Finds the objects that are due for deletion without a retention period: obsolete catalogs, and the objects that
-    /// compaction replaced. `storage_now` is the current time on the storage's clock.
+    /// compaction or a report replaced. `storage_now` is the current time on the storage's clock.
     pub(super) async fn plan_replaced(
         &self,
         store: &Store,
@@ -179,6 +179,7 @@ impl GarbageCollector<'_> {
                 || keys::parse_index(key).is_some()
                 || keys::parse_manifest(key).is_some()
                 || keys::parse_identities(key).is_some()
+                || keys::parse_report_record(key).is_some()
         };
         let DueMerges { lists, obsolete_marks } = merges::find_due(store, storage_now.0, is_object).await?;
         if lists.is_empty() {
@@ -344,7 +345,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_current_record_of_a_report_is_kept() {
-        let ((_dir, store), mut state) = (store(), crate::records::tests::state_with_report(1));
+        let ((dir, store), mut state) = (store(), crate::records::tests::state_with_report(1));
         let (digest, now) = (Digest::of(b"current"), state.now());
         let record = scheduling::ReportRecord { digest, findings: digest, as_of: now };
         let change = scheduling::ReportChange::Record { created_at: now, previous: None, record };
@@ -356,6 +357,13 @@ mod tests {
         }
         let collector =
             GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+        merges::ensure_first_mark(&store, "cluster").await.unwrap();
+        let mark = std::fs::File::options().write(true).open(dir.path().join(keys::backup_mark("cluster", 0))).unwrap();
+        mark.set_modified(std::time::UNIX_EPOCH).unwrap();
+        let list = keys::replaced(&digest);
+        store.put(&list, format!("{own}\n{replaced}").into()).await.unwrap();
+        let without_retention = collector.plan_replaced(&store, collector.now).await.unwrap();
+        assert_eq!(without_retention.iter().map(|it| &it.key).collect::<Vec<_>>(), [&replaced, &list]);
         assert_eq!(marked(&collector, &store).await, [foreign, replaced]);
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Each merge stores a list of the objects that it replaces, and each backup stores a mark. A backup needs a source
 //! segment if it was taken between the segment's creation and the merge. All times come from the storage's clock.
+//! A replaced record of a report is listed like a source segment.
 
 use std::collections::BTreeMap;
 

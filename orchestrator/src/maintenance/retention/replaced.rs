@@ -1,4 +1,4 @@
-//! Deletes obsolete catalogs and the objects that compaction replaced, even if no retention period is set.
+//! Deletes obsolete catalogs and the objects that compaction or a report replaced, even if no retention period is set.
 //!
 //! A catalog lists the files in one key range of a corpus, and is replaced whenever a listing finds that the range has
 //! changed. Neither history nor backups need old catalogs. [`merges`] decides which merged segments backups need.
@@ -20,14 +20,16 @@ use crate::jobs::{Failure, Pass};
 const INTERVAL: Duration = Duration::from_secs(3600);
 
 impl Retention {
-    /// Deletes replaced objects if any corpus has had a merge, a catalog or a hash index. Leader only.
+    /// Deletes replaced objects if there is a report, or a corpus has had a merge, a catalog or a hash index. Leader only.
     pub(crate) async fn delete_replaced(&self, pass: &mut Pass) -> Result<(), Failure> {
         let replaces = |corpus: &Corpus| {
             corpus.compaction.merges > 0
                 || corpus.discovery.catalogs().next().is_some()
                 || corpus.hash_index.revision() > 0
         };
-        if self.replica.view.read(|state| state.corpora().any(|(_, corpus)| replaces(corpus))) {
+        if self.replica.view.read(|state| {
+            state.corpora().any(|(_, corpus)| replaces(corpus)) || state.rulesets().any(|(_, it)| it.report.is_some())
+        }) {
             let marked = merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await;
             Box::pin(self.collect_replaced()).await.map_err(Status::from)?;
             marked?;

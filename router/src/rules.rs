@@ -146,8 +146,8 @@ const CONCATENATE: WithoutTenant = WithoutTenant::Merge(|responses| Ok(responses
 
 static ROUTES: &[Route] = routes! {
     "Scan/PutCorpus" => write::<v1::PutCorpusRequest>(Effect::Create),
-    // A preview needs the cell that would get the tenant's first corpus.
-    "Search/PreviewHosts" => write::<v1::PreviewHostsRequest>(Effect::Create),
+    // Only the tenant's own cell knows its allowed prefixes, so an arbitrary cell must not answer.
+    "Search/PreviewHosts" => write::<v1::PreviewHostsRequest>(Effect::Change),
     "Scan/PutRuleset" => write::<v1::PutRulesetRequest>(Effect::Create),
     "Rules/Save" => write::<v1::SaveRulesetRequest>(Effect::Create),
     "Reports/PutReport" => write::<v1::PutReportRequest>(Effect::Create),
@@ -265,6 +265,11 @@ mod tests {
         let routes = ROUTES.iter().filter(|route| route.is_for_web_servers());
         let names: Vec<_> = routes.map(|route| route.path.rsplit('/').next().unwrap()).collect();
         assert_eq!(names, ["LookUpToken", "RecordRefusals", "StartLogin", "CheckLogin", "RecordAccess"]);
+    }
+
+    #[test]
+    fn preview_places_no_tenant() {
+        assert!(matches!(find("/dragnet.v1.Search/PreviewHosts").unwrap().rule, Rule::Write(_, Effect::Change)));
     }
 
     #[test]

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{ArchiveProblem, Cause, CorpusId, FileOrdinal, ListedArchive, RulesetId, SegmentOrdinal};
+use types::{
+    ArchiveProblem, Cause, CorpusId, Exception, FileOrdinal, ListedArchive, RulesetId, SegmentOrdinal, Timestamp,
+    lifecycle::EndReason,
+};
 
 use crate::{Corpus, Coverage, State};
 
@@ -16,7 +19,7 @@ const CUT_SHORT: [ArchiveProblem; 4] = [
 /// Maximum number of members of a wrapper, such as a collector's metadata beside an encrypted archive.
 const WRAPPER_MEMBERS: u64 = 2;
 
-/// An existing file that was not searched in full.
+/// A file that was not searched in full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsearchedFile {
     pub causes: BTreeSet<Cause>,
@@ -24,13 +27,15 @@ pub struct UnsearchedFile {
     expanded_bytes: Option<u64>,
 }
 
-/// The existing files of a corpus that a search did not cover in full.
+/// The files of a corpus that a search did not cover in full.
 #[derive(Debug, Default)]
 pub struct UnsearchedFiles {
     /// Empty unless the corpus has a host pattern.
     pub of_hosts: BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, UnsearchedFile>>,
     /// The files with the problem [`ArchiveProblem::ContainerBytes`].
     pub containers: BTreeSet<(SegmentOrdinal, FileOrdinal)>,
+    /// The time from which deleted files stay in `of_hosts`. Deleting a collection does not clear its host.
+    deleted_since: Option<Timestamp>,
 }
 
 impl UnsearchedFile {
@@ -57,7 +62,9 @@ impl UnsearchedFiles {
     fn add_hunt(&mut self, corpus: &Corpus, hunt: &Coverage) {
         for segment in hunt.segments_with_unscanned().filter(|_| corpus.spec.host_pattern.is_some()) {
             for (file, exception) in hunt.plain_exceptions_of(segment) {
-                self.add(corpus, segment, file, UnsearchedFile::unread(exception.into()));
+                if exception != Exception::Gone || !corpus.is_gone(segment, file) {
+                    self.add(corpus, segment, file, UnsearchedFile::unread(exception.into()));
+                }
             }
         }
         for (segment, archives) in hunt.archives() {
@@ -74,7 +81,12 @@ impl UnsearchedFiles {
 
     /// Records a file. If hunts disagree about it, the least complete result counts.
     fn add(&mut self, corpus: &Corpus, segment: SegmentOrdinal, file: FileOrdinal, new: UnsearchedFile) {
-        if corpus.spec.host_pattern.is_some() && !corpus.is_gone(segment, file) {
+        let is_deleted = |since| {
+            corpus.gone_at(segment, file) >= Some(since) && corpus.end_reason(segment, file) == Some(EndReason::Deleted)
+        };
+        if corpus.spec.host_pattern.is_some()
+            && (!corpus.is_gone(segment, file) || self.deleted_since.is_some_and(is_deleted))
+        {
             let files = self.of_hosts.entry(segment).or_default();
             if files.get(&file).is_none_or(|known| new.expanded_bytes < known.expanded_bytes) {
                 files.insert(file, new);
@@ -84,14 +96,32 @@ impl UnsearchedFiles {
 }
 
 impl State {
+    /// Returns those [unsearched files](Self::unsearched_files) of hosts that were deleted after the report was added.
+    pub fn deleted_unsearched_files(
+        &self,
+        id: CorpusId,
+        report: RulesetId,
+    ) -> BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, UnsearchedFile>> {
+        let Some(corpus) = self.corpus(id).filter(|it| it.spec.host_pattern.is_some() && it.gone_files > 0) else {
+            return BTreeMap::new();
+        };
+        let mut segments = self.unsearched_files(id, report).of_hosts;
+        segments.retain(|segment, files| {
+            files.retain(|file, _| corpus.is_gone(*segment, *file));
+            !files.is_empty()
+        });
+        segments
+    }
+
     /// Returns the files of a corpus that a report's search did not cover. Runs in O(segments + exceptions).
     ///
     /// A report without a search relies on the hashes that the corpus's active hunts store, so their results count.
     pub fn unsearched_files(&self, id: CorpusId, report: RulesetId) -> UnsearchedFiles {
         let mut files = UnsearchedFiles::default();
         let Some(corpus) = self.corpus(id) else { return files };
-        let has_search = self.ruleset(report).and_then(|it| it.report.as_ref()).is_some_and(|it| it.needs_scan);
-        if let Some(hunt) = self.coverage(id, report).filter(|_| has_search) {
+        let search = self.ruleset(report).and_then(|it| it.report.as_ref()).filter(|it| it.needs_scan);
+        if let Some((hunt, search)) = self.coverage(id, report).zip(search) {
+            files.deleted_since = Some(search.created_at);
             files.add_hunt(corpus, hunt);
             return files;
         }

@@ -56,6 +56,30 @@ fn hits_outlive_retention_and_a_restart() {
 }
 
 #[test]
+fn unopened_host_stays_unknown_after_its_collection_expires() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("ws1.zip", "a".repeat(5_000).as_str())]);
+    let report = cluster.write_dir("reports", &[("moth.txt", "moth[.]example.com\n")]).join("moth.txt");
+    let flags = ["--list-every", "100ms", "--host-pattern", "{host}.zip", "--max-file-size", "4KiB", "--no-compaction"];
+    cluster.ok(&[&["corpus", "add", "files", files.to_str().unwrap()][..], &flags[..]].concat());
+    cluster.run(&["report", "add", report.to_str().unwrap()]);
+    let name = cluster.objects(&["report", "list"])[0]["name"].as_str().unwrap().to_owned();
+
+    fs::write(files.join("other"), "nothing").unwrap();
+    fs::remove_file(files.join("ws1.zip")).unwrap();
+    for gone in [1, 0] {
+        eventually("the file goes, and then expires", || {
+            if gone == 0 {
+                cluster.ok(&["cluster", "gc", "--older-than", "1s"]);
+            }
+            cluster.objects(&["corpus", "show", "files"])[0]["gone_files"] == gone
+        });
+        let shown = stdout(&cluster.run(&["report", "show", &name, "--json"]));
+        assert!(shown.contains("unopened_hosts") && shown.contains("/ws1.zip"), "{shown}");
+    }
+}
+
+#[test]
 fn reopening_needs_no_worker_and_no_findings() {
     let fixture = CorpusFixture::start();
     fixture.write("files/ws-1/proxy.log", "GET moth.example.com 200");

@@ -3,7 +3,7 @@
 //! [`State::unsearched_files`] finds the files. This module reads their paths and sizes from the manifests.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -16,7 +16,12 @@ use store::Store;
 use tokio::time::{Instant, timeout_at};
 use types::{Cause, CorpusId, Digest, FileOrdinal, RulesetId, SegmentDescriptor, WeightedCache};
 
-use crate::{cell::path_of, leader::job, node::Node};
+use crate::{
+    cell::path_of,
+    leader::job,
+    node::Node,
+    records::{Record, Subject},
+};
 
 const MAX_MANIFESTS: usize = 256;
 const CONCURRENT_READS: usize = 32;
@@ -51,6 +56,8 @@ struct Tally<'s> {
     /// Number of unopened files in each corpus.
     unopened: BTreeMap<&'s str, u64>,
     unnamed_files: u64,
+    /// The corpus and key of each unopened file, which both the state and the record may have.
+    counted: BTreeSet<(&'s str, Vec<u8>)>,
 }
 
 /// Adds the unsearched hosts, their gaps and the progress of running scans to a report's status.
@@ -62,13 +69,19 @@ pub(super) async fn add(
     response: &mut v1::GetReportResponse,
 ) {
     response.scanning_bytes = node.metrics.sessions.progress.bytes_of(state, ruleset, corpora);
-    Box::pin(add_hosts(&node.storage.store, state, ruleset, corpora, response)).await;
+    let Some(subject) = Subject::new(state, ruleset) else { return };
+    let record = timeout_at(Instant::now() + READ_TIMEOUT, Box::pin(node.records.get(subject))).await;
+    let record = record.ok().and_then(Result::ok).unwrap_or_else(|| {
+        response.gaps.get_or_insert_default().add(v1::CoverageGap::new(Kind::Unfinished, "", 0));
+        Arc::default()
+    });
+    Box::pin(add_hosts(&node.storage.store, state, (ruleset, &*record), corpora, response)).await;
 }
 
 async fn add_hosts(
     store: &Store,
     state: &State,
-    ruleset: RulesetId,
+    (ruleset, record): (RulesetId, &Record),
     corpora: &[CorpusId],
     response: &mut v1::GetReportResponse,
 ) {
@@ -93,6 +106,11 @@ async fn add_hosts(
     entries.resize(parts.len(), None);
     let mut tally = Tally::default();
     parts.iter().zip(entries).for_each(|(part, entries)| tally.add(part, entries));
+    for corpus in corpora.iter().filter_map(|id| job::corpus_ref(state, *id).and(state.corpus(*id))) {
+        for (key, causes) in record.part(corpus).into_iter().flat_map(|part| &part.unopened.causes) {
+            tally.add_file(corpus, key, causes.clone(), false);
+        }
+    }
     tally.finish(response);
 }
 
@@ -131,24 +149,29 @@ impl Part<'_> {
 
 impl<'s> Tally<'s> {
     fn add(&mut self, part: &Part<'s>, entries: Option<Entries>) {
-        let (name, spec) = (part.corpus.key.name.as_str(), &part.corpus.spec);
-        let unopened = self.unopened.entry(name).or_default();
         let Some(entries) = entries else {
-            *unopened += part.surely_unopened();
+            *self.unopened.entry(part.corpus.key.name.as_str()).or_default() += part.surely_unopened();
             self.unnamed_files += part.files.len() as u64;
             return;
         };
         for (file, entry) in part.files.values().zip(entries.iter()) {
-            let Some(host) = spec.host_pattern.as_ref().and_then(|it| it.host_of(&entry.key)) else { continue };
-            let partly = !file.is_unopened(entry.size);
-            *unopened += u64::from(!partly);
-            let (named, files) = self.hosts.entry((name, host.to_vec())).or_default();
-            if *files == 0 || (named.partly && !partly) {
-                let (path, causes) = (path_of(&spec.url, &entry.key), Cause::codes(&file.causes));
-                *named = v1::UnsearchedHost { corpus: name.to_owned(), host: host.to_vec(), path, causes, partly };
-            }
-            *files += 1;
+            self.add_file(part.corpus, &entry.key, Cause::codes(&file.causes), !file.is_unopened(entry.size));
         }
+    }
+
+    fn add_file(&mut self, corpus: &'s Corpus, key: &[u8], causes: Vec<String>, partly: bool) {
+        let (name, spec) = (corpus.key.name.as_str(), &corpus.spec);
+        let Some(host) = spec.host_pattern.as_ref().and_then(|it| it.host_of(key)) else { return };
+        if !partly && !self.counted.insert((name, key.to_vec())) {
+            return;
+        }
+        *self.unopened.entry(name).or_default() += u64::from(!partly);
+        let (named, files) = self.hosts.entry((name, host.to_vec())).or_default();
+        if *files == 0 || (named.partly && !partly) {
+            let path = path_of(&spec.url, key);
+            *named = v1::UnsearchedHost { corpus: name.to_owned(), host: host.to_vec(), path, causes, partly };
+        }
+        *files += 1;
     }
 
     fn finish(self, response: &mut v1::GetReportResponse) {
@@ -231,7 +254,7 @@ mod tests {
 
     async fn describe(store: &Store, state: &State) -> Vec<String> {
         let mut response = v1::GetReportResponse::default();
-        add_hosts(store, state, RulesetId(1), &[CORPUS], &mut response).await;
+        add_hosts(store, state, (RulesetId(1), &Record::default()), &[CORPUS], &mut response).await;
         let gap = |it: &v1::CoverageGap| format!("{} {} [{}] {}", it.kind().name(), it.count, it.detail, it.permanent);
         let host = |it: &v1::UnsearchedHost| format!("{} {} {}", it.path.escape_ascii(), it.causes[0], it.partly);
         let mut lines: Vec<_> = response.gaps.unwrap().gaps.iter().map(gap).collect();

@@ -13,6 +13,7 @@ mod record;
 mod stamps;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unopened;
 mod update;
 
 use std::{

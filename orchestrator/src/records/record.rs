@@ -9,7 +9,7 @@ use scheduling::Corpus;
 use serde::{Deserialize, Serialize};
 use types::{Digest, LeaseId, Timestamp};
 
-use super::{Hit, Place, stamps::block_of};
+use super::{Hit, Place, stamps::block_of, unopened::Unopened};
 use crate::cell::path_of;
 
 /// The first byte of the object. MessagePack in a zstd frame follows.
@@ -51,6 +51,7 @@ pub(crate) struct CorpusRecord {
     pub(super) look_ups: BTreeMap<u32, LookedUp>,
     /// The most hits that one cut has removed from each block. A sum would count a hit again whenever it is found.
     pub(crate) omitted: BTreeMap<u32, u64>,
+    pub(crate) unopened: Unopened,
 }
 
 /// The facts that determine the hits in a segment's findings.
@@ -103,7 +104,8 @@ impl Record {
     /// Returns the approximate memory, in bytes.
     pub(super) fn memory(&self) -> usize {
         let stamps: usize = self.corpora.values().map(|part| part.findings.len() + part.look_ups.len()).sum();
-        1_024 + stamps * 160 + self.indicators.values().map(String::len).sum::<usize>() + self.hit_bytes()
+        let unopened: usize = self.corpora.values().map(|part| part.unopened.memory()).sum();
+        1_024 + unopened + stamps * 160 + self.indicators.values().map(String::len).sum::<usize>() + self.hit_bytes()
     }
 
     fn hit_bytes(&self) -> usize {

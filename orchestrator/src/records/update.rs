@@ -63,7 +63,7 @@ impl Update<'_> {
             let may_have_expired = self.subject.may_have_expired(&self.record);
             self.record.header = Some(Header { has_look_ups, has_problem, may_have_expired });
         }
-        let has_findings = Box::pin(self.read_findings()).await?;
+        let has_findings = Box::pin(self.read_findings()).await? && Box::pin(self.read_unopened()).await?;
         let can_look_up =
             with_look_ups && self.records.dispatcher.supports(&self.subject.ruleset.key.tenant, ORDER_KIND);
         Ok((!can_look_up || Box::pin(self.look_up_blocks()).await) && has_findings)
@@ -271,7 +271,10 @@ impl Update<'_> {
             hunted.is_none_or(|(corpus, hunt)| self.findings_objects(corpus, hunt, &it.findings).is_empty())
         });
         let (record, findings) = (&mut self.record, state.report_findings(id));
-        if has_findings && record.findings_read.is_none_or(|(read, _)| read != findings) {
+        if has_findings
+            && record.findings_read.is_none_or(|(read, _)| read != findings)
+            && record.has_unopened(self.subject)
+        {
             record.findings_read = Some((findings, state.now()));
         }
         record.is_settled = !state.is_searching(id) && (record.is_settled || backlog.is_done());

@@ -117,7 +117,7 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         GapKind::UnopenedHosts => {
             format!(
                 "open large collections with `{set} --max-container-size SIZE`, fix or exclude the other files, and \
-                 run `dragnet report refresh REPORT`"
+                 run `dragnet report refresh REPORT`; to ignore deleted files, add the report under another title"
             )
         }
         GapKind::Excluded => format!("run `{set} --no-include --no-exclude`"),

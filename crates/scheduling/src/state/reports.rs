@@ -23,10 +23,15 @@ impl State {
         Some((id, ruleset, ruleset.report.as_ref()?))
     }
 
-    /// Returns a digest of a report's findings objects. A move to another cell does not change it.
+    /// Returns a digest of a report's findings objects and deleted unsearched files, which its record must cover before
+    /// they expire. A move to another cell does not change it.
     pub fn report_findings(&self, id: RulesetId) -> Digest {
         let mut leases = BTreeMap::<&str, Vec<u8>>::new();
-        for (_, corpus, coverage) in self.hunted_corpora(id) {
+        for (corpus_id, corpus, coverage) in self.hunted_corpora(id) {
+            for (segment, files) in self.deleted_unsearched_files(corpus_id, id) {
+                let ordinals = files.keys().flat_map(|file| [segment.0, file.0]);
+                leases.entry(corpus.key.name.as_str()).or_default().extend(ordinals.flat_map(u32::to_le_bytes));
+            }
             for (segment, object) in coverage.findings() {
                 let bytes = leases.entry(corpus.key.name.as_str()).or_default();
                 bytes.extend(segment.0.to_le_bytes());
@@ -46,7 +51,9 @@ impl State {
                 continue;
             }
             let since = report.record.map_or(report.created_at, |record| record.as_of);
-            for (corpus, ..) in self.hunted_corpora(id).filter(|(.., hunt)| hunt.findings().next().is_some()) {
+            for (corpus, ..) in self.hunted_corpora(id).filter(|(corpus, _, hunt)| {
+                hunt.findings().next().is_some() || !self.deleted_unsearched_files(*corpus, id).is_empty()
+            }) {
                 let oldest = times.entry(corpus).or_insert(since);
                 *oldest = since.min(*oldest);
             }

@@ -92,3 +92,27 @@ pub async fn activate(cluster: &Cluster, name: &Name, alerts_on_possible: bool) 
 pub(crate) fn summary(report: Option<v1::Report>) -> Result<ReportSummary, Error> {
     ReportSummary::from_wire(report).map_err(|error| client::Error::from(error).into())
 }
+
+#[cfg(test)]
+mod tests {
+    use client::coverage::Verdict;
+
+    use super::*;
+
+    #[test]
+    fn list_has_no_verdict_that_the_answer_may_contradict() {
+        for (verdict, grade, is_current, expected) in [
+            ("unknown", "", true, Some(Verdict::Unknown)),
+            ("unknown", "", false, None),
+            ("", "", true, None),
+            ("seen", "dismissed", false, None),
+            ("seen", "strong", false, Some(Verdict::Seen)),
+        ] {
+            let key = Some(v1::Key { tenant: "default".to_owned(), name: "report-a".to_owned() });
+            let mut report = summary(Some(v1::Report { key, ..Default::default() })).unwrap();
+            let (verdict, grade) = (verdict.to_owned(), grade.to_owned());
+            report.set_verdict(&v1::ReportHits { verdict, grade, is_current, ..Default::default() });
+            assert_eq!(report.verdict, expected);
+        }
+    }
+}

@@ -33,7 +33,7 @@ pub struct ReportSummary {
     pub active: bool,
     /// Whether the report has ever been active, so that its findings are listed with all others.
     pub in_inbox: bool,
-    /// The verdict of the stored answer. Null outside the list of reports, and if the leader has none.
+    /// The verdict of the stored answer. Null outside the list of reports, and if only opening the report can tell.
     #[schema(required)]
     pub verdict: Option<Verdict>,
     /// The grade of the best hit. Null unless `verdict` is `seen`.
@@ -283,6 +283,10 @@ impl ReportSummary {
     }
 
     pub(crate) fn set_verdict(&mut self, record: &v1::ReportHits) {
+        // The answer also reads what a stale record lacks, which can change anything but a strong hit.
+        if record.verdict.is_empty() || (!record.is_current && record.grade != Grade::Strong.name()) {
+            return;
+        }
         self.verdict = Some(match record.verdict.as_str() {
             "seen" => Verdict::Seen,
             "not_seen" => Verdict::NotSeen,

@@ -118,8 +118,8 @@ async fn messages(
     let mut first = describe(subject, &record, &backlog, !request.report.is_empty());
     let verdict = if grade.is_some() {
         "seen"
-    } else if first.omitted == 0 && Box::pin(is_complete(&node, subject, &record, &backlog)).await? {
-        "not_seen"
+    } else if first.omitted == 0 {
+        Box::pin(verdict_without_hits(&node, subject, &record, &backlog)).await?
     } else {
         "unknown"
     };
@@ -150,14 +150,23 @@ fn describe(subject: Subject<'_>, record: &Record, backlog: &Backlog, with_range
     message
 }
 
-/// Returns whether every indicator has been searched for, without an open gap.
-async fn is_complete(node: &Node, subject: Subject<'_>, record: &Record, backlog: &Backlog) -> Result<bool, Status> {
+/// Returns the verdict of a record without hits. It is empty if only single rules have gaps, because the answer ignores
+/// those of private rules and of the rules that an activation adds.
+async fn verdict_without_hits(
+    node: &Node,
+    subject: Subject<'_>,
+    record: &Record,
+    backlog: &Backlog,
+) -> Result<&'static str, Status> {
     if !backlog.is_done() || backlog.corpora.is_empty() || record.header.is_none_or(|header| header.has_problem) {
-        return Ok(false);
+        return Ok("unknown");
     }
     let status = reports::status(node, subject.state, &subject.ruleset.key).await?;
     let listings = coverage::of_listings(node, subject.state, backlog.corpora.iter().map(|it| it.id), Contents);
     let look_ups = backlog.corpora.iter().flat_map(|it| [&it.name_gaps, &it.hash_gaps]);
-    let gaps = look_ups.chain(&status.gaps).chain([&listings]).flat_map(|coverage| &coverage.gaps);
-    Ok(gaps.chain(status.rule_gaps.iter().filter_map(|it| it.gap.as_ref())).all(|gap| gap.permanent))
+    let mut gaps = look_ups.chain(&status.gaps).chain([&listings]).flat_map(|coverage| &coverage.gaps);
+    if gaps.any(|gap| !gap.permanent) {
+        return Ok("unknown");
+    }
+    Ok(if status.rule_gaps.is_empty() { "not_seen" } else { "" })
 }

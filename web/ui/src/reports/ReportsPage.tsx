@@ -134,7 +134,10 @@ function ReportTable({ reports }: { reports: Schemas["ReportSummary"][] }) {
                   <Text value={title} truncate />
                 </Link>
               </th>
-              <td>{grade ? <OutcomeBadge grade={grade} /> : <VerdictBadge verdict={verdict ?? "unknown"} />}</td>
+              <td>
+                {grade ? <OutcomeBadge grade={grade} /> : verdict && <VerdictBadge verdict={verdict} />}
+                {!verdict && <span className="muted">Open to check</span>}
+              </td>
               <td className="num">{affected_hosts ? formatCount(affected_hosts) : <span className="muted">–</span>}</td>
               <td>
                 <ActiveBadge active={active} />

@@ -32,6 +32,7 @@ mod indicator_reader;
 mod layout;
 mod notification;
 mod replies;
+mod sheets;
 mod signer;
 mod statements;
 mod statsd;
@@ -44,6 +45,9 @@ use std::sync::LazyLock;
 use std::{env, process};
 
 use libfuzzer_sys::fuzz_target;
+
+// The included XLS reader expects these at the root.
+use crate::sheets::{Error, Result};
 
 type Check = fn(&[u8]);
 
@@ -67,6 +71,7 @@ const TARGETS: &[(&str, Check)] = &[
     ("indicator_reader", indicator_reader::check),
     ("notification", notification::check),
     ("replies", replies::check),
+    ("sheets", sheets::check),
     ("signer", signer::check),
     ("statements", |data| statements::check(text(data))),
     ("statsd", statsd::check),

@@ -68,6 +68,7 @@ impl receipts_server::Receipts for Service {
         }
         let filter = HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
         let mut results = filter.with_exceptions(&state);
+        results.retain(|(.., id)| !Redactor::new(&caller).withholds(&state, *id));
         if with_gaps {
             results.extend(filter.with_findings(&state));
         }

@@ -4,8 +4,8 @@
 
 use auth::identity::Role;
 use protocol::v1;
-use scheduling::State;
-use types::{Name, RulesetKey, Tenant};
+use scheduling::{Ruleset, State};
+use types::{Name, RulesetId, RulesetKey, Tenant};
 
 use crate::auth::Caller;
 
@@ -30,6 +30,11 @@ impl Redactor {
         self.is_viewer && (state.ruleset_id(key).is_none() || state.report(key).is_some())
     }
 
+    /// Returns whether a ruleset's results are withheld altogether, even from a request that names it.
+    pub(super) fn withholds(self, state: &State, id: RulesetId) -> bool {
+        self.is_viewer && state.ruleset(id).is_some_and(Ruleset::is_hidden)
+    }
+
     fn hides_wire(self, state: &State, key: Option<&v1::Key>) -> bool {
         self.is_viewer && key.and_then(|key| key.clone().try_into().ok()).is_none_or(|key| self.hides(state, &key))
     }
@@ -43,7 +48,9 @@ impl Redactor {
     }
 
     pub(super) fn reads(self, state: &State, ruleset: &RulesetKey, reads: &mut v1::EstimateReadsResponse) {
-        if self.hides(state, ruleset) {
+        if state.ruleset_id(ruleset).is_some_and(|id| self.withholds(state, id)) {
+            *reads = v1::EstimateReadsResponse::default();
+        } else if self.hides(state, ruleset) {
             reads.corpora.iter_mut().flat_map(|corpus| &mut corpus.plan).for_each(hide_plan);
         }
     }
@@ -116,7 +123,7 @@ fn hide_failures<'f>(failures: impl Iterator<Item = &'f mut v1::RuleWithoutAnswe
 #[cfg(test)]
 mod tests {
     use scheduling::{AttemptResult, Command, ReportChange, ReportCommand, ReportRules, ScanDone, SegmentGrant};
-    use types::{CorpusId, CorpusSelection, Digest, LeaseId, RuleFailures, RulesetId, SegmentOrdinal};
+    use types::{CorpusId, CorpusSelection, Digest, LeaseId, RuleFailures, SegmentOrdinal};
 
     use super::*;
     use crate::{
@@ -151,6 +158,18 @@ mod tests {
             }
         }
         state
+    }
+
+    #[test]
+    fn viewer_gets_no_results_of_a_report_that_was_never_active() {
+        let (mut state, digest) = (state(), Digest::of(b"hidden"));
+        let rules = ReportRules { digest, units: vec![digest], source_bytes: 1, by: "ada".to_owned() };
+        let (title, corpora) = ("Heron".to_owned(), CorpusSelection::All);
+        let change = ReportChange::Put { title, indicators: 1, needs_scan: true, corpora, rules };
+        commit(&mut state, 200, Command::Report(Box::new(ReportCommand { key: key("heron"), change })));
+        let withheld = |redactor: Redactor| [1, 2, 3].map(|id| redactor.withholds(&state, RulesetId(id)));
+        assert_eq!(withheld(Redactor::VIEWER), [false, false, true]);
+        assert_eq!(withheld(Redactor::new(&Caller::Anonymous)), [false; 3]);
     }
 
     #[test]

@@ -324,7 +324,8 @@ impl scan_server::Scan for Service {
         let (caller, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let store = self.0.storage.store.clone();
-        let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
+        let mut ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
+        ids.retain(|(.., id)| !Redactor::new(&caller).withholds(&state, *id));
         let segments = ids.into_iter().filter_map(move |id| {
             Some(Redactor::new(&caller).exceptions(&state, views::exceptions(&state, store.url(), id, false)?))
         });

@@ -184,7 +184,7 @@ fn print_detail(detail: &HostDetail, hits: &Sightings, out: &mut Out) -> Result<
 }
 
 fn describe(detail: &HostDetail) -> Vec<String> {
-    let Host { name, status: _, corpora, files, findings, reasons, causes, reports } = &detail.host;
+    let Host { name, corpora, files, findings, reasons, causes, reports, .. } = &detail.host;
     let HostFiles { total, scanned, pending, unscanned } = *files;
     let severity = findings.severity_level.map_or_else(String::new, |level| format!(", up to {level}"));
     let [total, scanned, pending, unscanned] = [total, scanned, pending, unscanned].map(count);

@@ -43,7 +43,7 @@ impl GlobFilter {
     }
 
     /// Returns whether the filter is known to reject every key below the directory `dir`. The empty key is the root.
-    pub(crate) fn rejects_all_below(&self, dir: &[u8]) -> bool {
+    pub fn rejects_all_below(&self, dir: &[u8]) -> bool {
         let prefix = if dir.is_empty() { Vec::new() } else { [dir, b"/"].concat() };
         let may_match = |pattern: &Pattern| pattern.states_after(&prefix).contains(&true);
         let matches_all = |pattern: &Pattern| pattern.0.last() == Some(&Token::DoubleStar) && pattern.matches(&prefix);

@@ -54,6 +54,12 @@ pub struct Sighting {
     pub path: String,
     /// The member's name in each nested archive, outermost first. Empty for the stored file itself.
     pub member: Vec<String>,
+    /// The SHA-256 of the file or member. Null if it has not been hashed.
+    #[schema(required)]
+    pub sha256: Option<String>,
+    /// The SHA-256 of the stored file, which differs for a member.
+    #[schema(required)]
+    pub file_sha256: Option<String>,
     /// Whether the stored file has since been excluded, deleted or changed.
     pub gone: bool,
     /// The time of the scan that first hashed the stored file, if it is known.
@@ -103,6 +109,7 @@ impl Sightings {
 impl Sighting {
     fn new(report: &v1::ReportHits, hit: &v1::ReportHit, grade: Grade) -> Option<Self> {
         let place = hit.place.as_ref()?;
+        let hex = |bytes: &[u8]| Some(Digest::from_bytes(bytes.try_into().ok()?).to_string());
         Some(Self {
             report: report.report.clone(),
             title: report.title.clone(),
@@ -114,6 +121,8 @@ impl Sighting {
             corpus: place.corpus.clone(),
             path: display_key(&place.path),
             member: place.member.iter().map(|name| display_key(name.as_bytes())).collect(),
+            sha256: hex(&place.sha256),
+            file_sha256: hex(&place.file_sha256),
             gone: place.gone,
             first_seen: place.first_seen_ms.map(Timestamp),
         })

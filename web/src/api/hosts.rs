@@ -1,9 +1,10 @@
 //! Routes for hosts: their findings, their coverage, the hits of reports, and previews of host patterns.
 
 use client::hosts::{HostDetail, HostList, HostPreview, MAX_HOSTS};
+use corpus::GlobFilter;
 use reports::{SightingQuery, Sightings};
 use serde::Deserialize;
-use types::HostPattern;
+use types::{CorpusPatch, CorpusSpec, HostPattern};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -59,6 +60,10 @@ struct HostPreviewRequest {
     url: String,
     /// Up to 16 patterns, one per line.
     host_pattern: String,
+    /// Globs of the files to include, as for a corpus. Default: all files.
+    include: Option<Vec<String>>,
+    /// Globs of the files to leave out.
+    exclude: Option<Vec<String>>,
 }
 
 /// List hosts
@@ -148,5 +153,11 @@ async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> R
 )]
 async fn preview_hosts(scope: Scope, Json(request): Json<HostPreviewRequest>) -> Result<Json<HostPreview>, ApiError> {
     let pattern = HostPattern::parse_setting(&request.host_pattern).map_err(ApiError::invalid)?;
-    Ok(Json(scope.cluster().preview_hosts(corpus_url(&request.url)?, pattern).await?))
+    let url = corpus_url(&request.url)?;
+    let filter = {
+        let patch = CorpusPatch { include: request.include, exclude: request.exclude, ..CorpusPatch::default() };
+        let spec = patch.apply(CorpusSpec::new(url.clone())).map_err(ApiError::invalid)?;
+        GlobFilter::new(&spec.include, &spec.exclude)
+    };
+    Ok(Json(scope.cluster().preview_hosts(url, pattern, filter).await?))
 }

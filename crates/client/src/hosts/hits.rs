@@ -1,5 +1,7 @@
 //! Reads what all of a tenant's threat reports have found, and says what may be missing.
 
+use std::collections::BTreeMap;
+
 use futures::future::BoxFuture;
 use protocol::v1;
 use serde::Serialize;
@@ -41,6 +43,33 @@ pub struct RecordedHits {
     pub reports: Vec<v1::ReportHits>,
     /// The reasons why hits may be missing.
     pub notes: Vec<String>,
+    has_failed: bool,
+}
+
+/// The segments in which the records may lack hits.
+#[derive(Debug, Default)]
+pub(super) struct Unrecorded {
+    is_everywhere: bool,
+    /// The first such segment of each corpus.
+    first: BTreeMap<String, u32>,
+}
+
+impl Unrecorded {
+    fn new(hits: &RecordedHits) -> Self {
+        let covers_nothing = |it: &v1::ReportHits| it.omitted > 0 || (!it.is_current && it.corpora.is_empty());
+        let covered = |ranges: &[v1::RecordedRange]| ranges.first().filter(|it| it.start == 0).map_or(0, |it| it.end);
+        let mut first = BTreeMap::<String, u32>::new();
+        for corpus in hits.reports.iter().flat_map(|report| &report.corpora) {
+            let segment = first.entry(corpus.name.clone()).or_insert(u32::MAX);
+            *segment = covered(&corpus.looked_up).min(covered(&corpus.findings)).min(*segment);
+        }
+        Self { is_everywhere: hits.has_failed || hits.reports.iter().any(covers_nothing), first }
+    }
+
+    /// Returns whether hits may be missing for a host, given its last segment in each corpus.
+    pub(super) fn affects(&self, last: &BTreeMap<String, u32>) -> bool {
+        self.is_everywhere || last.iter().any(|(corpus, last)| self.first.get(corpus).is_some_and(|it| it <= last))
+    }
 }
 
 impl RecordedHits {
@@ -53,16 +82,17 @@ impl RecordedHits {
             (!titles.is_empty()).then(|| format!("hits of {number} ({named}{more}) may be missing: {reason}"))
         };
         let notes = [
-            note(|it| !it.is_current, "the newest files are not covered yet; open a report to update it"),
+            note(|it| !it.is_current, "some files are not covered yet; open a report to update it"),
             note(|it| it.omitted > 0, "there are too many to record"),
             note(|it| it.may_have_expired, "retention may have removed them before they were recorded"),
         ];
-        Self { reports, notes: notes.into_iter().flatten().collect() }
+        Self { reports, notes: notes.into_iter().flatten().collect(), has_failed: false }
     }
 
     /// Returns no hits, and a note about the failed call.
     pub fn failed(error: &Error) -> Self {
-        Self { reports: Vec::new(), notes: vec![format!("the hits of reports are not shown: {}", error_chain(error))] }
+        let notes = vec![format!("the hits of reports are not shown: {}", error_chain(error))];
+        Self { reports: Vec::new(), notes, has_failed: true }
     }
 
     /// Returns each hit with its report and its grade. A grade of a later release counts as strong.
@@ -82,6 +112,7 @@ impl Survey {
             self.reports.entry(place.host.clone()).or_default().push(HostReport { name, title, grade });
         }
         self.reports.values_mut().for_each(|reports| reports.sort_by_key(|report| report.grade));
+        self.unrecorded = Unrecorded::new(&hits);
         self.report_notes = hits.notes;
     }
 }
@@ -92,7 +123,7 @@ impl Cluster {
         Box::pin(async move {
             Ok(match self.report_hits(v1::ReadReportHitsRequest { wait_ms: WAIT_MS, ..request }).await? {
                 Some(reports) => RecordedHits::new(reports),
-                None => RecordedHits { reports: Vec::new(), notes: vec![OLD_LEADER.to_owned()] },
+                None => RecordedHits { reports: Vec::new(), notes: vec![OLD_LEADER.to_owned()], has_failed: false },
             })
         })
     }

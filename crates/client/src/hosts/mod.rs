@@ -49,8 +49,8 @@ pub struct Survey {
     /// The only host that was counted, escaped for display.
     host: Option<String>,
     corpora: Vec<v1::HostCorpus>,
-    /// The files of each host, and the corpora that have them. The name is empty for the files without a host.
-    hosts: BTreeMap<String, (HostFiles, BTreeSet<String>)>,
+    /// The files of each host, and its last segment in each corpus. The name is empty for files without a host.
+    hosts: BTreeMap<String, (HostFiles, BTreeMap<String, u32>)>,
     /// The segments that have files of `host`, by corpus.
     segments: BTreeMap<String, BTreeSet<u32>>,
     /// The hosts that have files in a segment in which a rule failed on an unknown file.
@@ -61,6 +61,7 @@ pub struct Survey {
     /// The reports that have hits on each host, best first. See [`Cluster::add_host_reports`].
     reports: BTreeMap<String, Vec<HostReport>>,
     report_notes: Vec<String>,
+    unrecorded: hits::Unrecorded,
 }
 
 impl Survey {
@@ -81,7 +82,7 @@ impl Survey {
             }
             let (files, corpora) = self.hosts.entry(display_key(&host)).or_default();
             files.add(scanned.into(), pending.into(), unscanned.into());
-            corpora.insert(corpus);
+            corpora.entry(corpus).and_modify(|last| *last = segment.max(*last)).or_insert(segment);
         }
         if self.hosts.len() - usize::from(self.hosts.contains_key("")) > MAX_HOSTS {
             return Err(Error::Conflict(format!(

@@ -5,17 +5,18 @@ use std::{
     time::Duration,
 };
 
-use corpus::display_key;
+use corpus::{GlobFilter, display_key};
 use futures::future::BoxFuture;
 use protocol::{
     MAX_MESSAGE_BYTES,
     v1::{self, search_client::SearchClient},
 };
 use serde::Serialize;
+use tokio::task::spawn_blocking;
 use types::HostPattern;
 use utoipa::ToSchema;
 
-use crate::{Cluster, Result};
+use crate::{Cluster, Error, Result};
 
 /// The leader waits up to 10 s for a free worker, and as long for its result.
 const TIMEOUT: Duration = Duration::from_secs(25);
@@ -42,11 +43,11 @@ pub struct PreviewedHost {
 }
 
 impl HostPreview {
-    pub(super) fn new(listed: &v1::PreviewHostsResponse, pattern: Option<&HostPattern>) -> Self {
+    pub(super) fn new(listed: &v1::PreviewHostsResponse, pattern: Option<&HostPattern>, filter: &GlobFilter) -> Self {
         let depth = pattern.map_or(1, HostPattern::depth);
         let parents: BTreeSet<_> = listed.keys.iter().map(|key| parent_of(key)).collect();
         let (mut hosts, mut unmatched) = (BTreeMap::new(), Vec::new());
-        for key in &listed.keys {
+        for key in listed.keys.iter().filter(|key| may_be_included(filter, key)) {
             // The entries of such a directory may match another line of the pattern.
             let is_undecided = key.ends_with(b"/") && level_of(key) < depth;
             match pattern.and_then(|pattern| pattern.host_of(key)) {
@@ -63,6 +64,10 @@ impl HostPreview {
     }
 }
 
+fn may_be_included(filter: &GlobFilter, key: &[u8]) -> bool {
+    key.strip_suffix(b"/").map_or_else(|| filter.matches(key), |dir| !filter.rejects_all_below(dir))
+}
+
 fn names_of(key: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     key.split_inclusive(|byte| *byte == b'/')
 }
@@ -77,14 +82,21 @@ fn parent_of(key: &[u8]) -> &[u8] {
 
 impl Cluster {
     /// Lists the first levels of `url`, and applies `pattern`. The caller must be allowed to add a corpus there.
-    pub fn preview_hosts(&self, url: String, pattern: Option<HostPattern>) -> BoxFuture<'_, Result<HostPreview>> {
+    pub fn preview_hosts(
+        &self,
+        url: String,
+        pattern: Option<HostPattern>,
+        filter: GlobFilter,
+    ) -> BoxFuture<'_, Result<HostPreview>> {
         Box::pin(async move {
             let request = v1::PreviewHostsRequest { tenant: self.tenant().to_string(), url };
             let call = |channel, request: v1::PreviewHostsRequest| async move {
                 SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).preview_hosts(request).await
             };
             let listed = self.call_new_service_with_timeout(TIMEOUT, "preview the hosts", request, call).await?;
-            Ok(HostPreview::new(&listed, pattern.as_ref()))
+            // Many long globs are slow to match.
+            let preview = spawn_blocking(move || HostPreview::new(&listed, pattern.as_ref(), &filter));
+            preview.await.map_err(|_| Error::Interrupted { source: None })
         })
     }
 }

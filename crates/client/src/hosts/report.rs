@@ -21,8 +21,8 @@ const RULE_FAILED: &str = "a rule failed on a file that may belong to this host 
 /// The summary of a host, from the most urgent to the least.
 ///
 /// `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
-/// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings
-/// or a strong hit of a report.
+/// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings,
+/// a strong hit of a report, or `reports_incomplete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HostStatus {
@@ -86,6 +86,8 @@ pub struct Host {
     pub causes: Vec<String>,
     /// The threat reports that have hits on the host, best first. A `strong` one means that the host is affected.
     pub reports: Vec<HostReport>,
+    /// Whether `reports` may lack hits, for a reason in `report_notes`. Such a host is never `clean`.
+    pub reports_incomplete: bool,
 }
 
 /// The hosts that have existing files, findings or strong hits of reports.
@@ -235,7 +237,9 @@ impl Survey {
     }
 
     fn describe(&self, name: &str, all: &FindingsByHost, gaps: &Coverage) -> Host {
-        let (files, corpora) = self.hosts.get(name).cloned().unwrap_or_default();
+        let (files, last_segments) = self.hosts.get(name).cloned().unwrap_or_default();
+        let reports_incomplete = self.unrecorded.affects(&last_segments);
+        let corpora: BTreeSet<String> = last_segments.into_keys().collect();
         let findings = all.hosts.get(name).copied().unwrap_or_default();
         let mut problems = self.causes.get(name).cloned().unwrap_or_default();
         let has_rules = !problems.remove(&Cause::NoRules);
@@ -251,11 +255,13 @@ impl Survey {
             FileVerdict::Matched => HostStatus::OpenFindings,
             _ if files.total == 0 => HostStatus::Unknown,
             FileVerdict::Pending | FileVerdict::Incomplete => HostStatus::Incomplete,
-            FileVerdict::Clean if findings.total > 0 || has_strong_hit(&reports) => HostStatus::NoOpenFindings,
+            FileVerdict::Clean if findings.total > 0 || reports_incomplete || has_strong_hit(&reports) => {
+                HostStatus::NoOpenFindings
+            }
             FileVerdict::Clean => HostStatus::Clean,
         };
         let (corpora, causes) = (corpora.into_iter().collect(), Cause::codes(&causes));
-        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes, reports }
+        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes, reports, reports_incomplete }
     }
 
     /// Returns the reasons why a host that has these files in these corpora may have further findings.

@@ -133,7 +133,7 @@ fn only_a_strong_hit_makes_a_host_affected() {
         place: Some(v1::FilePlace { host: host.to_owned(), ..Default::default() }),
         ..Default::default()
     });
-    let report = v1::ReportHits { title: "Moth".to_owned(), hits: hits.into(), ..Default::default() };
+    let report = v1::ReportHits { title: "Moth".to_owned(), hits: hits.into(), is_current: true, ..Default::default() };
     survey.add_hits(RecordedHits::new(vec![report]));
     let list = survey.list(&FindingsByHost::default(), "", 100);
     let rows: Vec<_> = list.items.iter().map(|it| (it.name.as_str(), it.is_affected(), it.status.text())).collect();
@@ -145,8 +145,31 @@ fn only_a_strong_hit_makes_a_host_affected() {
         ("maybe", false, "clean"),
     ];
     assert_eq!(rows, expected);
-    let [note] = &list.report_notes[..] else { panic!("{:?}", list.report_notes) };
-    assert!(note.starts_with("hits of 1 report (Moth) may be missing: the newest files"), "{note}");
+    assert_eq!(list.report_notes, [""; 0]);
+}
+
+#[test]
+fn host_is_not_clean_while_its_hits_may_be_missing() {
+    let stale = |corpus: &str, looked_up: u32, findings: u32| {
+        let [looked_up, findings] = [looked_up, findings].map(|end| vec![v1::RecordedRange { start: 0, end }]);
+        let corpora = vec![v1::RecordedCorpus { name: corpus.to_owned(), looked_up, findings }];
+        RecordedHits::new(vec![v1::ReportHits { corpora, ..Default::default() }])
+    };
+    for (hits, expected) in [
+        (stale("mail", 1, 1), "new old"),
+        (stale("fleet", 1, 9), "old"),
+        (stale("fleet", 9, 1), "old"),
+        (RecordedHits::new(vec![v1::ReportHits::default()]), ""),
+        (RecordedHits::new(vec![v1::ReportHits { is_current: true, omitted: 1, ..Default::default() }]), ""),
+        (RecordedHits::failed(&Error::Interrupted { source: None }), ""),
+    ] {
+        let mut survey = survey(&[("old", [1, 0, 0]), ("new", [1, 0, 0])], &[], None);
+        survey.add_hits(hits);
+        let list = survey.list(&FindingsByHost::default(), "", 100);
+        let clean = list.items.iter().filter(|host| host.status == HostStatus::Clean);
+        assert_eq!(clean.map(|host| host.name.as_str()).collect::<Vec<_>>().join(" "), expected);
+        assert_eq!(list.report_notes.len(), 1);
+    }
 }
 
 #[test]
@@ -159,7 +182,7 @@ fn preview_uses_only_the_levels_that_decide_the_host() {
         ("{host}.zip", "", "cases/ notes ws/", false),
         ("*/*/*/{host}", "", "notes ws/a", true),
     ] {
-        let preview = HostPreview::new(&listed, Some(&pattern.parse().unwrap()));
+        let preview = HostPreview::new(&listed, Some(&pattern.parse().unwrap()), &corpus::GlobFilter::default());
         let names: Vec<_> = preview.hosts.iter().map(|host| host.name.as_str()).collect();
         assert_eq!([names.join(" "), preview.unmatched.join(" ")], [hosts, unmatched], "{pattern}");
         assert_eq!(preview.truncated, truncated, "{pattern}");

@@ -122,7 +122,8 @@ fn hits_of_a_report_show_for_their_host_file_and_value() {
     assert_eq!(hits(&format!("sha256={loader}")), json!([expected[0]]));
     assert_eq!(hits("value=moth%5B.%5Dexample.com"), json!([expected[2]]));
     assert_eq!(hits("host=ok"), json!([]));
-    assert_eq!(hosts(), json!([["ws", "no_open_findings"], ["ok", "clean"]]));
+    assert_eq!(get(&analyst, "/sightings?host=ws")["items"][0]["sha256"], json!(loader));
+    eventually("the record is current", || hosts() == json!([["ws", "no_open_findings"], ["ok", "clean"]]));
     assert_eq!(rows(&get(&analyst, "/hosts/ws")["reports"], &["/title", "/grade"]), json!([["Moth", "strong"]]));
 
     let shown = web.cluster.ok(&["host", "show", "ws"]);
@@ -153,6 +154,14 @@ fn preview_lists_only_locations_that_the_caller_may_add() {
     let expected = json!({"hosts": hosts, "unmatched": ["notes"], "truncated": false});
     eventually("a worker is connected", || preview(&admin, dir).status == 200);
     assert_eq!(preview(&admin, dir).ok(), expected);
+    let filtered = |field: &str, glob: &str| {
+        let mut body = json!({"url": dir, "host_pattern": "{host}.zip\n{host}/"});
+        body[field] = json!([glob]);
+        admin.post(&format!("{T}/host-preview"), &body)
+    };
+    assert_eq!(filtered("exclude", "dc/**").ok()["hosts"], json!([hosts[0]]));
+    assert_eq!(filtered("include", "dc/f*").ok(), json!({"hosts": [hosts[1]], "unmatched": [], "truncated": false}));
+    filtered("include", "").error(400);
     preview(&admin, &format!("{dir}/typo")).error(404);
     assert_eq!(get(&admin, "/corpora")["items"], json!([]));
     preview(&analyst, dir).error(403);

@@ -65,6 +65,8 @@ pub(in crate::grpc) struct Cache {
     pub(super) blocks: WeightedCache<Arc<BlockHosts>, GENERATION_BYTES>,
     /// The files on which a rule failed, by the digest of their list's key.
     pub(super) failures: WeightedCache<Vec<u32>, FAILURES_BYTES>,
+    /// The keys of a host's unscanned files, by the digest of their manifest and their ordinals.
+    pub(super) unscanned: WeightedCache<Vec<Vec<u8>>, FAILURES_BYTES>,
 }
 
 impl Cache {

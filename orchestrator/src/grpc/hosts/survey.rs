@@ -304,19 +304,32 @@ impl Survey {
             return Ok(());
         }
         self.unscanned_left -= files.len();
-        // The files are counted even if the manifest has been lost since it was cached.
-        let Ok(entries) = read_manifest(&self.store, manifest_of(part, segment)?, |it| it.files).await? else {
-            return Ok(());
-        };
-        named.extend(files.into_iter().filter_map(|(file, causes)| {
+        let ordinals = files.iter().map(|(file, _)| file.0).collect();
+        let keys = self.keys_of(manifest_of(part, segment)?, ordinals).await?;
+        named.extend(files.into_iter().zip(keys).filter_map(|((_, causes), key)| {
             Some(v1::HostUnscannedFile {
                 corpus: part.corpus.key.name.to_string(),
-                path: path_of(&part.corpus.spec.url, &entries.get(file.0 as usize)?.key),
+                path: path_of(&part.corpus.spec.url, &key),
                 exception: v1::FileException::from(causes.first()?.exception()).into(),
                 causes: Cause::codes(&causes),
             })
         }));
         Ok(())
+    }
+
+    /// Returns the keys of some files, or none if their manifest has been lost since they were counted.
+    async fn keys_of(&self, manifest: Digest, files: Vec<u32>) -> Result<Vec<Vec<u8>>, Status> {
+        let encoded: Vec<u8> = files.iter().copied().flat_map(u32::to_le_bytes).collect();
+        let id = Digest::of_parts([manifest.as_bytes().as_slice(), encoded.as_slice()]);
+        if let Some(keys) = self.cache.unscanned.get(id) {
+            return Ok(keys);
+        }
+        let select = move |all: Manifest| -> Vec<Vec<u8>> {
+            files.into_iter().map_while(|file| Some(all.files.get(file as usize)?.key.clone())).collect()
+        };
+        let Ok(keys) = read_manifest(&self.store, manifest, select).await? else { return Ok(Vec::new()) };
+        let bytes = keys.iter().map(|key| ENTRY_BYTES + key.len()).sum();
+        Ok(self.cache.unscanned.get_or_insert(id, keys, bytes))
     }
 }
 

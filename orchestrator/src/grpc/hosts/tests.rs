@@ -124,6 +124,9 @@ async fn existing_files_are_counted_by_host_and_outcome() {
     fleet.list(&[], &[3, 4]).await;
     assert_eq!(fleet.survey("").await, [" 0: 1 0 0", "a 0: 1 0 1", "b 0: 1 0 0", "b 1: 0 1 0", "d 1: 0 1 0"]);
     assert_eq!(fleet.survey("a").await, ["a 0: 1 0 1", "/red/a/2"]);
+    let reads = fleet.bucket.reads();
+    assert_eq!(fleet.survey("a").await, ["a 0: 1 0 1", "/red/a/2"]);
+    assert_eq!(fleet.bucket.reads(), reads, "the path is cached");
     assert_eq!(fleet.survey("c").await, [""; 0]);
 }
 

@@ -115,7 +115,7 @@ async fn messages(
     let (backlog, now) = (node.records.backlog(subject, &record), node.replica.view.time());
     let Selection { grade, affected_hosts, batches } =
         run_blocking(|| Selection::new(subject, &record, &backlog, &request, now));
-    let mut first = describe(subject, &record, &backlog, !request.report.is_empty());
+    let mut first = describe(subject, &record, &backlog, &request);
     let verdict = if grade.is_some() {
         "seen"
     } else if first.omitted == 0 {
@@ -131,19 +131,29 @@ async fn messages(
 }
 
 /// Returns a message that says what a record covers.
-fn describe(subject: Subject<'_>, record: &Record, backlog: &Backlog, with_ranges: bool) -> v1::ReportHits {
+fn describe(
+    subject: Subject<'_>,
+    record: &Record,
+    backlog: &Backlog,
+    request: &v1::ReadReportHitsRequest,
+) -> v1::ReportHits {
+    let is_named = !request.report.is_empty();
+    // Other callers see the progress in the named report's status, or in an active report's hunts.
+    let awaits_search = !is_named && subject.ruleset.is_inactive_report() && subject.state.is_searching(subject.id);
     let mut message = v1::ReportHits {
         report: subject.ruleset.key.name.to_string(),
         title: subject.report.title.clone(),
-        is_current: backlog.is_done(),
+        is_current: backlog.is_done() && !awaits_search,
         may_have_expired: subject.may_have_expired(record),
         ..Default::default()
     };
     for backlog in &backlog.corpora {
         let Some(corpus) = subject.state.corpus(backlog.id) else { continue };
         message.omitted += record.part(corpus).map_or(0, |part| part.omitted.values().sum::<u64>());
-        if with_ranges {
+        if is_named || (request.per_host && !awaits_search) {
             message.corpora.push(backlog.to_wire(corpus));
+        }
+        if is_named {
             message.name_gaps.get_or_insert_default().include(backlog.name_gaps.clone());
         }
     }

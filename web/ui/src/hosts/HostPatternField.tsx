@@ -16,23 +16,31 @@ const MAX_ROWS = 4;
 interface HostPatternFieldProps {
   /** The corpus's location. It is listed only after a click, never while it is typed. */
   url: string;
+  /** The corpus's globs, one per line. */
+  filters: { include: string; exclude: string };
   value: string;
   onChange: (value: string) => void;
 }
 
-export function HostPatternField({ url, value, onChange }: HostPatternFieldProps) {
+export function HostPatternField({ url, filters, value, onChange }: HostPatternFieldProps) {
   const { tenant } = useTenant();
+  const request = (host_pattern: string) => ({
+    url,
+    host_pattern,
+    include: lines(filters.include),
+    exclude: lines(filters.exclude),
+  });
   const preview = useMutation({
-    mutationFn: (body: { url: string; host_pattern: string }) =>
+    mutationFn: (body: ReturnType<typeof request>) =>
       unwrap(api.POST("/tenants/{tenant}/host-preview", { params: { path: { tenant } }, body })),
   });
   const current = lines(value);
   const host_pattern = current.join("\n");
-  const shown = preview.variables?.url === url && preview.variables.host_pattern === host_pattern ? preview : undefined;
+  const shown = JSON.stringify(preview.variables) === JSON.stringify(request(host_pattern)) ? preview : undefined;
 
   function choose(text: string) {
     onChange(text);
-    if (url && text) preview.mutate({ url, host_pattern: text });
+    if (url && text) preview.mutate(request(text));
   }
 
   return (
@@ -67,7 +75,7 @@ export function HostPatternField({ url, value, onChange }: HostPatternFieldProps
             size="small"
             disabled={!url}
             busy={shown?.isPending}
-            onClick={() => preview.mutate({ url, host_pattern })}
+            onClick={() => preview.mutate(request(host_pattern))}
           >
             Preview hosts
           </Button>

@@ -21,7 +21,7 @@ export const STATUSES: Record<Schemas["HostStatus"], { label: string; tone: Tone
 };
 
 /** Shows the best match of any report, and the status. A host with such a match is never shown as clean. */
-export function HostBadges({ host: { status, reasons, reports } }: { host: Schemas["Host"] }) {
+export function HostBadges({ host: { status, reasons, reports, reports_incomplete } }: { host: Schemas["Host"] }) {
   const grade = (["strong", "possible"] as const).find((grade) => reports.some((report) => report.grade === grade));
   const needsWork = status === "open_findings" || status === "incomplete";
   return (
@@ -29,6 +29,11 @@ export function HostBadges({ host: { status, reasons, reports } }: { host: Schem
       {grade && <OutcomeBadge grade={grade} dot />}
       {(!grade || needsWork) && <StatusBadge status={status} />}
       {status === "open_findings" && reasons.length > 0 && <StatusBadge status="incomplete" />}
+      {reports_incomplete && grade !== "strong" && status === "no_open_findings" && (
+        <Badge tone="warning" dot>
+          Reports incomplete
+        </Badge>
+      )}
     </>
   );
 }

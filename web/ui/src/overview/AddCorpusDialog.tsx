@@ -68,7 +68,7 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
-      <HostPatternField url={url.trim()} value={hostPattern} onChange={setHostPattern} />
+      <HostPatternField filters={scope.form.values} url={url.trim()} value={hostPattern} onChange={setHostPattern} />
       <GatingRulesetsField value={gating} onChange={(event) => setGating(event.target.value)} />
       <Checkbox
         label="Build a content index for faster hunts and searches (4% more storage)"

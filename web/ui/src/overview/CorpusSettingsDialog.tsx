@@ -79,7 +79,12 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
       onSubmit={() => save.isPending || save.mutate()}
       footer={footer}
     >
-      <HostPatternField url={url} value={values.hostPattern} onChange={(hostPattern) => set({ hostPattern })} />
+      <HostPatternField
+        filters={scope.form.values}
+        url={url}
+        value={values.hostPattern}
+        onChange={(hostPattern) => set({ hostPattern })}
+      />
       <GatingRulesetsField {...text("gating")} />
       <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
         <select {...text("index")}>

@@ -3,7 +3,7 @@
 import "./reports.css";
 
 import type { Schemas } from "../api/client";
-import { unhashedFilePage } from "../files/links";
+import { filePage, unhashedFilePage } from "../files/links";
 import { useSteps } from "../find/steps";
 import { FilePath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
@@ -80,6 +80,12 @@ function SightingTable({ items, showsHost }: { items: Schemas["Sighting"][]; sho
   );
 }
 
+function pageOf(sighting: Schemas["Sighting"]): string {
+  if (sighting.sha256) return filePage(sighting.sha256, sighting);
+  // The path of a gone file may hold other content by now.
+  return sighting.gone ? reportPage(sighting.report) : unhashedFilePage(sighting);
+}
+
 function SightingRow({ sighting, showsHost }: { sighting: Schemas["Sighting"]; showsHost: boolean }) {
   const { report, title, indicator, label, grade, evidence, host, corpus, path, member, gone, first_seen } = sighting;
   return (
@@ -102,8 +108,7 @@ function SightingRow({ sighting, showsHost }: { sighting: Schemas["Sighting"]; s
         <div className="row wrap">
           {showsHost && host && <HostLink host={host} />}
           <span className="muted">{EVIDENCE[evidence]}</span>
-          {/* The path of a gone file may hold other content by now. Its report links to the right version. */}
-          <Link className="file-link spacer" to={gone ? reportPage(report) : unhashedFilePage({ corpus, path })}>
+          <Link className="file-link spacer" to={pageOf(sighting)}>
             <FilePath finding={{ corpus, path, member: { path: member } }} host={host} />
           </Link>
           {gone && <Badge>Gone</Badge>}

@@ -54,6 +54,9 @@ pub struct MatchFinding {
     pub id: String,
     pub ruleset: String,
     pub rule: String,
+    /// The value that the rule searches for, if a report generated it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indicator: Option<String>,
     /// `informational`, `low`, `medium`, `high` or `critical`. Null if the rule has no level.
     #[schema(value_type = Option<String>, required)]
     pub severity_level: Option<Severity>,
@@ -221,7 +224,7 @@ mod tests {
             let member = (!names.is_empty()).then_some(&member);
             join.add(FindingPlace { corpus: "files", path: b"/a", sha256, member }, || {
                 let (id, ruleset, rule) = (String::new(), String::new(), rule.to_owned());
-                MatchFinding { id, ruleset, rule, severity_level, suppressed }
+                MatchFinding { id, ruleset, rule, indicator: None, severity_level, suppressed }
             });
         }
         join.attach_to(&mut items);

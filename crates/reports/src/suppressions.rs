@@ -8,10 +8,10 @@ use std::collections::HashSet;
 use client::{Cluster, ErrorKind};
 use findings::Matcher;
 use serde::Deserialize;
-use types::{Name, SuppressionId, SuppressionTarget, report::StoredIndicator};
+use types::{MAX_REASON_CHARS, Name, SuppressionId, SuppressionTarget, report::StoredIndicator};
 use utoipa::ToSchema;
 
-use crate::{Error, Grade, ReportPlace, definition::Definition, grade::POSSIBLE_PREFIX};
+use crate::{Error, Grade, ReportPlace, definition::Definition, grade::POSSIBLE_PREFIX, indicator::one_line};
 
 /// A request to dismiss an indicator or one of its hits.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -49,7 +49,9 @@ pub async fn dismiss(cluster: &Cluster, report: &Name, request: &ReportDismissal
         }
         return remove(cluster, &target).await;
     }
-    cluster.put_suppression(&target, "Dismissed in the report", None).await?;
+    // The target has only a digest of the value.
+    let reason = one_line(&format!("Dismissed in the report: {}", entry.name()), MAX_REASON_CHARS);
+    cluster.put_suppression(&target, &reason, None).await?;
     Ok(())
 }
 

@@ -335,6 +335,9 @@ test("a host whose collection is too large is named until the limit is raised", 
   await page.addLocatorHandler(button(page, "Search remaining files"), (it) => it.click(), { times: 1 });
   await expect(answer(page)).toContainText("Affected: 1 of 1 indicator seen on 1 host");
   await expect(unsearched).toHaveCount(0);
+  await page.goto(`/find?q=${DOMAIN}`);
+  await rows(page, "Found by reports").getByRole("link", { name: "config.ini" }).click();
+  await expect(page).toHaveURL(new RegExp(`/files/${sha256(members["config.ini"])}`));
 });
 
 test("an answer with unfinished look-ups is reloaded", async ({ page, cluster, signIn }) => {
@@ -353,6 +356,14 @@ test("an answer with unfinished look-ups is reloaded", async ({ page, cluster, s
   await expect(page.getByText("Look-ups are still running")).toBeVisible();
   await page.unrouteAll({ behavior: "wait" });
   await expect(page.getByText("Look-ups are still running")).toBeHidden();
+
+  await test.step("so is the list of reports", async () => {
+    await page.route("**/api/v1/tenants/*/reports", (route) => route.fulfill({ json: { items: [] } }));
+    await page.goto("/reports");
+    await expect(page.getByText("No reports yet")).toBeVisible();
+    await page.unrouteAll({ behavior: "wait" });
+    await expect(rows(page, "Reports")).toHaveText([/Affected/], { timeout: 30_000 });
+  });
 });
 
 test("a dropped list of thousands of hashes is shown in steps and can be filtered", async ({ page, signIn }) => {

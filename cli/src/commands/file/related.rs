@@ -162,6 +162,7 @@ async fn add_findings(cluster: &Cluster, results: &mut [Related]) -> Result<()> 
             id: finding.id().to_string(),
             ruleset: finding.ruleset.clone(),
             rule: finding.rule.clone(),
+            indicator: findings::indicator(finding).map(|(value, _)| value),
             severity_level: findings::severity_level(finding),
             suppressed: filter.matcher.verdict(finding).suppression.is_some(),
         });

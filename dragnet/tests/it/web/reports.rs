@@ -63,12 +63,17 @@ fn analyst_reviews_opens_exports_activates_and_deletes_a_report() {
     for (undo, grade) in [(false, "dismissed"), (true, "strong")] {
         assert_eq!(analyst.post(&dismiss, &json!({"indicator": 0, "undo": undo})).status, 204);
         assert_eq!(analyst.get(&path).ok()["grade"], grade);
+        let reason = (!undo).then_some("Dismissed in the report: moth.example.com");
+        let listed = || analyst.get("/tenants/red/suppressions").ok();
+        eventually("the suppressions are current", || listed()["items"][0]["reason"].as_str() == reason);
     }
 
     let findings = || analyst.get("/tenants/red/findings").ok()["total"].clone();
     assert_eq!(findings(), 0);
     assert_eq!(analyst.post(&format!("{path}/activate"), &json!({})).ok()["active"], true);
     eventually("the inbox has the finding", || findings() == 1);
+    let preview = analyst.post("/tenants/red/suppressions/preview", &json!({"rule": "domain_*"})).ok();
+    assert_eq!(preview["indicators"][preview["rules"]["values"][0]["value"].as_str().unwrap()], "moth.example.com");
     assert_eq!(analyst.delete(&path).status, 204);
     eventually("the inbox is empty", || findings() == 0);
     analyst.get(&path).error(404);

@@ -118,6 +118,7 @@ fn finding(finding: Finding) -> ScanFinding {
     ScanFinding {
         severity: ::findings::severity(&finding).map(|severity| severity.to_lowercase()),
         severity_level: ::findings::severity_level(&finding).map(Into::into),
+        indicator: ::findings::indicator(&finding).map(|(value, _)| value),
         ruleset: finding.ruleset,
         version: finding.version,
         namespace: finding.namespace,

@@ -191,6 +191,9 @@ pub(crate) struct ScanFinding {
     pub(crate) version: u32,
     pub(crate) namespace: String,
     pub(crate) rule: String,
+    /// The value that the rule searches for, if a report generated it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) indicator: Option<String>,
     pub(crate) tags: Vec<String>,
     /// The severity that the rule's metadata states.
     #[schema(required = true)]

@@ -57,6 +57,7 @@ fn describe(view: &View, entry: &Entry) -> MatchFinding {
         id: entry.id.to_string(),
         ruleset: entry.rule.ruleset.clone(),
         rule: entry.rule.name.clone(),
+        indicator: entry.rule.indicator.clone(),
         severity_level: verdict.severity.or(entry.rule.severity_level),
         suppressed: verdict.suppression.is_some(),
     }

@@ -90,11 +90,13 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
           <Text value={problem} />
         </Notice>
       ))}
-      {findings.map(({ rule, ruleset, severity_level, member, matches, matches_truncated }, index) => (
+      {findings.map(({ rule, indicator, ruleset, severity_level, member, matches, matches_truncated }, index) => (
         <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
           <summary className="row">
             <Severity level={severity_level} />
-            <strong className="truncate">{rule}</strong>
+            <strong className="truncate">
+              <Text value={indicator ?? rule} truncate />
+            </strong>
             <span className="muted spacer truncate">{member && <Text value={member.path.join(" › ")} truncate />}</span>
             <span className="muted">{ruleset}</span>
           </summary>

@@ -121,11 +121,11 @@ function Findings({ findings: { items, total } }: { findings: Schemas["MatchFind
   if (total === 0) return <span className="muted">None</span>;
   return (
     <div className="related-findings">
-      {items.slice(0, RULES_PER_ROW).map(({ id, rule, severity_level, suppressed }) => (
+      {items.slice(0, RULES_PER_ROW).map(({ id, rule, indicator, severity_level, suppressed }) => (
         <div key={id} className="row">
           <Severity level={severity_level} />
           <Link className="file-link" to={`/findings?finding=${id}`}>
-            <Text value={rule} truncate />
+            <Text value={indicator ?? rule} truncate />
           </Link>
           {suppressed && <Badge>Suppressed</Badge>}
         </div>

@@ -4,6 +4,7 @@ import { useEffect, useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { FilePath } from "../findings/FilePath";
+import { ruleTitle } from "../findings/RuleName";
 import { formatCount, plural } from "../lib/format";
 import { describe, Loading, Notice, Severity, Text } from "../ui";
 import { usePreview } from "./queries";
@@ -37,8 +38,10 @@ export function Preview({ values }: { values: TargetValues }) {
 }
 
 function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
-  const { findings, already_suppressed, whole_corpora, rules, sample, coverage } = preview;
-  const listed = rules.values.slice(0, LISTED_RULES).map(({ value, count }) => `${value} (${formatCount(count)})`);
+  const { findings, already_suppressed, whole_corpora, rules, indicators, sample, coverage } = preview;
+  const listed = rules.values
+    .slice(0, LISTED_RULES)
+    .map(({ value, count }) => `${ruleTitle(value, indicators)} (${formatCount(count)})`);
   return (
     <>
       <p role="status">

@@ -8,6 +8,7 @@ import { useState } from "react";
 import type { Schemas } from "../api/client";
 import { Coverage } from "../findings/Coverage";
 import { useKeyedState } from "../findings/paging";
+import { ruleTitle } from "../findings/RuleName";
 import { formatCount, plural } from "../lib/format";
 import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
@@ -31,7 +32,7 @@ import { useDeleteSuppression, useSuppressions } from "./queries";
 import { SuppressDialog } from "./SuppressDialog";
 import { describeTarget } from "./target";
 
-type Suppression = Schemas["CountedSuppression"];
+type Suppression = Schemas["CountedSuppression"] & { title: string };
 
 const PAGE_SIZE = 100;
 
@@ -64,11 +65,14 @@ export function SuppressionsPage() {
         </p>
       </div>
       <Query query={query}>
-        {({ items, coverage }) => (
+        {({ items, indicators, coverage }) => (
           <div className="suppressions table-scroll" tabIndex={0}>
             <Coverage coverage={coverage} />
             {items.length > 0 ? (
-              <SuppressionTable suppressions={items} search={search} />
+              <SuppressionTable
+                suppressions={items.map((item) => ({ ...item, title: ruleTitle(item.rule ?? "", indicators) }))}
+                search={search}
+              />
             ) : (
               <EmptyState icon={BellOff} title="No suppressions yet">
                 A suppression silences the findings of one file, or of a rule in some paths. They are kept and counted,
@@ -89,7 +93,9 @@ function SuppressionTable({ suppressions, search }: { suppressions: Suppression[
   const [removing, setRemoving] = useState<Suppression>();
   const text = search.trim().toLowerCase();
   const matching = suppressions.filter((item) =>
-    [item.id, describeTarget(item), item.reason, item.user].some((field) => field.toLowerCase().includes(text)),
+    [item.id, item.title, describeTarget(item), item.reason, item.user].some((field) =>
+      field.toLowerCase().includes(text),
+    ),
   );
   if (matching.length === 0) return <EmptyState icon={SearchX} title="No suppressions match this search" />;
   return (
@@ -136,7 +142,7 @@ function Row({
   onRemove: () => void;
 }) {
   const { can } = useTenant();
-  const { sha256, ruleset, rule, path, reason, findings, expired, expires_at, user, at } = suppression;
+  const { sha256, ruleset, title, path, reason, findings, expired, expires_at, user, at } = suppression;
   const name = visible(describeTarget(suppression));
   return (
     <tr>
@@ -147,7 +153,7 @@ function Row({
           </Link>
         ) : (
           <>
-            <Text value={rule ?? ""} /> <span className="muted">{ruleset ?? "all rulesets"}</span>
+            <Text value={title} /> <span className="muted">{ruleset ?? "all rulesets"}</span>
             <div className="muted">
               <Text value={path ?? ""} mono />
             </div>

@@ -40,7 +40,9 @@ async fn list(scope: Scope) -> Result<Json<SuppressionList>, ApiError> {
             suppression: Suppression::new(stored, stored.is_expired(view.policy.now)),
             findings: counts.get(&stored.target.id()).copied().unwrap_or(0),
         });
-        Ok(SuppressionList { items: items.collect(), coverage: view.coverage(&Filter::default()) })
+        let items: Vec<_> = items.collect();
+        let indicators = view.snapshot.indicators(items.iter().filter_map(|it| it.suppression.rule.as_deref()));
+        Ok(SuppressionList { items, indicators, coverage: view.coverage(&Filter::default()) })
     });
     list.await.map(Json)
 }
@@ -80,11 +82,13 @@ async fn preview(scope: Scope, Json(target): Json<SuppressionTarget>) -> Result<
     let preview = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
         let sample = view.snapshot.page(&filter, &view.triage, None, SAMPLE_FINDINGS)?;
+        let rules = facet(facets.rules);
         Ok(SuppressionPreview {
             findings: facets.total,
             already_suppressed: facets.suppressed.total(),
             whole_corpora: whole_corpora.clone(),
-            rules: facet(facets.rules),
+            indicators: view.snapshot.indicators(rules.values.iter().map(|it| it.value.as_str())),
+            rules,
             sample: sample.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
             coverage: view.coverage(&filter).with_warnings(warnings),
         })

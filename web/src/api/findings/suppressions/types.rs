@@ -1,5 +1,7 @@
 //! Request and response types for suppressions.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -84,6 +86,8 @@ pub(super) struct CountedSuppression {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct SuppressionList {
     pub(super) items: Vec<CountedSuppression>,
+    /// The indicators of the named rules that a report generated and that have findings, by rule name.
+    pub(super) indicators: BTreeMap<String, String>,
     pub(super) coverage: FindingsCoverage,
 }
 
@@ -98,6 +102,8 @@ pub(super) struct SuppressionPreview {
     pub(super) whole_corpora: Vec<String>,
     /// The findings by rule.
     pub(super) rules: Facet,
+    /// The indicators of the listed rules that a report generated, by rule name.
+    pub(super) indicators: BTreeMap<String, String>,
     /// The 10 most severe of the findings.
     pub(super) sample: Vec<FindingSummary>,
     pub(super) coverage: FindingsCoverage,

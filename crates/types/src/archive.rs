@@ -239,7 +239,13 @@ impl ArchiveProblem {
 /// Formats the problem for people, such as `depth limit`.
 impl fmt::Display for ArchiveProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.as_str().replace('_', " "))
+        if *self == Self::TemporarySpace {
+            f.pad("not enough temporary space")
+        } else if *self == Self::ContainerBytes {
+            f.pad("scanned only member by member")
+        } else {
+            f.pad(&self.as_str().replace('_', " "))
+        }
     }
 }
 
@@ -304,6 +310,12 @@ impl fmt::Display for Unopened {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn problems_of_containers_have_labels() {
+        let labels = [ArchiveProblem::TemporarySpace, ArchiveProblem::ContainerBytes].map(|it| it.to_string());
+        assert_eq!(labels, ["not enough temporary space", "scanned only member by member"]);
+    }
 
     #[test]
     fn limits_grow_with_the_input_only_if_containers_are_on() {

@@ -75,6 +75,15 @@ spec:
                     default: true
                     description: Whether the members of archives are scanned. Changing it rescans the corpus.
                     type: boolean
+                  maxContainerSize:
+                    description: |-
+                      Size limit for archives and disk images above `maxFileSize`, which are then scanned member by member.
+                      `maxMembers` and `maxTotalSize` grow with an archive's size, unless they are below their defaults. Default: off.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: archives.maxContainerSize must be a quantity between 1 and 1Ti, such as 32Gi
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
                   maxDepth:
                     default: 8
                     description: Maximum nesting depth. At 1, archives inside archives are not opened.
@@ -162,8 +171,8 @@ spec:
               hostPattern:
                 description: |-
                   The part of a file's path that names its host, relative to the URL, such as `collections/*/{host}/`. A change
-                  needs no rescan. Default: files have no host.
-                maxLength: 256
+                  needs no rescan. Up to 16 patterns, one per line; the first that matches wins. Default: files have no host.
+                maxLength: 4112
                 nullable: true
                 type: string
                 x-kubernetes-validations:

@@ -4,8 +4,6 @@
  */
 
 export interface paths {
-    "/tenants/{tenant}/sightings": { get: { parameters: { path: { tenant: string }; query?: { host?: string; sha256?: string; value?: string } }; responses: { 200: { content: { "application/json": components["schemas"]["Sightings"] } } } } };
-    "/tenants/{tenant}/host-preview": { post: { parameters: { path: { tenant: string } }; requestBody: { content: { "application/json": { url: string; host_pattern: string } } }; responses: { 200: { content: { "application/json": components["schemas"]["HostPreview"] } } } } };
     "/auth/config": {
         parameters: {
             query?: never;
@@ -877,6 +875,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/host-preview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Preview the hosts of a location
+         * @description A worker lists up to 2,000 entries in the first 3 levels, for at most 5 s. No file is read, and no corpus is added.
+         *     An analyst can only use an approved location.
+         */
+        post: operations["preview_hosts"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/hosts": {
         parameters: {
             query?: never;
@@ -1704,6 +1723,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/sightings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the hits of all reports
+         * @description Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of the parameters.
+         *     Reads only the reports' records, and searches no file.
+         */
+        get: operations["list_sightings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/suppressions": {
         parameters: {
             query?: never;
@@ -2269,7 +2309,6 @@ export interface components {
         };
         /** @description The settings of a corpus that have the same JSON in the CLI and the HTTP API. */
         CorpusSettings: {
-            max_container_bytes: number;
             /**
              * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
              *     minimum interval.
@@ -2288,6 +2327,11 @@ export interface components {
             include: string[];
             /** Format: int64 */
             listing_interval_ms: number;
+            /**
+             * Format: int64
+             * @description The size limit for archives and disk images that exceed `max_file_bytes`. 0 if they are not opened.
+             */
+            max_container_bytes: number;
             /** Format: int64 */
             max_file_bytes: number;
             /** @description The most that a ruleset version may read from existing files without approval. Null if there is no limit. */
@@ -2709,7 +2753,7 @@ export interface components {
             member: string[];
             /**
              * Format: date-time
-             * @description The file's own modification time. Null if unknown, and for archive members.
+             * @description The modification time of the file or member. Null if unknown.
              */
             modified_at: string | null;
             /** @description Path of the stored file. */
@@ -2873,7 +2917,7 @@ export interface components {
             coverage: components["schemas"]["FindingsCoverage"];
             /** @description The empty value counts the findings without a host. There are no values unless a corpus has a host pattern. */
             host: components["schemas"]["Facet"];
-            /** @description The indicators of the listed rules that a report generated, by rule name. */
+            /** @description The indicators of the listed and selected rules that a report generated, by rule name. */
             indicators: {
                 [key: string]: string;
             };
@@ -3378,7 +3422,10 @@ export interface components {
             before: components["schemas"]["RuleSource"][];
             revision: string;
         };
-        /** @description A hit with the text around it. Characters that cannot be printed are replaced with `·`. */
+        /**
+         * @description A hit with the text around it. Characters that cannot be printed are replaced with `·`. In binary data, one
+         *     `·` replaces everything between two readable strings.
+         */
         HitContext: {
             after: string;
             before: string;
@@ -3418,11 +3465,7 @@ export interface components {
             segment: number;
         };
         /** @description A host with its findings and its coverage. */
-        HostPreview: { hosts: { name: string; example: string }[]; unmatched: string[]; truncated: boolean };
-        Sighting: { report: string; title: string; indicator: string; label: string; grade: components["schemas"]["Grade"]; evidence: components["schemas"]["HitKind"]; host: string | null; corpus: string; path: string; member: string[]; gone: boolean; first_seen: string | null };
-        Sightings: { items: components["schemas"]["Sighting"][]; total: number; notes: string[] };
         Host: {
-            reports: { name: string; title: string; grade: components["schemas"]["Grade"] }[];
             /** @description The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`. */
             causes: string[];
             /** @description The corpora that have existing files of the host. */
@@ -3433,6 +3476,10 @@ export interface components {
             name: string;
             /** @description The reasons why the host may have further findings. Empty if its coverage is complete. */
             reasons: string[];
+            /** @description The threat reports that have hits on the host, best first. A `strong` one means that the host is affected. */
+            reports: components["schemas"]["HostReport"][];
+            /** @description Whether `reports` may lack hits, for a reason in `report_notes`. Such a host is never `clean`. */
+            reports_incomplete: boolean;
             status: components["schemas"]["HostStatus"];
         };
         /** @description One host, with some of its unscanned files. */
@@ -3443,6 +3490,8 @@ export interface components {
             gaps: components["schemas"]["Gap"][];
             /** @description Whether any corpus has a host pattern. */
             has_patterns: boolean;
+            /** @description The reasons why hits of reports may be missing. */
+            report_notes: string[];
             /** @description Up to 100 of the files that `files.unscanned` counts. */
             unscanned_files: components["schemas"]["HostUnscannedFile"][];
         };
@@ -3486,9 +3535,8 @@ export interface components {
             /** Format: int64 */
             total: number;
         };
-        /** @description The hosts that have existing files or findings. */
+        /** @description The hosts that have existing files, findings or strong hits of reports. */
         HostList: {
-            report_notes: string[];
             /** @description The corpora that have no host pattern. Their files and findings are not counted. */
             corpora_without_pattern: string[];
             /**
@@ -3505,19 +3553,55 @@ export interface components {
             gaps: components["schemas"]["Gap"][];
             /** @description Whether any corpus has a host pattern. */
             has_patterns: boolean;
-            /** @description Ordered by status, then by descending severity and number of open findings, and then by name. */
+            /**
+             * @description Affected hosts come first. Then ordered by status, by descending severity and number of open findings, and by
+             *     name.
+             */
             items: components["schemas"]["Host"][];
+            /** @description The reasons why hits of reports may be missing. */
+            report_notes: string[];
             /**
              * Format: int64
              * @description Number of matching hosts, including those that are not listed.
              */
             total: number;
         };
+        /** @description The hosts that a pattern finds in the first 3 levels of a location. */
+        HostPreview: {
+            /** @description Ordered by name. */
+            hosts: components["schemas"]["PreviewedHost"][];
+            /** @description Whether the part that was not listed may have further hosts. */
+            truncated: boolean;
+            /** @description Up to 100 paths that have no host. A directory ends with a slash. */
+            unmatched: string[];
+        };
+        /** @description A location, and the host patterns to try on it. */
+        HostPreviewRequest: {
+            /** @description Globs of the files to leave out. */
+            exclude?: string[] | null;
+            /** @description Up to 16 patterns, one per line. */
+            host_pattern: string;
+            /** @description Globs of the files to include, as for a corpus. Default: all files. */
+            include?: string[] | null;
+            /** @description An absolute path or a URL, as for a corpus. */
+            url: string;
+        };
+        /** @description A threat report that has a hit on a host. */
+        HostReport: {
+            /**
+             * @description The grade of the report's best hit on the host.
+             * @enum {string}
+             */
+            grade: "strong" | "possible" | "dismissed";
+            name: string;
+            title: string;
+        };
         /**
          * @description The summary of a host, from the most urgent to the least.
          *
          *     `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
-         *     existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings.
+         *     existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings,
+         *     a strong hit of a report, or `reports_incomplete`.
          * @enum {string}
          */
         HostStatus: "open_findings" | "incomplete" | "unknown" | "no_open_findings" | "clean";
@@ -3882,6 +3966,8 @@ export interface components {
         /** @description A finding in a file that a search found. */
         MatchFinding: {
             id: string;
+            /** @description The value that the rule searches for, if a report generated it. */
+            indicator?: string | null;
             rule: string;
             ruleset: string;
             /** @description `informational`, `low`, `medium`, `high` or `critical`. Null if the rule has no level. */
@@ -4413,6 +4499,13 @@ export interface components {
         };
         /** @enum {string} */
         PoolState: "ready" | "idle" | "starting" | "unavailable";
+        /** @description A host in a preview. */
+        PreviewedHost: {
+            /** @description One of its files or directories, relative to the location. */
+            example: string;
+            /** @description The name, escaped like a path. */
+            name: string;
+        };
         /**
          * @description The settings of a corpus. If omitted, `max_file_bytes`, `listing_interval_ms`, `datasets`, `include`, `exclude` and
          *     the limits inside `archives` get their defaults, and `warnings` names those that this resets. An existing corpus
@@ -4433,6 +4526,11 @@ export interface components {
             create_only?: boolean;
             /** @description Datasets in which each file's SHA-256 is looked up, highest precedence first. */
             datasets?: string[] | null;
+            /**
+             * @description Set `max_container_bytes` to 32 GiB if the corpus is new, opens archives and has no gating rulesets. Ignored if
+             *     the request limits a size or the number of members, and while a member or a worker runs release 0.5 or earlier.
+             */
+            default_containers?: boolean;
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[] | null;
@@ -4457,11 +4555,15 @@ export interface components {
             listing_interval_ms?: number | null;
             /**
              * Format: int64
-             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
+             * @description The maximum size of an archive or disk image above `max_file_bytes`, which is then scanned member by member.
+             *     Requires archives. Default: 0, which turns this off.
              */
             max_container_bytes?: number | null;
+            /**
+             * Format: int64
+             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
+             */
             max_file_bytes?: number | null;
-            default_containers?: boolean;
             /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
             read_budget?: string | null;
             /**
@@ -4641,8 +4743,6 @@ export interface components {
         };
         /** @description The verdict for each indicator of a report, and the affected hosts. */
         ReportAnswer: {
-            unnamed_files: number;
-            unsearched_hosts: { corpus: string; host: string; path: string; causes: string[]; partly: boolean }[];
             /** @description Whether the report is active, and possible hits cause alerts too. */
             alerts_on_possible: boolean;
             /** @description Whether a refresh would search files that lack a result. */
@@ -4671,6 +4771,13 @@ export interface components {
             places_without_host: number;
             progress: components["schemas"]["ReportProgress"];
             report: components["schemas"]["ReportSummary"];
+            /**
+             * Format: int64
+             * @description Number of such files that `unsearched_hosts` omits.
+             */
+            unnamed_files: number;
+            /** @description The files of up to 1,000 hosts that were not searched, or only in part. */
+            unsearched_hosts: components["schemas"]["UnsearchedHost"][];
             /** @description `seen` if any indicator is, and `not_seen` only if all are. */
             verdict: components["schemas"]["Verdict"];
         };
@@ -4796,7 +4903,7 @@ export interface components {
             member: string[];
             /**
              * Format: date-time
-             * @description The file's modification time. Null if unknown, and for archive members.
+             * @description The modification time of the file or member. Null if unknown, and for an archive whose member has the same text.
              */
             modified_at: string | null;
             /** @description Path of the stored file. */
@@ -4811,7 +4918,6 @@ export interface components {
         };
         /** @description The progress of a report's pass over the files. */
         ReportProgress: {
-            scanning_bytes: number;
             /**
              * Format: int64
              * @description Number of findings. The answer may have changed if this has.
@@ -4824,6 +4930,11 @@ export interface components {
             pending_files: number;
             /** @description The estimate, the budget and the held rules for each corpus. */
             reads: components["schemas"]["CorpusReads"][];
+            /**
+             * Format: int64
+             * @description Bytes that the running jobs have read. This advances within a large collection.
+             */
+            scanning_bytes: number;
             /** @description Whether files are being searched, or are about to be. */
             searching: boolean;
             /**
@@ -4834,16 +4945,19 @@ export interface components {
         };
         /** @description A stored report. */
         ReportSummary: {
-            verdict?: null | components["schemas"]["Verdict"];
-            grade?: null | components["schemas"]["Grade"];
-            affected_hosts?: number | null;
             /** @description Whether the report checks new files and sends alerts. */
             active: boolean;
+            /**
+             * Format: int64
+             * @description Number of hosts with a strong hit. Null if `verdict` is.
+             */
+            affected_hosts: number | null;
             /** @description The corpora to search. Empty means all. */
             corpora: string[];
             /** Format: date-time */
             created_at: string;
             created_by: string;
+            grade: components["schemas"]["Grade"] | null;
             /** @description Whether the report has ever been active, so that its findings are listed with all others. */
             in_inbox: boolean;
             /**
@@ -4854,6 +4968,7 @@ export interface components {
             /** @description The name of the report, and of its ruleset. */
             name: string;
             title: string;
+            verdict: components["schemas"]["Verdict"] | null;
         };
         /** @description A request to scan files again. Existing findings remain visible until the rescan replaces them. */
         RescanRequest: {
@@ -5337,6 +5452,8 @@ export interface components {
         };
         /** @description A rule that matched a scanned file. */
         ScanFinding: {
+            /** @description The value that the rule searches for, if a report generated it. */
+            indicator?: string | null;
             /** @description The matched bytes, without context. */
             matches: components["schemas"]["MatchWindow"][];
             /** @description Whether some matches were omitted. */
@@ -5558,6 +5675,47 @@ export interface components {
          * @enum {string}
          */
         SeverityLevel: "informational" | "low" | "medium" | "high" | "critical";
+        /** @description One indicator of a report in one file or archive member. */
+        Sighting: {
+            corpus: string;
+            evidence: components["schemas"]["HitKind"];
+            /** @description The SHA-256 of the stored file, which differs for a member. */
+            file_sha256: string | null;
+            /**
+             * Format: date-time
+             * @description The time of the scan that first hashed the stored file, if it is known.
+             */
+            first_seen: string | null;
+            /** @description Whether the stored file has since been excluded, deleted or changed. */
+            gone: boolean;
+            grade: components["schemas"]["Grade"];
+            /** @description The host that the stored file's path names. Null if there is none. */
+            host: string | null;
+            /** @description The indicator's value, or the name of a YARA rule. */
+            indicator: string;
+            label: string;
+            /** @description The member's name in each nested archive, outermost first. Empty for the stored file itself. */
+            member: string[];
+            /** @description Path of the stored file, escaped for display. */
+            path: string;
+            /** @description The name of the report. */
+            report: string;
+            /** @description The SHA-256 of the file or member. Null if it has not been hashed. */
+            sha256: string | null;
+            title: string;
+        };
+        /** @description The hits that reports have recorded. An empty list does not mean that the files were searched. */
+        Sightings: {
+            /** @description Up to 200 hits, best first. */
+            items: components["schemas"]["Sighting"][];
+            /** @description The reasons why hits may be missing. */
+            notes: string[];
+            /**
+             * Format: int64
+             * @description Number of hits, including those that are not listed.
+             */
+            total: number;
+        };
         SigningSecret: {
             /** @description The secret with which the receiver verifies signatures. It cannot be retrieved again. */
             secret: string;
@@ -5624,6 +5782,10 @@ export interface components {
         /** @description All suppressions of a tenant, most recently changed first. */
         SuppressionList: {
             coverage: components["schemas"]["FindingsCoverage"];
+            /** @description The indicators of the named rules that a report generated and that have findings, by rule name. */
+            indicators: {
+                [key: string]: string;
+            };
             items: components["schemas"]["CountedSuppression"][];
         };
         /** @description The effect that a suppression would have on current findings. */
@@ -5639,6 +5801,10 @@ export interface components {
              * @description Number of findings that the target matches, excluding the closed ones of deleted files.
              */
             findings: number;
+            /** @description The indicators of the listed rules that a report generated, by rule name. */
+            indicators: {
+                [key: string]: string;
+            };
             /** @description The findings by rule. */
             rules: components["schemas"]["Facet"];
             /** @description The 10 most severe of the findings. */
@@ -5783,6 +5949,16 @@ export interface components {
             /** @description The names of the first 5. */
             rules: string[];
         };
+        /** @description A host's stored file, such as its collection, that was not searched completely. Names are escaped for display. */
+        UnsearchedHost: {
+            /** @description The reasons, such as `too_large`. */
+            causes: string[];
+            corpus: string;
+            host: string;
+            /** @description Whether most of the file was searched, so that it does not make the answer unknown. */
+            partly: boolean;
+            path: string;
+        };
         /**
          * @description Changes to the settings of a corpus. A setting that is omitted or null keeps its value. A list replaces the current
          *     one, so `[]` clears it.
@@ -5824,9 +6000,14 @@ export interface components {
             listing_interval_ms?: number | null;
             /**
              * Format: int64
-             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
+             * @description The maximum size of an archive or disk image above `max_file_bytes`, which is then scanned member by member.
+             *     Requires archives. Default: 0, which turns this off.
              */
             max_container_bytes?: number | null;
+            /**
+             * Format: int64
+             * @description The maximum size of a file to scan. Raising it rescans the files that were too large. Default: 512 MiB.
+             */
             max_file_bytes?: number | null;
             /** @description A size such as `500GiB`, a share such as `2%`, or `none`. Only a curator or an admin can change an existing budget. */
             read_budget?: string | null;
@@ -11562,6 +11743,144 @@ export interface operations {
             };
         };
     };
+    preview_hosts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HostPreviewRequest"];
+            };
+        };
+        responses: {
+            /** @description The hosts that the patterns find. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HostPreview"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The worker cannot list the location. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description No worker supports previews. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     list_hosts: {
         parameters: {
             query?: {
@@ -16714,6 +17033,102 @@ export interface operations {
             };
             /** @description The body has the wrong Content-Type */
             415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_sightings: {
+        parameters: {
+            query?: {
+                /** @description The name of a host. */
+                host?: string;
+                /** @description The SHA-256 of a stored file or an archive member. */
+                sha256?: string;
+                /** @description The value of an indicator, which may be defanged, or the name of a YARA rule. */
+                value?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hits. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Sightings"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -35,6 +35,8 @@ pub(super) fn check(step: &Step<'_>) {
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());
+    } else {
+        planner.set_capabilities(session, Capabilities { containers: true, ..Capabilities::default() });
     }
     let grants = planner.plan(step.after, &Reservations::default(), step.now, &free);
     if let Some(grantable) = step.grantable.filter(|_| !is_capable) {

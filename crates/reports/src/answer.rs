@@ -220,7 +220,19 @@ impl Gaps {
         let all =
             [self.common, self.pass, self.hashes, self.names].into_iter().chain(self.by_rule.into_values()).flatten();
         let distinct: BTreeMap<_, _> = all.map(|gap| ((gap.permanent, gap.kind, gap.message.clone()), gap)).collect();
-        distinct.into_values().collect()
+        let mut gaps: Vec<Gap> = Vec::new();
+        for gap in distinct.into_values() {
+            // The pass and the look-ups count the same files, but may differ in the deleted ones.
+            let is_equal = |it: &&mut Gap| {
+                it.permanent && (it.kind, &it.corpus, it.hash_kind) == (gap.kind, &gap.corpus, gap.hash_kind)
+            };
+            match gaps.iter_mut().find(is_equal) {
+                Some(known) if known.count < gap.count => *known = gap,
+                Some(_) => {}
+                None => gaps.push(gap),
+            }
+        }
+        gaps
     }
 }
 
@@ -341,6 +353,14 @@ mod tests {
         let moth = result(0, &entries[0], moth, &Gaps::default(), 1);
         assert_eq!((moth.grade, moth.first_seen, moth.place_count), (Some(Grade::Strong), Some(Timestamp(9)), 2));
         assert_eq!(moth.places[0].path, "/b/9");
+    }
+
+    #[test]
+    fn permanent_gap_of_several_methods_is_listed_once() {
+        let gap = |corpus, count| Gap::from(v1::CoverageGap::new(GapKind::IncompleteArchives, corpus, count));
+        let gaps = Gaps { pass: vec![gap("a", 1), gap("b", 3)], hashes: vec![gap("a", 2)], ..Gaps::default() };
+        let counts: Vec<_> = gaps.into_list().iter().map(|gap| gap.count).collect();
+        assert_eq!(counts, [2, 3]);
     }
 
     #[test]

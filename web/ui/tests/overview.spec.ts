@@ -105,7 +105,7 @@ test("a curator sets gating rulesets, and sees why files are held", async ({ pag
   cluster.pushRules(tenant, "intrusions");
   const settings = page.getByRole("button", { name: "Settings of files" });
   const dialog = page.getByRole("dialog");
-  const field = dialog.getByLabel("Gating rulesets");
+  const field = dialog.getByRole("textbox", { name: "Gating rulesets" });
   const corpora = page.getByRole("table", { name: "Corpora" });
   const save = async () => {
     const sent = page.waitForRequest((request) => request.method() === "PATCH");

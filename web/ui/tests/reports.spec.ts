@@ -271,6 +271,8 @@ test("values are corrected, added and graded, and their matches dismissed", asyn
     await expect(page.getByText("Seen only by reports")).toBeVisible();
     await expect(sightings).toHaveText([/Strongpc-01Hash recorded in/]);
     await checkNarrow(page);
+    await page.goto(`/find?q=${sha256(LOADER)}%0A${sha256(VARIANT)}`);
+    await expect(rows(page, "Hashes")).toHaveText([/Seen only by reports/, /Not seen|Unknown/]);
     await page.goto("/find?q=heronsvc[.]exe");
     await expect(sightings).toHaveText([/Possiblepc-02Whole value intasks\.txt/]);
     await sightings.getByRole("rowheader").getByRole("link").click();

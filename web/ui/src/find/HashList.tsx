@@ -5,7 +5,8 @@ import type { ReactNode } from "react";
 import type { Schemas } from "../api/client";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { Card, EmptyState, Link, Segmented, Stat, Table } from "../ui";
+import { type SightingFilter, useSightings } from "../reports/queries";
+import { Badge, Card, EmptyState, Link, Segmented, Stat, Table } from "../ui";
 import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
 import { FirstSeen, formatCopies, PlaceLink } from "./Places";
 import { setFindParam } from "./query";
@@ -17,7 +18,15 @@ type Result = Schemas["HashResult"];
 /** Number of places beside each hash. The hash's own page lists all of them. */
 export const PLACES_PER_ROW = 3;
 
-export function HashList({ totals, action }: { totals: HashTotals; action: ReactNode }) {
+interface HashListProps {
+  totals: HashTotals;
+  /** The values that are also looked up in reports. */
+  filters: SightingFilter[];
+  action: ReactNode;
+}
+
+export function HashList({ totals, filters, action }: HashListProps) {
+  const sighted = new Set(useSightings(filters).data?.items.map(({ indicator }) => indicator));
   const [params] = useUrlParams();
   const { results, searched } = totals;
   const viewOf = (value: string, verdict: Result["verdict"]) => ({
@@ -29,6 +38,7 @@ export function HashList({ totals, action }: { totals: HashTotals; action: React
   const all = { value: "", label: "All", rows: [...seen.rows, ...unknown.rows, ...absent.rows] };
   const views = [all, seen, unknown, absent];
   const view = views.find(({ value }) => value === params.get("show")) ?? all;
+  const recorded = absent.rows.filter(({ hash }) => sighted.has(hash)).length;
   const actions = (
     <>
       <Segmented label="Show" value={view.value} options={views} onChange={(show) => setFindParam("show", show)} />
@@ -44,18 +54,21 @@ export function HashList({ totals, action }: { totals: HashTotals; action: React
             key={value}
             label={label}
             value={formatCount(rows.length)}
+            hint={
+              value === "absent" && recorded > 0 ? `as a file, but reports found ${formatCount(recorded)}` : undefined
+            }
             tone={value !== "absent" && rows.length > 0 ? "warning" : undefined}
           />
         ))}
       </div>
       <Card title="Hashes" actions={actions} flush>
-        <HashTable key={view.value} results={view.rows} />
+        <HashTable key={view.value} results={view.rows} sighted={sighted} />
       </Card>
     </>
   );
 }
 
-function HashTable({ results }: { results: Result[] }) {
+function HashTable({ results, sighted }: { results: Result[]; sighted: Set<string> }) {
   const { shown, more } = useSteps(results);
   if (results.length === 0) return <EmptyState title="No hash has this result" />;
   return (
@@ -72,7 +85,7 @@ function HashTable({ results }: { results: Result[] }) {
         </thead>
         <tbody>
           {shown.map((result) => (
-            <HashRow key={result.hash} result={result} />
+            <HashRow key={result.hash} result={result} isSighted={sighted.has(result.hash)} />
           ))}
         </tbody>
       </Table>
@@ -81,7 +94,7 @@ function HashTable({ results }: { results: Result[] }) {
   );
 }
 
-function HashRow({ result }: { result: Result }) {
+function HashRow({ result, isSighted }: { result: Result; isSighted: boolean }) {
   const { hash, kind, verdict, seen, places, place_count, files_without_kind } = result;
   const page = `/find?q=${hash}`;
   return (
@@ -92,7 +105,7 @@ function HashRow({ result }: { result: Result }) {
         </Link>
       </th>
       <td>
-        <VerdictBadge verdict={verdict} />
+        {!seen && isSighted ? <Badge tone="warning">Seen only by reports</Badge> : <VerdictBadge verdict={verdict} />}
       </td>
       <td className="fill">
         {places.slice(0, PLACES_PER_ROW).map((place, index) => (

@@ -32,6 +32,7 @@ export function HashResults({ text, run }: { text: string; run: number }) {
   const hunt = <HuntButton hashes={hashes} />;
   // A URL or a file name can contain a hash.
   const values = searchesFor(text).paths ? [text, ...hashes] : hashes;
+  const filters = hashes.length <= MAX_SIGHTED_HASHES ? values.map((value) => ({ value })) : [];
   return (
     <>
       <LookupStatus {...lookup} />
@@ -44,7 +45,7 @@ export function HashResults({ text, run }: { text: string; run: number }) {
         </Notice>
       ))}
       {hashes.length <= MAX_SIGHTED_HASHES ? (
-        <Sightings filters={values.map((value) => ({ value }))} />
+        <Sightings filters={filters} />
       ) : (
         <p className="muted">
           This list is compared only with the hashes of files. Select a hash to see whether a report found it recorded
@@ -56,7 +57,7 @@ export function HashResults({ text, run }: { text: string; run: number }) {
           <OneHash result={first} totals={totals} />
         </Card>
       ) : (
-        <HashList totals={totals} action={hunt} />
+        <HashList totals={totals} filters={filters} action={hunt} />
       )}
     </>
   );

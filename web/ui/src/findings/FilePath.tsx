@@ -40,10 +40,13 @@ export function useRelativePath({ corpus, path }: FileLocation): string {
   return root && path.startsWith(root) ? path.slice(root.length) : path;
 }
 
-/** Returns the rest of a directory after the first component that is the host's name, if there is one. */
+/** Returns the rest of a directory after the component that is the host's name, or after the host's collection. */
 function belowHost(directory: string, host: string): string | undefined {
   const start = `/${directory}/`.indexOf(`/${host}/`);
-  return start < 0 ? undefined : directory.slice(start + host.length);
+  if (start >= 0) return directory.slice(start + host.length);
+  // Collectors name an archive after its host.
+  const [stored = "", ...inside] = directory.split(" › ");
+  return inside.length > 0 && fileName(stored).includes(host) ? inside.join(" › ") : undefined;
 }
 
 interface FilePathProps {

@@ -69,7 +69,7 @@ function Counts({ host: { name, corpora, files, findings } }: Props) {
       />
       <Stat label="First matched" value={<Time value={findings.first_matched} />} hint="The earliest match of a rule" />
       <Stat
-        label="Files scanned"
+        label="Scanned by rulesets"
         value={`${formatCount(files.scanned)} of ${formatCount(files.total)}`}
         hint={corpora.length > 0 && `in ${corpora.length === 1 ? "corpus" : "corpora"} ${corpora.join(", ")}`}
       />

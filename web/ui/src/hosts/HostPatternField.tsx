@@ -46,7 +46,7 @@ export function HostPatternField({ url, filters, value, onChange }: HostPatternF
   return (
     <>
       <fieldset className="host-layouts">
-        <legend>Layouts of collections</legend>
+        <legend>Collection layouts</legend>
         {LAYOUTS.map(({ label, patterns }) => (
           <Checkbox
             key={label}

@@ -126,7 +126,7 @@ function HostTable({ hosts }: { hosts: Host[] }) {
             <th>Status</th>
             <th>Highest severity</th>
             <th className="num">Open findings</th>
-            <th className="num">Files scanned</th>
+            <th className="num">Scanned by rulesets</th>
             <th className="num">First matched</th>
           </tr>
         </thead>

@@ -69,7 +69,10 @@ export function ScopeFields({ scope }: { scope: ReturnType<typeof useScope> }) {
         </Field>
       </FieldGroup>
       <FieldGroup title="Size limits and archives">
-        <Field label="Largest file (MiB)" hint="Larger files are counted as not scanned, unless they are containers.">
+        <Field
+          label="Largest file (MiB)"
+          hint="Larger files are counted as not scanned, except archives and disk images within the container limit."
+        >
           <input {...size} max={maxFileMib} placeholder={initial.fileMib || "512"} {...text("fileMib")} />
         </Field>
         <Checkbox

@@ -50,7 +50,7 @@ export function Sightings({ filters }: { filters: SightingFilter[] }) {
 export function ReportNotes({ notes }: { notes: string[] }) {
   if (notes.length === 0) return null;
   return (
-    <Fold title="Matches of reports may be missing" count={notes.length}>
+    <Fold title="Report matches may be missing" count={notes.length}>
       <Notes notes={notes} />
     </Fold>
   );

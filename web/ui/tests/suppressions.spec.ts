@@ -1,6 +1,6 @@
 import { pathChoices } from "../src/suppressions/target";
 import { CONTENT, series, sha256 } from "./support/samples";
-import { expect, newTenant, test } from "./support/test";
+import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 test("adds, finds, edits and removes a suppression", async ({ page, cluster, signIn, checkAccessibility }) => {
   const tenant = newTenant();
@@ -33,6 +33,7 @@ test("adds, finds, edits and removes a suppression", async ({ page, cluster, sig
     .filter({ hasText: sha256(sample) })
     .getByRole("cell");
   await expect(cells).toHaveText(["<b>Lab</b> sample", "2", "in 7d", /^analyst/, ""]);
+  await checkNarrow(page);
 
   await page.getByRole("link", { name: "Show suppressed findings" }).click();
   await expect(page.getByRole("row").filter({ has: page.getByRole("img", { name: "Suppressed" }) })).toHaveText([

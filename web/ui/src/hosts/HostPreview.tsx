@@ -18,7 +18,7 @@ export function HostPreview({ preview: { hosts, unmatched, truncated } }: { prev
             <strong>
               <Text value={name} />
             </strong>{" "}
-            <Text value={example} />
+            <Text value={example} truncate />
           </li>
         ))}
         {unmatched.map((path, index) => (

@@ -11,7 +11,7 @@ import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, EmptyState, Facts, Link, Page, Severity, severityRank, Text } from "../ui";
+import { Badge, Card, EmptyState, Facts, Link, Page, Severity, severityRank, Table, Text } from "../ui";
 import { namedTrait, TRAIT_NAMES } from "./related";
 import { useSearchPages } from "./search";
 import { MatchFile, MatchIdentity, SearchFrame } from "./SearchResults";
@@ -85,7 +85,7 @@ function Files({ matches }: { matches: Match[] }) {
   );
   return (
     <Card title="Files" actions={summary} flush>
-      <table className="table related-files" aria-label="Related files">
+      <Table className="related-files" aria-label="Related files">
         <thead>
           <tr>
             <th className="fill">File</th>
@@ -111,7 +111,7 @@ function Files({ matches }: { matches: Match[] }) {
             </tr>
           ))}
         </tbody>
-      </table>
+      </Table>
       {more}
     </Card>
   );

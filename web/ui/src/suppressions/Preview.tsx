@@ -6,7 +6,7 @@ import type { Schemas } from "../api/client";
 import { FilePath } from "../findings/FilePath";
 import { ruleTitle } from "../findings/RuleName";
 import { formatCount, plural } from "../lib/format";
-import { describe, Loading, Notice, Severity, Text } from "../ui";
+import { describe, Loading, Notice, Severity, Table, Text } from "../ui";
 import { usePreview } from "./queries";
 import { targetOf, type TargetValues } from "./target";
 
@@ -65,7 +65,7 @@ function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
         </p>
       )}
       {sample.length > 0 && (
-        <table className="table" aria-label="Matching findings">
+        <Table aria-label="Matching findings">
           <thead>
             <tr>
               <th>Severity</th>
@@ -92,7 +92,7 @@ function Matches({ preview }: { preview: Schemas["SuppressionPreview"] }) {
               </tr>
             ))}
           </tbody>
-        </table>
+        </Table>
       )}
       {findings > sample.length && <p className="muted small">Showing the {sample.length} most severe.</p>}
     </>

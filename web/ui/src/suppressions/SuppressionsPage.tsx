@@ -24,6 +24,7 @@ import {
   Page,
   Query,
   SearchInput,
+  Table,
   Text,
   Time,
   toast,
@@ -100,7 +101,7 @@ function SuppressionTable({ suppressions, search }: { suppressions: Suppression[
   if (matching.length === 0) return <EmptyState icon={SearchX} title="No suppressions match this search" />;
   return (
     <>
-      <table className="table" aria-label="Suppressions">
+      <Table aria-label="Suppressions">
         <thead>
           <tr>
             <th>Target</th>
@@ -118,7 +119,7 @@ function SuppressionTable({ suppressions, search }: { suppressions: Suppression[
             <Row key={item.id} suppression={item} onEdit={() => setEditing(item)} onRemove={() => setRemoving(item)} />
           ))}
         </tbody>
-      </table>
+      </Table>
       {matching.length > limit && (
         <div className="table-more">
           <Button onClick={() => setLimit(limit + PAGE_SIZE)}>
@@ -160,7 +161,7 @@ function Row({
           </>
         )}
       </th>
-      <td className="suppression-text">
+      <td className="suppression-text fill">
         <Text value={reason} />
       </td>
       <td className="num">{formatCount(findings)}</td>

@@ -80,6 +80,31 @@ fn unopened_host_stays_unknown_after_its_collection_expires() {
 }
 
 #[test]
+fn new_upload_clears_a_host_whose_unopened_collection_was_deleted() {
+    let (cluster, large) = (Cluster::start(), "a".repeat(5_000));
+    let files =
+        cluster.write_dir("files", &[("ws1.zip", large.as_str()), ("ws2.zip", large.as_str()), ("other", "nothing")]);
+    let report = cluster.write_dir("reports", &[("moth.txt", "moth[.]example.com\n")]).join("moth.txt");
+    let flags = ["--list-every", "100ms", "--host-pattern", "{host}.zip", "--max-file-size", "4KiB"];
+    cluster.ok(&[&["corpus", "add", "files", files.to_str().unwrap()][..], &flags[..]].concat());
+    cluster.run(&["report", "add", report.to_str().unwrap()]);
+    let name = cluster.objects(&["report", "list"])[0]["name"].as_str().unwrap().to_owned();
+
+    fs::remove_file(files.join("ws1.zip")).unwrap();
+    fs::remove_file(files.join("ws2.zip")).unwrap();
+    eventually("the files are gone", || cluster.objects(&["corpus", "show", "files"])[0]["gone_files"] == 2);
+    assert!(stdout(&cluster.run(&["report", "show", &name])).contains("/ws1.zip"));
+
+    fs::write(files.join("ws1.zip"), "complete").unwrap();
+    eventually("only the other host is unsearched", || {
+        let shown = stdout(&cluster.run(&["report", "refresh", &name]));
+        shown.contains("/ws2.zip") && !shown.contains("/ws1.zip")
+    });
+    fs::write(files.join("ws2.zip"), "complete").unwrap();
+    eventually("the answer is known", || cluster.run(&["report", "refresh", &name]).status.success());
+}
+
+#[test]
 fn reopening_needs_no_worker_and_no_findings() {
     let fixture = CorpusFixture::start();
     fixture.write("files/ws-1/proxy.log", "GET moth.example.com 200");

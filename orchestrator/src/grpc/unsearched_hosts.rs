@@ -14,7 +14,7 @@ use protocol::v1::{self, CoverageGapKind as Kind};
 use scheduling::{Corpus, State, UnsearchedFile};
 use store::Store;
 use tokio::time::{Instant, timeout_at};
-use types::{Cause, CorpusId, Digest, FileOrdinal, RulesetId, SegmentDescriptor, WeightedCache};
+use types::{Cause, CorpusId, Digest, FileOrdinal, RulesetId, SegmentDescriptor, SegmentOrdinal, WeightedCache};
 
 use crate::{
     cell::path_of,
@@ -27,6 +27,8 @@ const MAX_MANIFESTS: usize = 256;
 const CONCURRENT_READS: usize = 32;
 /// Timeout for all manifests together. The files of the remaining ones are counted without names.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time to wait for the record to find new uploads of deleted files. Their hosts stay unsearched until then.
+const UPDATE_WAIT: Duration = Duration::from_secs(2);
 const MAX_HOSTS: usize = 1_000;
 const HOSTS_IN_DETAIL: usize = 5;
 const CACHE_BYTES: usize = 16 << 20;
@@ -42,6 +44,7 @@ static CACHE: LazyLock<WeightedCache<Entries, CACHE_BYTES>> = LazyLock::new(Weig
 /// The unsearched files of one segment.
 struct Part<'s> {
     corpus: &'s Corpus,
+    ordinal: SegmentOrdinal,
     segment: SegmentDescriptor,
     files: BTreeMap<FileOrdinal, UnsearchedFile>,
     /// Whether the corpus's location is not approved, so that its paths are withheld.
@@ -70,6 +73,10 @@ pub(super) async fn add(
 ) {
     response.scanning_bytes = node.metrics.sessions.progress.bytes_of(state, ruleset, corpora);
     let Some(subject) = Subject::new(state, ruleset) else { return };
+    if !response.searching && node.records.cached(subject).is_some_and(|it| it.may_lack_replacements(subject)) {
+        node.records.request(&node.jobs, ruleset);
+        _ = timeout_at(Instant::now() + UPDATE_WAIT, node.records.wait_for(&[ruleset])).await;
+    }
     let record = timeout_at(Instant::now() + READ_TIMEOUT, Box::pin(node.records.get(subject))).await;
     let record = record.ok().and_then(Result::ok).unwrap_or_else(|| {
         response.gaps.get_or_insert_default().add(v1::CoverageGap::new(Kind::Unfinished, "", 0));
@@ -93,8 +100,14 @@ async fn add_hosts(
             response,
             v1::CoverageGap::new(Kind::ContainerBytes, corpus.key.name.as_str(), found.containers.len() as u64),
         );
-        for (segment, files) in found.of_hosts {
-            parts.extend(corpus.segment(segment).map(|&segment| Part { corpus, segment, files, is_suspended }));
+        for (ordinal, files) in found.of_hosts {
+            parts.extend(corpus.segment(ordinal).map(|&segment| Part {
+                corpus,
+                ordinal,
+                segment,
+                files,
+                is_suspended,
+            }));
         }
     }
     parts.sort_by_cached_key(|part| part.surely_unopened() == 0);
@@ -105,10 +118,10 @@ async fn add_hosts(
     }
     entries.resize(parts.len(), None);
     let mut tally = Tally::default();
-    parts.iter().zip(entries).for_each(|(part, entries)| tally.add(part, entries));
+    parts.iter().zip(entries).for_each(|(part, entries)| tally.add(part, entries, record));
     for corpus in corpora.iter().filter_map(|id| job::corpus_ref(state, *id).and(state.corpus(*id))) {
-        for (key, causes) in record.part(corpus).into_iter().flat_map(|part| &part.unopened.causes) {
-            tally.add_file(corpus, key, causes.clone(), false);
+        for (key, file) in record.part(corpus).into_iter().flat_map(|part| &part.unopened.files) {
+            tally.add_file(corpus, key, file.causes.clone(), false);
         }
     }
     tally.finish(response);
@@ -148,13 +161,18 @@ impl Part<'_> {
 }
 
 impl<'s> Tally<'s> {
-    fn add(&mut self, part: &Part<'s>, entries: Option<Entries>) {
+    fn add(&mut self, part: &Part<'s>, entries: Option<Entries>, record: &Record) {
         let Some(entries) = entries else {
             *self.unopened.entry(part.corpus.key.name.as_str()).or_default() += part.surely_unopened();
             self.unnamed_files += part.files.len() as u64;
             return;
         };
-        for (file, entry) in part.files.values().zip(entries.iter()) {
+        let recorded = record.part(part.corpus);
+        for ((ordinal, file), entry) in part.files.iter().zip(entries.iter()) {
+            let deleted_at = part.corpus.gone_at(part.ordinal, *ordinal);
+            if recorded.zip(deleted_at).is_some_and(|(it, at)| it.unopened.is_replaced(&entry.key, at)) {
+                continue;
+            }
             self.add_file(part.corpus, &entry.key, Cause::codes(&file.causes), !file.is_unopened(entry.size));
         }
     }
@@ -194,8 +212,8 @@ mod tests {
     use scheduling::{AttemptResult, Command, Grant, ScanDone, SegmentGrant, Work};
     use testbucket::Bucket;
     use types::{
-        ArchiveLimits, ArchiveProblem, CorpusSpec, Exception, LeaseId, ListedArchive, SegmentArchives, SegmentOrdinal,
-        UnpackSettings, Unpacker,
+        ArchiveLimits, ArchiveProblem, CorpusSpec, Exception, LeaseId, ListedArchive, SegmentArchives, UnpackSettings,
+        Unpacker,
     };
 
     use super::*;

@@ -269,6 +269,7 @@ impl Schedule {
     fn has_work(&self, records: &Records, subject: Subject<'_>, record: &Record) -> bool {
         record.findings_read.map(|(digest, _)| digest) != self.findings
             || record.is_settled == subject.state.is_searching(subject.id)
+            || record.may_lack_replacements(subject)
             || ((self.with_look_ups || self.incomplete_rounds > 0) && !records.backlog(subject, record).is_done())
     }
 

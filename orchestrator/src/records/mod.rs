@@ -10,6 +10,7 @@ mod job;
 mod look_up;
 mod prefilter;
 mod record;
+mod replacements;
 mod stamps;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -64,9 +64,10 @@ impl Update<'_> {
             self.record.header = Some(Header { has_look_ups, has_problem, may_have_expired });
         }
         let has_findings = Box::pin(self.read_findings()).await? && Box::pin(self.read_unopened()).await?;
+        let is_read = has_findings && Box::pin(self.read_replacements()).await?;
         let can_look_up =
             with_look_ups && self.records.dispatcher.supports(&self.subject.ruleset.key.tenant, ORDER_KIND);
-        Ok((!can_look_up || Box::pin(self.look_up_blocks()).await) && has_findings)
+        Ok((!can_look_up || Box::pin(self.look_up_blocks()).await) && is_read)
     }
 
     async fn read_findings(&mut self) -> Result<bool, String> {
@@ -283,6 +284,7 @@ impl Update<'_> {
             let Some(corpus) = state.corpus(backlog.id) else { continue };
             let Some((key, mut part)) = parts.remove_entry(&key_of(corpus)) else { continue };
             part.findings.retain(|segment, _| corpus.segment(SegmentOrdinal(*segment)).is_some());
+            part.unopened.checked.retain(|manifest| corpus.has_manifest(manifest));
             part.look_ups.retain(|block, _| backlog.stamps.contains_key(block));
             part.hits.values_mut().for_each(|hit| hit.is_expired = backlog.has_expired(corpus, hit));
             record.corpora.insert(key, part);

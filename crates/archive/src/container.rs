@@ -2,10 +2,13 @@
 
 use std::io;
 
-use crate::{compression, disk, sevenz, tar, zip};
+use types::{ArchiveProblem, ArchiveReport, Unopened};
+
+use crate::{Options, compression, disk, long_pass, sevenz, tar, zip};
 
 /// Number of bytes at the start of a file that [`may_be_container`] needs.
 pub const CONTAINER_HEAD_BYTES: usize = 64 << 10;
+const EXTENSIONS: [&str; 12] = ["zip", "tar", "gz", "tgz", "bz2", "tbz2", "xz", "txz", "zst", "7z", "vhd", "vhdx"];
 
 /// Returns whether `head` starts like a ZIP, tar, gzip, bzip2, xz, zstd or 7z file, or like a disk image.
 ///
@@ -16,6 +19,23 @@ pub fn may_be_container(head: &[u8]) -> bool {
         || compression::has_signature(head)
         || sevenz::detect(head)
         || disk::has_signature(head)
+}
+
+/// Returns whether a file is empty or all zeros while `options` allow large containers.
+///
+/// The report for such a file depends on its name.
+pub fn is_blank(bytes: &[u8], options: &Options<'_>) -> bool {
+    options.limits.max_container_bytes > 0 && long_pass::is_zero(bytes, options.is_expired)
+}
+
+/// Returns the report for a [blank](is_blank) file that is named like a container, or `None` for any other file.
+pub(crate) fn failed_upload(bytes: &[u8], name: &str, options: &Options<'_>) -> Option<ArchiveReport> {
+    let (_, extension) = name.rsplit_once('.')?;
+    (EXTENSIONS.iter().any(|it| it.eq_ignore_ascii_case(extension)) && is_blank(bytes, options)).then(|| {
+        let detail = "empty or all zeros".to_owned();
+        let problems = vec![Unopened { problem: ArchiveProblem::Truncated, member: Vec::new(), detail }];
+        ArchiveReport { problems, ..ArchiveReport::default() }
+    })
 }
 
 /// Temporary storage for nested containers that are too large for memory.

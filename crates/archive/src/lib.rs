@@ -72,7 +72,7 @@ use std::ops::ControlFlow;
 use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding, Timestamp};
 
 pub use crate::{
-    container::{CONTAINER_HEAD_BYTES, Region, Spill, may_be_container},
+    container::{CONTAINER_HEAD_BYTES, Region, Spill, is_blank, may_be_container},
     names::MAX_NAME_BYTES,
 };
 use crate::{layout::Layout, walker::Walker};
@@ -160,6 +160,8 @@ pub fn walk(
 ) -> Option<(ArchiveReport, bool)> {
     let layout = if is_oversized(bytes.len() as u64, &options.limits, options.max_member_bytes) {
         Layout::of_container(bytes, extras.encoding)
+    } else if let Some(report) = container::failed_upload(bytes, name, options) {
+        return Some((report, false));
     } else {
         Some(Layout::detect_encoded(bytes, name, extras.encoding)?)
     };
@@ -176,7 +178,7 @@ pub fn is_format_hint(name: &str) -> bool {
     format::Format::is_hint(name)
 }
 
-/// Returns whether [`unpack`] would return a report for this file.
+/// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank).
 pub fn is_archive(bytes: &[u8], name: &str) -> bool {
     Layout::detect(bytes, name).is_some()
 }

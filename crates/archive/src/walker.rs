@@ -47,6 +47,10 @@ pub(crate) struct Walker<'a> {
     path: Vec<String>,
     /// The number of members so far, including those that could not be read.
     entries: u64,
+    /// The number of `entries` that are directly in the stored file.
+    direct_entries: u64,
+    /// The path of the outermost container whose end is missing.
+    truncated: Option<Vec<String>>,
     /// The addresses of the members of the current archive that were opened as archives.
     opened: Vec<Range<*const u8>>,
     report: ArchiveReport,
@@ -75,6 +79,8 @@ impl<'a> Walker<'a> {
             is_visiting: false,
             path: Vec::new(),
             entries: 0,
+            direct_entries: 0,
+            truncated: None,
             opened: Vec::new(),
             report: ArchiveReport::default(),
             password_search: PasswordSearch::new(options.passwords),
@@ -90,6 +96,7 @@ impl<'a> Walker<'a> {
     pub(crate) fn run(mut self, bytes: &[u8], layout: Option<&Layout<'_>>) -> (ArchiveReport, bool) {
         let result = self.open_container(bytes, layout);
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
+        self.report_truncation(bytes);
         (self.report, self.uses_passwords)
     }
 
@@ -355,6 +362,7 @@ impl<'a> Walker<'a> {
             return Err(self.stop(ArchiveProblem::MemberLimit, format!("more than {limit} members")));
         }
         self.entries += 1;
+        self.direct_entries += u64::from(self.path.is_empty());
         self.check_deadline()?;
         self.path.push(names::normalize(name));
         let result = work(self);

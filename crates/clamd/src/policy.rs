@@ -79,7 +79,7 @@ fn signature(part: &Unopened, file: &File) -> Option<&'static str> {
     Some(match part.problem {
         ArchiveProblem::Encrypted => encrypted_signature(&part.member, file),
         ArchiveProblem::Unsupported => "Heuristics.Unsupported.Archive",
-        ArchiveProblem::Damaged => "Heuristics.Broken.Archive",
+        ArchiveProblem::Damaged | ArchiveProblem::Truncated => "Heuristics.Broken.Archive",
         ArchiveProblem::DepthLimit => "Heuristics.Limits.Exceeded.MaxRecursion",
         ArchiveProblem::MemberLimit => "Heuristics.Limits.Exceeded.MaxFiles",
         ArchiveProblem::TotalSizeLimit | ArchiveProblem::MemoryLimit => "Heuristics.Limits.Exceeded.MaxScanSize",

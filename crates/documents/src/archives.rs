@@ -123,6 +123,7 @@ fn explain(unopened: &Unopened) -> Error {
             Error::Limit(format!("it unpacks to more than {} MiB; split it", MAX_UNPACKED_BYTES >> 20))
         }
         ArchiveProblem::Damaged
+        | ArchiveProblem::Truncated
         | ArchiveProblem::DepthLimit
         | ArchiveProblem::TimeLimit
         | ArchiveProblem::FindingsLimit

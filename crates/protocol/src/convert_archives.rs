@@ -76,6 +76,7 @@ impl From<ArchiveProblem> for v1::ArchiveProblem {
             ArchiveProblem::FindingsLimit => Self::FindingsLimit,
             ArchiveProblem::ScanFailed => Self::ScanFailed,
             ArchiveProblem::TemporarySpace => Self::TemporarySpace,
+            ArchiveProblem::Truncated => Self::Truncated,
             ArchiveProblem::ContainerBytes => Self::ContainerBytes,
         }
     }

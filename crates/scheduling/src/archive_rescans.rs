@@ -212,6 +212,7 @@ impl Conditions {
             ArchiveProblem::TimeLimit => has_grown,
             ArchiveProblem::ContainerBytes => self.max_member_bytes > max_member_bytes,
             ArchiveProblem::Damaged
+            | ArchiveProblem::Truncated
             | ArchiveProblem::MemoryLimit
             | ArchiveProblem::TemporarySpace
             | ArchiveProblem::FindingsLimit

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    ArchiveProblem, Cause, CorpusId, Exception, FileOrdinal, ListedArchive, RulesetId, SegmentOrdinal, Timestamp,
-    lifecycle::EndReason,
+    ArchiveProblem, Cause, CorpusId, Exception, FileOrdinal, HostPattern, ListedArchive, RulesetId, SegmentOrdinal,
+    Timestamp, lifecycle::EndReason,
 };
 
 use crate::{Corpus, Coverage, State};
 
 /// The problems after which any part of a collection may be missing.
-const CUT_SHORT: [ArchiveProblem; 4] = [
+const CUT_SHORT: [ArchiveProblem; 5] = [
     ArchiveProblem::MemberLimit,
     ArchiveProblem::TotalSizeLimit,
     ArchiveProblem::TimeLimit,
     ArchiveProblem::TemporarySpace,
+    ArchiveProblem::Truncated,
 ];
 /// Maximum number of members of a wrapper, such as a collector's metadata beside an encrypted archive.
 const WRAPPER_MEMBERS: u64 = 2;
@@ -25,6 +26,8 @@ pub struct UnsearchedFile {
     pub causes: BTreeSet<Cause>,
     /// Number of bytes that were unpacked, or `None` if the file counts as unopened whatever its size.
     expanded_bytes: Option<u64>,
+    /// Whether the file is named like a container, but is empty or all zeros.
+    is_blank: bool,
 }
 
 /// The files of a corpus that a search did not cover in full.
@@ -40,7 +43,7 @@ pub struct UnsearchedFiles {
 
 impl UnsearchedFile {
     fn unread(cause: Cause) -> Self {
-        Self { causes: [cause].into(), expanded_bytes: None }
+        Self { causes: [cause].into(), expanded_bytes: None, is_blank: false }
     }
 
     fn of_archive(archive: &ListedArchive) -> Self {
@@ -49,12 +52,21 @@ impl UnsearchedFile {
         Self {
             causes: problems.map(Cause::from).collect(),
             expanded_bytes: is_walked.then_some(archive.expanded_bytes),
+            is_blank: archive.expanded_bytes == 0 && archive.problems.iter().eq(&[ArchiveProblem::Truncated]),
         }
     }
 
     /// Returns whether most of a file of `size` bytes may be unsearched, as opposed to single members.
     pub fn is_unopened(&self, size: u64) -> bool {
         self.expanded_bytes.is_none_or(|expanded| expanded < size / 2)
+    }
+
+    /// Like [`Self::is_unopened`], for a file whose key is known.
+    ///
+    /// A blank file is a failed upload only if its name has the host, or if it is directly in the host's directory.
+    pub fn is_unopened_at(&self, key: &[u8], size: u64, pattern: &HostPattern) -> bool {
+        let is_near_host = key.split(|byte| *byte == b'/').count() <= pattern.depth() + 1;
+        self.is_unopened(size) && (is_near_host || !self.is_blank)
     }
 }
 
@@ -159,6 +171,7 @@ mod tests {
             (TotalSizeLimit, 90, 4_000, true),
             (TimeLimit, 90, 4_000, true),
             (TemporarySpace, 90, 4_000, true),
+            (Truncated, 90, 4_000, true),
         ] {
             let problems = [problem, ContainerBytes].into();
             let archive = ListedArchive { members, expanded_bytes, problems, detail: String::new(), settings };

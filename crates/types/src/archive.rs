@@ -182,13 +182,16 @@ pub enum ArchiveProblem {
     ScanFailed,
     /// A large container inside the file does not fit in the temporary directory. Added in log format 14.
     TemporarySpace,
+    /// The end of the stored container is missing, so an unknown number of members is too. Recorded only with a
+    /// container size limit. Added in log format 14.
+    Truncated,
     /// A container exceeds the size limit for files, so its members were scanned but its own bytes were not. Added in
     /// log format 14.
     ContainerBytes,
 }
 
 impl ArchiveProblem {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Encrypted,
         Self::Unsupported,
         Self::Damaged,
@@ -201,6 +204,7 @@ impl ArchiveProblem {
         Self::FindingsLimit,
         Self::ScanFailed,
         Self::TemporarySpace,
+        Self::Truncated,
         Self::ContainerBytes,
     ];
 
@@ -219,13 +223,14 @@ impl ArchiveProblem {
             Self::FindingsLimit => "findings_limit",
             Self::ScanFailed => "scan_failed",
             Self::TemporarySpace => "temporary_space",
+            Self::Truncated => "truncated",
             Self::ContainerBytes => "container_bytes",
         }
     }
 
     /// Returns whether the problem occurs only with a container size limit.
     pub const fn is_of_containers(self) -> bool {
-        matches!(self, Self::TemporarySpace | Self::ContainerBytes)
+        matches!(self, Self::TemporarySpace | Self::Truncated | Self::ContainerBytes)
     }
 
     /// Returns the outcome to record for an archive that has this problem and no findings.

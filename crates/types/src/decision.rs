@@ -160,7 +160,7 @@ impl From<ArchiveProblem> for Cause {
         match problem {
             ArchiveProblem::Encrypted => Self::Encrypted,
             ArchiveProblem::Unsupported => Self::Unsupported,
-            ArchiveProblem::Damaged => Self::Damaged,
+            ArchiveProblem::Damaged | ArchiveProblem::Truncated => Self::Damaged,
             ArchiveProblem::DepthLimit
             | ArchiveProblem::MemberLimit
             | ArchiveProblem::TotalSizeLimit

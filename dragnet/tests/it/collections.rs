@@ -140,6 +140,39 @@ fn report_of_only_hashes_or_names_needs_no_other_hunt() {
     }
 }
 
+/// Writes failed uploads, and files with the same contents that are not collections.
+const FAILED_UPLOADS: &str = "
+mkdir -p files/a files/cut files/tree/Users/bob
+for n in 1 2 3 4 5 6; do head -c 3000 /dev/urandom > $n.bin; done
+zip -q files/cut/all.zip ?.bin
+truncate -s 14000 files/cut/all.zip
+touch files/a/empty.log files/empty.zip files/tree/Users/bob/x.zip
+truncate -s 2000 files/a/zeros.log files/zeros.zip
+";
+
+#[test]
+fn hosts_with_failed_uploads_are_unopened() {
+    let fixture = CorpusFixture::start();
+    assert!(Command::new("sh").args(["-ec", FAILED_UPLOADS]).current_dir(fixture.path("")).status().unwrap().success());
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&[
+        "corpus",
+        "add",
+        "files",
+        "files",
+        "--host-pattern={host}/\n{host}.zip",
+        "--max-container-size=1GiB",
+        "--index",
+    ]);
+    fixture.hunt("first");
+    fixture.write("report.txt", "relay.lantern[.]example\nabsent.lantern[.]example\n");
+    let answer = lines(&fixture, &["report", "add", "report.txt"]);
+    assert_eq!(verdicts(&answer), ["unknown"; 2]);
+    let named = answer.last().unwrap()["summary"]["unsearched_hosts"].as_array().unwrap();
+    let named: Vec<_> = named.iter().map(|it| (it["host"].as_str().unwrap(), it["partly"] == true)).collect();
+    assert_eq!(named, [("cut", false), ("empty", false), ("zeros", false), ("tree", true)]);
+}
+
 #[test]
 fn container_does_not_pass_a_gate_that_is_added_later() {
     with_new_corpus(|fixture| {

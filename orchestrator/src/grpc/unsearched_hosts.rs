@@ -167,13 +167,15 @@ impl<'s> Tally<'s> {
             self.unnamed_files += part.files.len() as u64;
             return;
         };
+        let Some(pattern) = &part.corpus.spec.host_pattern else { return };
         let recorded = record.part(part.corpus);
         for ((ordinal, file), entry) in part.files.iter().zip(entries.iter()) {
             let deleted_at = part.corpus.gone_at(part.ordinal, *ordinal);
             if recorded.zip(deleted_at).is_some_and(|(it, at)| it.unopened.is_replaced(&entry.key, at)) {
                 continue;
             }
-            self.add_file(part.corpus, &entry.key, Cause::codes(&file.causes), !file.is_unopened(entry.size));
+            let partly = !file.is_unopened_at(&entry.key, entry.size, pattern);
+            self.add_file(part.corpus, &entry.key, Cause::codes(&file.causes), partly);
         }
     }
 

@@ -114,10 +114,10 @@ impl Update<'_> {
             let (ordinals, pattern) = (files.keys().copied().collect(), corpus.spec.host_pattern.clone());
             let object = objects::manifest(digest).map(move |manifest| {
                 let found = files.iter().filter_map(|(ordinal, file)| {
-                    let entry = manifest.files.get(ordinal.0 as usize).filter(|it| file.is_unopened(it.size))?;
+                    let (entry, pattern) = (manifest.files.get(ordinal.0 as usize)?, pattern.as_ref()?);
                     pattern
-                        .as_ref()?
                         .host_of(&entry.key)
+                        .filter(|_| file.is_unopened_at(&entry.key, entry.size, pattern))
                         .map(|_| (*ordinal, entry.key.clone(), Cause::codes(&file.causes)))
                 });
                 found.collect::<Vec<_>>()

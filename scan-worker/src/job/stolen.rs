@@ -175,6 +175,7 @@ fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
         ArchiveProblem::Encrypted
         | ArchiveProblem::Unsupported
         | ArchiveProblem::Damaged
+        | ArchiveProblem::Truncated
         | ArchiveProblem::DepthLimit
         | ArchiveProblem::MemberLimit
         | ArchiveProblem::TotalSizeLimit

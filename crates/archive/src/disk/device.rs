@@ -62,6 +62,7 @@ impl<'a> Disk<'a> {
             }
         }
         if is_truncated || offsets.next().is_some() {
+            walker.mark_truncated();
             walker.problem(Fault::truncated());
         }
         Ok(disk)

@@ -13,7 +13,7 @@ use std::{
 pub(crate) use self::header::BLOCK_BYTES;
 use self::header::{Extensions, Header};
 use crate::{
-    error::{Fault, Result},
+    error::{Error, Fault, Result},
     names,
     source::{is_zero, to_usize},
     time,
@@ -35,13 +35,20 @@ pub(crate) fn unpack_slice(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
 }
 
 pub(crate) fn unpack(input: impl BufRead, walker: &mut Walker<'_>) -> Result {
-    Reader { input, walker, extensions: Extensions::default() }.run()
+    let mut reader = Reader { input, walker, extensions: Extensions::default(), has_end_marker: false };
+    let result = reader.run();
+    if !reader.has_end_marker && !matches!(result, Err(Error::Stop)) {
+        reader.walker.mark_truncated();
+    }
+    result
 }
 
 struct Reader<'w, 'a, R> {
     input: R,
     walker: &'w mut Walker<'a>,
     extensions: Extensions,
+    /// Whether a block of zeros has followed the last entry.
+    has_end_marker: bool,
 }
 
 /// How to interpret a block that should be a tar header, but is neither a header nor all zeros.
@@ -57,7 +64,7 @@ enum NonHeaderBlock {
 }
 
 impl<R: BufRead> Reader<'_, '_, R> {
-    fn run(mut self) -> Result {
+    fn run(&mut self) -> Result {
         let mut block = Vec::with_capacity(BLOCK_BYTES);
         let mut non_header = NonHeaderBlock::Damage;
         let mut is_damaged = false;
@@ -68,11 +75,13 @@ impl<R: BufRead> Reader<'_, '_, R> {
                 return Ok(());
             }
             if let Some(header) = block.first_chunk().and_then(Header::parse) {
+                self.has_end_marker = false;
                 self.walker.count(BLOCK_BYTES as u64)?;
                 (non_header, is_damaged) = (self.entry(&header)?, false);
                 continue;
             }
             if is_damaged || is_zero(&block) {
+                self.has_end_marker = is_zero(&block);
                 self.walker.count(block.len() as u64)?;
                 non_header = NonHeaderBlock::TrailingData;
                 continue;
@@ -85,7 +94,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
                     (self.extensions, is_damaged) = (Extensions::default(), true);
                 }
                 NonHeaderBlock::TrailingData => {
-                    return self.walker.stream(names::TRAILING_DATA, &mut block.chain(self.input)).map(drop);
+                    return self.walker.stream(names::TRAILING_DATA, &mut block.chain(&mut self.input)).map(drop);
                 }
                 NonHeaderBlock::Content { name, size } => {
                     let mut input = block.chain(&mut self.input);

@@ -5,7 +5,7 @@ use std::{
     rc::Rc,
 };
 
-use types::{ArchiveProblem, ContentEncoding};
+use types::{ArchiveProblem, ContentEncoding, Unopened};
 
 use super::Walker;
 use crate::{
@@ -19,6 +19,8 @@ use crate::{
 
 /// Number of bytes that are written to the spill at a time.
 const SPILL_STEP_BYTES: usize = 256 << 10;
+/// Maximum number of entries of a file that only wraps a collection: the collection and its metadata.
+const WRAPPER_ENTRIES: u64 = 2;
 
 impl Walker<'_> {
     /// Returns the size limit for a member that is a container.
@@ -46,6 +48,24 @@ impl Walker<'_> {
             result = self.spill(&mut content, reader);
         }
         self.finish_reading(content, result)
+    }
+
+    /// Records that the end of the current archive is missing.
+    pub(crate) fn mark_truncated(&mut self) {
+        if self.truncated.as_ref().is_none_or(|known| self.path.len() < known.len()) {
+            self.truncated = Some(self.path.clone());
+        }
+    }
+
+    /// Reports a missing end of the `stored` file, or of the container that it wraps. Other members are only damaged.
+    pub(super) fn report_truncation(&mut self, stored: &[u8]) {
+        if let Some(member) = self.truncated.take()
+            && member.len() <= usize::from(self.direct_entries <= WRAPPER_ENTRIES)
+            && self.options.limits.max_container_bytes > 0
+            && may_be_container(stored)
+        {
+            self.report.add(Unopened { problem: ArchiveProblem::Truncated, member, detail: String::new() });
+        }
     }
 
     pub(super) fn is_oversized(&self, bytes: &[u8]) -> bool {

@@ -46,7 +46,10 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         None => is_empty_archive(bytes).then_some(0),
     };
     reader.read_unlisted(size)?;
-    let end_record = end_record.ok_or_else(|| Fault::damaged("no central directory"))?;
+    let Some(end_record) = end_record else {
+        walker.mark_truncated();
+        return Err(Fault::damaged("no central directory").into());
+    };
     walker.trailing(directory::after_end(bytes, end_record))
 }
 

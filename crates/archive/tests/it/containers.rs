@@ -5,7 +5,9 @@ use std::{cell::RefCell, io, ops::ControlFlow};
 use archive::{Extras, Region, Spill};
 use types::{
     ArchiveLimits,
-    ArchiveProblem::{self, ContainerBytes, MemberLimit, MemberSizeLimit, TemporarySpace, Unsupported},
+    ArchiveProblem::{
+        self, ContainerBytes, Damaged, MemberLimit, MemberSizeLimit, TemporarySpace, Truncated, Unsupported,
+    },
     MEMBER_SEPARATOR,
 };
 
@@ -102,6 +104,46 @@ fn member_that_cannot_be_opened_is_reported_and_the_next_is_read() {
     assert_eq!(walk(&nested, 10_240, Extras::default()), (vec![TemporarySpace], "a".to_owned()));
     for (bytes, limit) in [(&nested, 10_239), (&nested, 0), (&plain, 1 << 30)] {
         assert_eq!(walk(bytes, limit, with_spill()), (vec![MemberSizeLimit], "a".to_owned()), "{limit}");
+    }
+}
+
+#[test]
+fn truncated_collection_differs_from_one_with_a_damaged_member() {
+    let setup = "shorten() { truncate -s $(($(stat -c %s $1) * 7 / 10)) $1; }; zip bad.zip b; shorten bad.zip";
+    let vhdx = format!("{NTFS}; ntfscp img a a; qemu-img convert -f raw -O vhdx -o block_size=1M img d");
+    for (script, expected) in [
+        ("zip out.zip bad.zip a b c", false),
+        ("tar czf out.tgz bad.zip a b c", false),
+        ("zip out.zip bad.zip a b c; shorten out.zip", true),
+        ("tar czf out.tgz bad.zip a b c; shorten out.tgz", true),
+        ("tar cf out.tar bad.zip a b c; truncate -s 6000 out.tar", true),
+        (format!("{vhdx}; shorten d; mv d out.vhdx").as_str(), true),
+        (format!("{vhdx}; shorten d; zip -1 out.zip d").as_str(), true),
+        (format!("{vhdx}; zip -1 out.zip d; shorten out.zip").as_str(), true),
+    ] {
+        let bytes = pack(&format!("{setup}; {script}"));
+        let (problems, _) = walk(&bytes, 1 << 30, with_spill());
+        assert_eq!([Damaged, Truncated].map(|it| problems.contains(&it)), [true, expected], "{script}");
+        assert!(!walk(&bytes, 0, with_spill()).0.contains(&Truncated), "{script}");
+    }
+}
+
+#[test]
+fn tar_that_ends_between_entries_is_truncated() {
+    let bytes = pack("tar cf out.tar a b; truncate -s 1024 out.tar");
+    assert_eq!(walk(&bytes, 1 << 30, with_spill()), (vec![Truncated], "a".to_owned()));
+    assert_eq!(walk(&bytes, 0, with_spill()), (Vec::new(), "a".to_owned()));
+}
+
+#[test]
+fn blank_file_is_truncated_only_with_a_container_name_and_limit() {
+    for (name, limit, expected) in [("a.ZIP", 1 << 30, Some(Truncated)), ("a.log", 1 << 30, None), ("a.zip", 0, None)] {
+        for size in [0, 2000] {
+            let report = archive::unpack(&vec![0; size], name, &settings(limit).options(), &mut |_, _, _| {
+                ControlFlow::Continue(())
+            });
+            assert_eq!(report.map(|it| it.problems[0].problem), expected, "{name} {size}");
+        }
     }
 }
 

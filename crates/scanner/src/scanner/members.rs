@@ -73,6 +73,10 @@ impl Container<'_> {
             passwords: self.passwords.as_slice(),
             is_expired: &|| self.clock.is_expired(Instant::now),
         };
+        // A copy with another name may get another report, so this result must not be cached.
+        if results.candidates.is_some() && archive::is_blank(bytes, &options) {
+            results.candidates = None;
+        }
         let spill = self.spill.map(|file| SpillFile::new(Rc::clone(file), self.unpack.min_free_bytes));
         let progress = |position: u64| self.clock.position.set(position);
         let extras = Extras {

@@ -526,7 +526,7 @@ fn random_archives(files: u32, done: &ScanDone, limits: ArchiveLimits, rng: &mut
         listed.push(FileOrdinal(if rng.one_in(20) { files } else { rng.below_u32(files) }));
     }
     let mut archives = SegmentArchives::default();
-    // The last 2 problems need log format 14.
+    // The last 3 problems need log format 14.
     let possible = if limits.max_container_bytes > 0 { &ArchiveProblem::ALL[8..] } else { &ArchiveProblem::ALL[..11] };
     for file in listed {
         let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(possible)).collect();

@@ -13,7 +13,7 @@ use crate::{
         WELL_KNOWN, commonness, host_of, is_common_name, is_partial_domain, is_shared, is_trusted, is_within,
     },
     indicator::{MAX_TITLE_CHARS, one_line},
-    yara,
+    label, yara,
 };
 
 /// The limits for reading a report. 16 MiB of text are read within 2 s.
@@ -48,7 +48,8 @@ impl ReportDraft {
         }
         let context = Context::new(document);
         let review = |(position, found): (usize, &Indicator)| {
-            let Indicator { kind, value, label, .. } = found.clone();
+            let (kind, value) = (found.kind, found.value.clone());
+            let label = label::of(found, reading.has_prose).to_owned();
             let alias_of = stronger_hash(&reading.indicators, position);
             let indicator =
                 ReportIndicator { kind, value, label, excluded: None, alias_of, possible: context.is_possible(found) };

@@ -22,6 +22,7 @@ mod generate;
 mod grade;
 mod hosts;
 mod indicator;
+mod label;
 mod places;
 mod prepare;
 mod readable;

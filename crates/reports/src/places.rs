@@ -56,6 +56,25 @@ impl Places {
                 place.modified_at = None;
             }
         }
+        self.remove_repeated_hits();
+    }
+
+    /// Removes the hits in a ZIP or tar file's own bytes if a member has one whose grade is at least as good.
+    ///
+    /// Other files with members, such as emails, have text of their own.
+    fn remove_repeated_hits(&mut self) {
+        let mut best = HashMap::<(Digest, bool), Grade>::new();
+        for place in self.kept.iter().filter(|it| it.evidence != HitKind::FileHash) {
+            for depth in 0..place.member.len() {
+                let grade = best.entry((place.key_at_depth(depth), place.gone)).or_insert(place.grade);
+                *grade = place.grade.min(*grade);
+            }
+        }
+        self.kept.retain(|it| {
+            it.matched != ReportMatch::Content
+                || !it.is_named_zip_or_tar()
+                || best.get(&(it.key_at_depth(it.member.len()), it.gone)).is_none_or(|grade| it.grade < *grade)
+        });
     }
 }
 
@@ -157,6 +176,11 @@ impl ReportPlace {
         key(&self.corpus, &self.path, [self.file_sha256, None], &self.member[..depth])
     }
 
+    fn is_named_zip_or_tar(&self) -> bool {
+        let name = self.member.last().unwrap_or(&self.path);
+        name.rsplit_once('.').is_some_and(|(_, it)| it.eq_ignore_ascii_case("zip") || it.eq_ignore_ascii_case("tar"))
+    }
+
     /// Returns a sort key that puts the best evidence first.
     pub(crate) fn rank(&self) -> (Grade, HitKind) {
         (self.grade, self.evidence)
@@ -237,9 +261,17 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn uncompressed_archive_does_not_repeat_the_hit_of_its_member() {
+        let hit = |member: &str| recorded("token", wire(member));
+        assert_eq!(merged(["", "data.TAR", "data.TAR!log", "b.zip"].map(hit)), ["data.TAR!log", "b.zip"].map(hit));
+        assert_eq!(merged([hit(""), ReportPlace { grade: Grade::Possible, ..hit("log") }]).len(), 2);
+        assert_eq!(merged([recorded("file_name", wire("")), hit("log")]).len(), 2);
+    }
+
+    #[test]
     fn archive_does_not_date_a_hit_that_its_member_has() {
         let hit = |member: &str| recorded("token", v1::FilePlace { modified_at_ms: Some(9), ..wire(member) });
-        let places = merged(["", "data.zip", "data.zip!log", "other"].map(hit));
+        let places = merged(["mail.eml", "mail.eml!a.doc", "mail.eml!a.doc!log", "other"].map(hit));
         assert_eq!(places.iter().map(|it| it.modified_at.is_some()).collect::<Vec<_>>(), [false, false, true, true]);
         assert_eq!(merged([hit("")])[0].modified_at, Some(Timestamp(9)));
     }

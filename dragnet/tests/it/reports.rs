@@ -112,7 +112,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
     assert_eq!(answer.result(&dropper)["places"][0]["gone"], true);
     assert_eq!(answer.result(&dropper)["places"][0]["gone_reason"], "deleted");
     assert_eq!(answer.paths("mothloader.exe"), set(["ws-1/MothLoader.EXE"]));
-    assert!(answer.paths("moth.example.com").contains("ws-2/a.zip!beacon.cfg"));
+    assert_eq!(answer.paths("moth.example.com"), set(["ws-2/a.zip!beacon.cfg"]));
     assert!(answer.result("moth.example.com")["first_seen"].is_string());
     assert_eq!(
         [answer.paths("10.0.0.5"), answer.paths("lantern_notes")],

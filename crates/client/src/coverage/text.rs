@@ -40,7 +40,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         GapKind::DeletedContents => {
             format!("{} not searched for text", plural(number, "excluded, deleted or changed file"))
         }
-        GapKind::UnopenedHosts => format!("{files} of hosts not searched"),
+        GapKind::UnopenedHosts => format!("{} not searched", plural(number, "collected file")),
         GapKind::ContainerBytes => format!("{} searched only member by member", plural(number, "large container")),
         GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
         GapKind::UnopenedArchives | GapKind::ArchivesOff => {
@@ -131,4 +131,15 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
         | GapKind::SpecialFiles
         | GapKind::Vanished => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unopened_hosts_are_counted_in_collected_files() {
+        let text = describe(GapKind::UnopenedHosts, 1, None, &["fleet"]);
+        assert_eq!(text, "1 collected file not searched in corpus fleet");
+    }
 }

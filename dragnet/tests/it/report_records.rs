@@ -97,7 +97,9 @@ fn new_upload_clears_a_host_whose_unopened_collection_was_deleted() {
 
     fs::write(files.join("ws1.zip"), "complete").unwrap();
     eventually("only the other host is unsearched", || {
-        let shown = stdout(&cluster.run(&["report", "refresh", &name]));
+        let output = cluster.run(&["report", "refresh", &name]);
+        assert!(!String::from_utf8_lossy(&output.stderr).contains("estimate for files:"), "{output:?}");
+        let shown = stdout(&output);
         shown.contains("/ws2.zip") && !shown.contains("/ws1.zip")
     });
     fs::write(files.join("ws2.zip"), "complete").unwrap();

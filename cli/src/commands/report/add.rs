@@ -83,7 +83,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let prepared = spawn_blocking(move || reports::prepare(NewReport { title, indicators, notes, corpora })).await??;
     let report = reports::create(&ctx.cluster, prepared).await?;
     notify(format!("{}: {} from {format}", report.name, plural(report.indicators.into(), "indicator")));
-    show::run(&report.name, output, ctx).await
+    show::run(&report.name, show::Pass::Current, output, ctx).await
 }
 
 fn read(path: &Path) -> Result<ReportDraft> {

@@ -89,10 +89,10 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Add(args) => Box::pin(add::run(args, ctx)).await,
         Command::List => list(ctx).await,
-        Command::Show { name, output } => Box::pin(show::run(&name, output, ctx)).await,
+        Command::Show { name, output } => Box::pin(show::run(&name, show::Pass::Current, output, ctx)).await,
         Command::Refresh { name, output } => {
             reports::refresh(&ctx.cluster, &name).await?;
-            Box::pin(show::run(&name, output, ctx)).await
+            Box::pin(show::run(&name, show::Pass::Refresh, output, ctx)).await
         }
         Command::Export { name, format } => Box::pin(export(&name, format, ctx)).await,
         Command::Dismiss(args) => Box::pin(dismiss::run(args, ctx)).await,

@@ -46,9 +46,28 @@ pub struct Args {
     context: bool,
 }
 
-pub(super) async fn run(name: &Name, Args { no_wait, max_places, context }: Args, ctx: &mut Context) -> Result<()> {
+/// The pass over the files that a command waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    Current,
+    Refresh,
+}
+
+impl Pass {
+    /// Returns whether to print the estimate. It describes the first pass, so a refresh needs it only for held rules.
+    fn shows_estimate(self, has_waited: bool, is_held: bool) -> bool {
+        is_held || (has_waited && self == Self::Current)
+    }
+}
+
+pub(super) async fn run(
+    name: &Name,
+    pass: Pass,
+    Args { no_wait, max_places, context }: Args,
+    ctx: &mut Context,
+) -> Result<()> {
     if !no_wait {
-        Box::pin(wait(&ctx.cluster, name)).await?;
+        Box::pin(wait(&ctx.cluster, name, pass)).await?;
     }
     let answer = Box::pin(reports::answer(&ctx.cluster, name, Extent { max_places, is_bounded: false })).await?;
     let excerpts = if context { Box::pin(excerpts::read(&ctx.cluster, &answer)).await } else { Excerpts::new() };
@@ -69,7 +88,7 @@ pub(super) async fn run(name: &Name, Args { no_wait, max_places, context }: Args
 }
 
 /// Waits until the search has ended. Prints the estimate, a first answer and the progress on standard error.
-async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
+async fn wait(cluster: &Cluster, name: &Name, pass: Pass) -> Result<()> {
     let started = Instant::now();
     let (mut has_waited, mut has_estimate, mut has_answered, mut next_line) =
         (false, false, false, FIRST_PROGRESS_DELAY);
@@ -79,7 +98,7 @@ async fn wait(cluster: &Cluster, name: &Name) -> Result<()> {
         let is_estimated = progress.reads.iter().all(|reads| reads.estimate.is_some());
         let is_held = progress.reads.iter().any(|reads| reads.needs_approval);
         has_waited |= progress.searching;
-        if !has_estimate && (is_estimated || is_due) && (has_waited || is_held) {
+        if !has_estimate && (is_estimated || is_due) && pass.shows_estimate(has_waited, is_held) {
             reads::lines(name, &Reads { version: 0, corpora: progress.reads }).into_iter().for_each(notify);
             has_estimate = true;
         }

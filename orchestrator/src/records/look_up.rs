@@ -18,12 +18,19 @@ const PAGE_TIME_MS: u64 = 1_000;
 /// Pause before each page, in which a waiting user gets the slot.
 const PAUSE: Duration = Duration::from_millis(5);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
-/// Workers that look up names also report the ordinals of files, which hits need.
-pub(super) const ORDER_KIND: OrderKind = OrderKind::LookUpNames;
+
+/// Returns the kind of order that a worker must support for its look-ups in `corpus` to be recorded.
+///
+/// Workers that look up names also report the ordinals of files, which hits need. Those that cannot open containers
+/// report an unhashed one as too large, which is a permanent gap.
+pub(super) fn order_kind(corpus: &Corpus) -> OrderKind {
+    orders::kind_for_containers(OrderKind::LookUpNames, corpus.spec.max_container_bytes())
+}
 
 pub(super) struct LookUp<'a> {
     records: &'a Records,
     tenant: &'a Tenant,
+    kind: OrderKind,
     /// The order for the rest of the segments.
     order: v1::LookUpFilesOrder,
 }
@@ -54,7 +61,7 @@ impl<'a> LookUp<'a> {
             segments: segments.collect(),
             time_limit_ms: PAGE_TIME_MS,
         };
-        Self { records, tenant: &corpus.key.tenant, order }
+        Self { records, tenant: &corpus.key.tenant, kind: order_kind(corpus), order }
     }
 
     pub(super) async fn next_page(&mut self) -> Result<Option<v1::LookUpFilesResponse>, Status> {
@@ -64,11 +71,10 @@ impl<'a> LookUp<'a> {
         tokio::time::sleep(PAUSE).await;
         let (dispatcher, order) = (&self.records.dispatcher, Part::LookUpFiles(self.order.clone()));
         // An order without a worker would start one.
-        if !dispatcher.supports(self.tenant, ORDER_KIND) {
+        if !dispatcher.supports(self.tenant, self.kind) {
             return Err(Status::failed_precondition("no worker is connected"));
         }
-        let (worker, report) =
-            Box::pin(orders::run(dispatcher, self.tenant, ORDER_KIND, order, WORKER_TIMEOUT)).await?;
+        let (worker, report) = Box::pin(orders::run(dispatcher, self.tenant, self.kind, order, WORKER_TIMEOUT)).await?;
         let report = match report {
             Report::LookedUp(report) if (report.next_segment, report.next_file) > start => report,
             _ => return Err(orders::unexpected_result(&worker)),

@@ -11,6 +11,7 @@ use types::{
 
 use super::{
     Backlog, Hit, Place, Record, Subject,
+    look_up::order_kind,
     record::{Header, LookedUp},
     stamps::StampCache,
 };
@@ -140,4 +141,12 @@ fn full_record_keeps_the_earliest_hit_of_each_host() {
         assert_eq!(hits(&record, &state), [(0, Some(1), false), (0, Some(9), false)]);
         assert_eq!(record.part(corpus).unwrap().omitted[&0], 2);
     }
+}
+
+#[test]
+fn look_ups_in_a_corpus_with_containers_need_a_worker_that_opens_them() {
+    let mut corpus = state_with_report(1).corpus(CORPUS).unwrap().clone();
+    assert_eq!(order_kind(&corpus), v1::OrderKind::LookUpNames);
+    corpus.spec.archives = Some(ArchiveLimits { max_container_bytes: 1 << 35, ..ArchiveLimits::DEFAULT });
+    assert_eq!(order_kind(&corpus), v1::OrderKind::Preview);
 }

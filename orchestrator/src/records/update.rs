@@ -21,7 +21,7 @@ use super::{
     backlog::{carried, findings_stamp},
     definition::Definition,
     hit::Position,
-    look_up::{LookUp, ORDER_KIND},
+    look_up::{LookUp, order_kind},
     prefilter::Prefilter,
     record::{Header, LookedUp, MAX_HIT_BYTES, key_of},
     stamps::{BLOCK_SEGMENTS, Stamp, block_of},
@@ -65,9 +65,7 @@ impl Update<'_> {
         }
         let has_findings = Box::pin(self.read_findings()).await? && Box::pin(self.read_unopened()).await?;
         let is_read = has_findings && Box::pin(self.read_replacements()).await?;
-        let can_look_up =
-            with_look_ups && self.records.dispatcher.supports(&self.subject.ruleset.key.tenant, ORDER_KIND);
-        Ok((!can_look_up || Box::pin(self.look_up_blocks()).await) && is_read)
+        Ok((!with_look_ups || Box::pin(self.look_up_blocks()).await) && is_read)
     }
 
     async fn read_findings(&mut self) -> Result<bool, String> {
@@ -151,6 +149,9 @@ impl Update<'_> {
         for backlog in self.records.backlog(self.subject, &self.record).corpora {
             let id = backlog.id;
             let Some((reference, corpus)) = job::corpus_ref(state, id).zip(state.corpus(id)) else { continue };
+            if !self.records.dispatcher.supports(&corpus.key.tenant, order_kind(corpus)) {
+                continue;
+            }
             let mut blocks = backlog.times;
             blocks.extend(&backlog.look_ups);
             blocks.retain(|block| !self.skipped.blocks.contains(&(id, *block)));

@@ -94,7 +94,9 @@ fn second_version_adds_to_the_findings(fixture: &CorpusFixture) {
     let rule = |name: &str| format!("rule {name} {{ strings: $a = \"{name}\" condition: $a }}\n");
     fixture.write("first.yar", &["needle", "lantern"].map(rule).concat());
     fixture.ok(&["rules", "push", "first.yar"]);
-    eventually("both rules have matched each log", || fixture.objects(&["findings"]).len() == 6);
+    eventually("both rules have matched each log", || {
+        fixture.objects(&["findings"]).iter().map(|line| line["rules"].as_array().unwrap().len()).eq([2; 3])
+    });
 }
 
 /// Writes a readable collection, and one with an unknown password.

@@ -37,6 +37,14 @@ pub fn object(content: impl Into<Vec<u8>>, etag: &str) -> Reply {
     Reply::new(200, content).with("etag", etag).with("last-modified", MODIFIED)
 }
 
+/// Returns the response to a download with a valid `Range` header.
+fn part(content: &[u8], etag: &str, request: &Request) -> Option<Reply> {
+    let (first, last) = request.header("range").strip_prefix("bytes=")?.split_once('-')?;
+    let bytes = content.get(first.parse::<usize>().ok()?..=last.parse().ok()?)?;
+    let reply = Reply { status: 206, ..object(bytes, etag) };
+    Some(reply.with("content-range", format!("bytes {first}-{last}/{}", content.len())))
+}
+
 /// Returns a page of a listing, given each object's key, size and ETag, and the continuation token.
 pub fn listing<'k>(objects: impl IntoIterator<Item = (&'k str, usize, String)>, next: Option<&str>) -> Reply {
     let mut page = format!("<IsTruncated>{}</IsTruncated>", next.is_some());
@@ -95,7 +103,7 @@ impl Bucket {
             Some(Quirk::NewEtagInDownloads(date)) => {
                 object(content, &format!("\"{}\"", self.reads)).with("last-modified", *date)
             }
-            Some(_) | None => object(content, &etag),
+            Some(_) | None => part(content, &etag, request).unwrap_or_else(|| object(content, &etag)),
         };
         if let Some(encoding) = self.encodings.get(key) {
             reply = reply.with("content-encoding", *encoding);

@@ -138,7 +138,7 @@ fn new_container_is_a_bulk_job_that_other_new_files_overtake() {
     let (mut scenario, corpus) = Scenario::with_late_corpus();
     scenario.accept(Command::EnableFormat14);
     let limits = ArchiveLimits { max_container_bytes: 32 << 30, ..ArchiveLimits::DEFAULT };
-    scenario.respecify(corpus, |spec| spec.archives = Some(limits));
+    scenario.commit(scenario.respecified(corpus, |spec| spec.archives = Some(limits)));
     let session = scenario.session("busy");
     scenario.planner.set_capabilities(session, Capabilities { containers: true, ..Capabilities::default() });
     let listing = scenario.start_listing(corpus);

@@ -93,6 +93,11 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
         }
         Command::Ca { dir, domain: _, rotate: true } => rotate(&dir, out),
         Command::Issue { role, name, ca, out: dir, valid_for } => {
+            if role == Role::Rules {
+                bail!(UsageError(
+                    "only the operator issues the role rules; declare a Credential, or use the role analyst".to_owned()
+                ));
+            }
             if role == Role::Router && tenant.is_some() {
                 bail!(UsageError("a router serves all tenants; remove --tenant and unset DRAGNET_TENANT".to_owned()));
             }

@@ -56,7 +56,9 @@ impl UserChecks {
             return Ok(None);
         }
         users.iter().try_for_each(|user| self.roster.check(user))?;
-        if let Caller::Certified(certificate) = caller {
+        if let Caller::Certified(certificate) = caller
+            && certificate.identity.role.is_person()
+        {
             let is_new = self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(certificate, now);
             if is_new {
                 self.roster.saw(certificate);
@@ -185,6 +187,7 @@ mod tests {
             (account("root"), Some("account bob via account root"), false),
             (certified("spiffe://d/router/ada"), Some("spiffe://d/admin/bob"), false),
             (certified("spiffe://d/worker/ada"), None, false),
+            (certified("spiffe://d/ns/red/rules/0123456789abcdef"), None, false),
             (Caller::Anonymous, None, false),
         ] {
             let response = call(&mut server, caller.clone(), on_behalf_of).await;

@@ -8,6 +8,9 @@ use types::{Name, Tenant};
 /// A set of permissions. See [`crate::rbac`] for the table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Role {
+    /// Reads one tenant's rules and policy. The identity's name must be the ID of a valid [managed](crate::managed)
+    /// token.
+    Rules,
     /// Views hunt progress and receipts.
     Viewer,
     /// Pushes rules, reads findings, and adds corpora in locations that a curator approved.
@@ -25,11 +28,20 @@ pub enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 7] =
-        [Self::Viewer, Self::Analyst, Self::Curator, Self::Admin, Self::Worker, Self::Member, Self::Router];
+    pub const ALL: [Self; 8] = [
+        Self::Rules,
+        Self::Viewer,
+        Self::Analyst,
+        Self::Curator,
+        Self::Admin,
+        Self::Worker,
+        Self::Member,
+        Self::Router,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Rules => "rules",
             Self::Viewer => "viewer",
             Self::Analyst => "analyst",
             Self::Curator => "curator",
@@ -40,7 +52,12 @@ impl Role {
         }
     }
 
-    /// Returns whether this is the role of a Dragnet program and not of a person.
+    /// Returns whether users, their logins and their API tokens can have this role.
+    pub fn is_person(self) -> bool {
+        matches!(self, Self::Viewer | Self::Analyst | Self::Curator | Self::Admin)
+    }
+
+    /// Returns whether this is the role of one of the cluster's own programs, whose calls a router does not forward.
     pub fn is_program(self) -> bool {
         matches!(self, Self::Worker | Self::Member | Self::Router)
     }

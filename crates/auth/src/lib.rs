@@ -16,6 +16,7 @@ pub mod authority;
 pub mod certificate;
 pub mod credentials;
 pub mod identity;
+pub mod managed;
 pub mod peer_uid;
 pub mod rbac;
 pub mod tls;

@@ -3,7 +3,7 @@
 
 use crate::identity::{Identity, Role};
 
-use Role::{Admin, Analyst, Curator, Member, Router, Viewer, Worker};
+use Role::{Admin, Analyst, Curator, Member, Router, Rules, Viewer, Worker};
 
 /// The access rule for one RPC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ const ANALYST_ROLES: &[Role] = &[Analyst, Curator, Admin];
 pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Cluster/Status", ALL_ROLES),
     tenant_scoped("Scan/ListCorpora", USER_ROLES),
-    tenant_scoped("Scan/ListRulesets", USER_ROLES),
+    tenant_scoped("Scan/ListRulesets", &[Rules, Viewer, Analyst, Curator, Admin]),
     tenant_scoped("Scan/ListHunts", USER_ROLES),
     tenant_scoped("Scan/WatchHunts", USER_ROLES),
     tenant_scoped("Scan/ListExceptions", USER_ROLES),
@@ -39,7 +39,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Scan/ListSegments", &[Viewer, Analyst, Curator, Admin, Worker]),
     tenant_scoped("Scan/PutRuleset", ANALYST_ROLES),
     tenant_scoped("Scan/SetRulesetState", ANALYST_ROLES),
-    tenant_scoped("Scan/ReadRuleset", ANALYST_ROLES),
+    tenant_scoped("Scan/ReadRuleset", &[Rules, Analyst, Curator, Admin]),
     tenant_scoped("Rules/Test", ANALYST_ROLES),
     tenant_scoped("Rules/Save", ANALYST_ROLES),
     tenant_scoped("Rules/EstimateReads", USER_ROLES),
@@ -74,7 +74,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Policy/PutSuppression", ANALYST_ROLES),
     tenant_scoped("Policy/DeleteSuppression", ANALYST_ROLES),
     tenant_scoped("Policy/SetOverrides", ANALYST_ROLES),
-    tenant_scoped("Policy/GetPolicy", ANALYST_ROLES),
+    tenant_scoped("Policy/GetPolicy", &[Rules, Analyst, Curator, Admin]),
     tenant_scoped("Tokens/CreateToken", USER_ROLES),
     tenant_scoped("Tokens/ListTokens", USER_ROLES),
     tenant_scoped("Tokens/RevokeToken", USER_ROLES),
@@ -172,7 +172,8 @@ pub enum Denied {
 pub fn check(caller: &Identity, path: &str) -> Result<&'static RpcRule, Denied> {
     let call = rule(path)?;
     if !call.roles.contains(&caller.role) {
-        let roles: Vec<_> = call.roles.iter().map(|role| role.as_str()).collect();
+        // Do not suggest a role that no user can get.
+        let roles: Vec<_> = call.roles.iter().filter(|role| **role != Rules).map(|role| role.as_str()).collect();
         return Err(Denied::Role { caller: caller.clone(), call: call.name, roles: roles.join(" or ") });
     }
     if call.cluster_scoped && caller.tenant.is_some() && !matches!(caller.role, Worker | Member) {
@@ -233,6 +234,12 @@ mod tests {
         let table: String = RPC_RULES.iter().map(row).collect();
         let docs = fs::read_to_string(package_path("../../docs/reference/rpc-permissions.md")).unwrap();
         assert!(docs.contains(&table), "docs/reference/rpc-permissions.md lacks this table:\n{table}");
+    }
+
+    #[test]
+    fn rules_role_only_finds_the_leader_and_reads_rules_and_policy() {
+        let calls: Vec<_> = RPC_RULES.iter().filter(|call| call.roles.contains(&Rules)).map(|call| call.name).collect();
+        assert_eq!(calls, ["Cluster/Status", "Scan/ListRulesets", "Scan/ReadRuleset", "Policy/GetPolicy"]);
     }
 
     #[test]

@@ -4,7 +4,10 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use auth::identity::Role;
+use auth::{
+    identity::Role,
+    managed::{TOKEN_PREFIX, token_text},
+};
 use futures::future::BoxFuture;
 use protocol::{
     Channel, ConvertError, INGEST_ROLE, VERDICT_ROLE,
@@ -16,8 +19,6 @@ use types::{Digest, Tenant, Timestamp};
 
 use crate::{Cluster, Error, ErrorKind, Result};
 
-/// The prefix of every token. It lets secret scanners recognize tokens.
-const PREFIX: &str = "dgnt_";
 /// The error message with which releases that lack ingest-only tokens reject [`INGEST_ROLE`].
 const UNKNOWN_ROLE: &str = "a token's role must be viewer, analyst, curator or admin";
 /// The effective role of a suspended token.
@@ -31,7 +32,7 @@ pub struct TokenSecret {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid API token; expected {PREFIX}TENANT_ followed by 64 hex digits")]
+#[error("invalid API token; expected {TOKEN_PREFIX}TENANT_ followed by 64 hex digits")]
 pub struct InvalidToken;
 
 /// The non-secret details of a token.
@@ -214,7 +215,7 @@ fn parse_token(wire: v1::ApiToken) -> Result<Token> {
 }
 
 fn user_role(text: &str) -> Option<Role> {
-    text.parse().ok().filter(|role: &Role| !role.is_program())
+    text.parse().ok().filter(|role: &Role| role.is_person())
 }
 
 impl TokenSecret {
@@ -230,7 +231,7 @@ impl TokenSecret {
 
     /// Returns the token's text, which must be kept secret.
     pub fn expose(&self) -> String {
-        format!("{PREFIX}{}_{}", self.tenant, hex::encode(self.random))
+        token_text(self.tenant.0.as_str(), &hex::encode(self.random))
     }
 
     /// Returns the SHA-256 of the token's text.
@@ -248,7 +249,8 @@ impl FromStr for TokenSecret {
     type Err = InvalidToken;
 
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
-        let (tenant, digits) = text.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or(InvalidToken)?;
+        let (tenant, digits) =
+            text.strip_prefix(TOKEN_PREFIX).and_then(|rest| rest.split_once('_')).ok_or(InvalidToken)?;
         let mut random = [0; 32];
         hex::decode_to_slice(digits, &mut random).map_err(|_| InvalidToken)?;
         let secret = Self { tenant: tenant.parse().map_err(|_| InvalidToken)?, random };

@@ -13,7 +13,7 @@ use types::Tenant;
 use super::{
     bootstrap::{self, BootstrapCommand, waiting},
     redact::Redactor,
-    views,
+    rules_role, views,
 };
 use crate::{auth::admit, backup, cluster::transfer_leadership, maintenance::backup::AUDIT_CALL, node::Node};
 
@@ -28,6 +28,10 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 impl cluster_server::Cluster for Service {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         let (caller, v1::StatusRequest { brief, tenant: _, without_digests }) = admit(request)?;
+        if rules_role::applies_to(&caller) {
+            let status = views::status(Arc::clone(&self.0), true, true, None).await?;
+            return Ok(Response::new(rules_role::leader_only(status)));
+        }
         let mut status = views::status(Arc::clone(&self.0), brief, without_digests, caller.tenant().cloned()).await?;
         Redactor::new(&caller).jobs(&mut status.jobs);
         if let Some(gaps) = &mut status.gaps {

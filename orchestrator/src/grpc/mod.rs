@@ -35,6 +35,7 @@ mod replaced_findings;
 mod reports;
 mod retention;
 mod rules;
+mod rules_role;
 mod ruleset;
 mod scan;
 mod search;

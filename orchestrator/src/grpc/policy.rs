@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 use types::{FindingPolicy, Lock as _, RulesetKey, SuppressionId, Tenant, Timestamp};
 
-use super::{approvals::parse_tenant, gate, outbound::writable_state};
+use super::{approvals::parse_tenant, gate, outbound::writable_state, rules_role};
 use crate::{
     auth::{Caller, admit},
     node::Node,
@@ -92,17 +92,20 @@ impl policy_server::Policy for Service {
         &self,
         request: Request<v1::GetPolicyRequest>,
     ) -> Result<Response<v1::GetPolicyResponse>, Status> {
-        let (_, v1::GetPolicyRequest { tenant, known_digest, only_suppression }) = admit(request)?;
+        let (caller, v1::GetPolicyRequest { tenant, known_digest, only_suppression }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.node, &tenant).await?;
+        rules_role::check(&caller, &state, self.node.replica.view.cluster_time())?;
         let tenant = parse_tenant(&tenant)?;
         let policy = state.policy(&tenant).cloned().unwrap_or_default();
         let host_patterns = super::hosts::patterns(&state, &tenant);
+        let hidden = rules_role::hidden_rulesets(&caller, &state, &tenant);
         drop(state);
         let now_ms = self.node.replica.view.time().0;
         if !only_suppression.is_empty() {
             let id = only_suppression.parse::<SuppressionId>().map_err(Status::invalid_argument)?;
             let suppressions = policy.suppressions.get(&id).map(v1::Suppression::from).into_iter().collect();
-            return Ok(Response::new(v1::GetPolicyResponse { now_ms, suppressions, ..Default::default() }));
+            let response = v1::GetPolicyResponse { now_ms, suppressions, ..Default::default() };
+            return Ok(Response::new(rules_role::redact_policy(response, &hidden)));
         }
         let changed = if self.digests.matches(&tenant, &policy, &known_digest) {
             None
@@ -110,7 +113,8 @@ impl policy_server::Policy for Service {
             Some(self.encode(tenant, policy).await?).filter(|response| response.digest != known_digest)
         };
         let unchanged = || v1::GetPolicyResponse { digest: known_digest, unchanged: true, ..Default::default() };
-        Ok(Response::new(v1::GetPolicyResponse { now_ms, host_patterns, ..changed.unwrap_or_else(unchanged) }))
+        let response = v1::GetPolicyResponse { now_ms, host_patterns, ..changed.unwrap_or_else(unchanged) };
+        Ok(Response::new(rules_role::redact_policy(response, &hidden)))
     }
 }
 

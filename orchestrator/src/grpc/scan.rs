@@ -16,7 +16,7 @@ use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVe
 
 use super::{
     catch_up::Behind, corpora::Change, earlier, findings, findings_list, gate, redact::Redactor, replaced_findings,
-    ruleset, segments, views,
+    rules_role, ruleset, segments, views,
 };
 use crate::{
     artifacts, audit,
@@ -137,11 +137,13 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::ListRulesetsResponse>, Status> {
         let (caller, v1::ListRulesetsRequest { tenant, with_left_out }) = admit(request)?;
         // Compile errors reveal rule contents, which viewers may not read.
-        let is_viewer = caller.role() == Some(Role::Viewer);
+        let is_viewer = matches!(caller.role(), Some(Role::Viewer | Role::Rules));
         let with_left_out = if is_viewer { String::new() } else { with_left_out };
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        rules_role::check(&caller, &state, self.0.replica.view.cluster_time())?;
         let rulesets = state.rulesets().filter(|(_, ruleset)| gate::is_listed(&state, &tenant, &ruleset.key.tenant));
-        let rulesets = rulesets.filter(|(_, ruleset)| !ruleset.is_hidden());
+        let rulesets =
+            rulesets.filter(|(_, ruleset)| !ruleset.is_hidden() && !rules_role::hides(&caller, &state, &ruleset.key));
         let mut rulesets: Vec<_> = rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect();
         for ruleset in &mut rulesets {
             // The URL of a feed may hold a key, and a version keeps it after the feed has changed.
@@ -209,12 +211,16 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ReadRulesetRequest>,
     ) -> Result<Response<Self::ReadRulesetStream>, Status> {
-        let (_, v1::ReadRulesetRequest { key, version, held }) = admit(request)?;
+        let (caller, v1::ReadRulesetRequest { key, version, held }) = admit(request)?;
         self.0.replica.ensure_leader().await?;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
+        let now = self.0.replica.view.cluster_time();
         let version = self.0.replica.view.read(|state| {
             gate::check_read(state, key.tenant.0.as_str())?;
-            if held {
+            rules_role::check(&caller, state, now)?;
+            if rules_role::hides(&caller, state, &key) {
+                Err(Status::not_found(format!("there is no ruleset {key}")))
+            } else if held {
                 ruleset::StoredVersion::find_held(state, &key)
             } else {
                 ruleset::StoredVersion::find(state, &key, version.map(RulesetVersion))

@@ -189,7 +189,7 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Role, Status> {
     }
     let own = caller.role().unwrap_or(Role::Admin);
     let role = if requested.is_empty() { Some(own) } else { requested.parse().ok() };
-    let role = role.filter(|role| !role.is_program());
+    let role = role.filter(|role| role.is_person());
     let role = role
         .ok_or_else(|| Status::invalid_argument("a token's role must be ingest, viewer, analyst, curator or admin"))?;
     if role > own {

@@ -11,7 +11,7 @@ use auth::{
     authority::{Authority, RotationStep},
     credentials::Credentials,
     identity::{Identity, Role},
-    rbac::RPC_RULES,
+    rbac::{RPC_RULES, RpcRule},
 };
 use jiff::{SignedDuration, Timestamp};
 use protocol::{
@@ -86,6 +86,13 @@ pub(crate) async fn call_with(channel: Channel, name: &str, request: Request<()>
 
 pub(crate) fn is_authorized(result: &Result<(), Status>) -> bool {
     !matches!(result, Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
+}
+
+/// Returns whether `role` may make a call with an empty message. The role `rules` also needs a token, which these
+/// callers lack, but `ReadRuleset` rejects the empty message first.
+pub(crate) fn permits(rule: &RpcRule, role: Role) -> bool {
+    let needs_token = role == Role::Rules && matches!(rule.name, "Scan/ListRulesets" | "Policy/GetPolicy");
+    rule.roles.contains(&role) && !needs_token
 }
 
 /// The user and group ID of `nobody` on Linux.
@@ -183,7 +190,7 @@ async fn each_role_can_call_only_its_rpcs() {
             for expected in RPC_RULES {
                 let result = call(channel.clone(), expected.name).await;
                 let is_cluster_wide = tenant.is_empty() || matches!(role, Role::Worker | Role::Member);
-                let is_allowed = expected.roles.contains(&role) && (is_cluster_wide || !expected.cluster_scoped);
+                let is_allowed = permits(expected, role) && (is_cluster_wide || !expected.cluster_scoped);
                 assert_eq!(is_authorized(&result), is_allowed, "{path} calls {}: {result:?}", expected.name);
             }
         }

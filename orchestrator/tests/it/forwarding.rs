@@ -10,7 +10,7 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Request, Status};
 
 use crate::{
-    access::{TestCa, call_with, is_authorized},
+    access::{TestCa, call_with, is_authorized, permits},
     cluster::{Cluster, artifact, eventually},
 };
 
@@ -51,7 +51,7 @@ async fn forwarded_caller_has_its_own_tenant_level_rights_and_no_others() {
             let caller = format!("spiffe://test.local/{tenant}{role}/x");
             for rule in RPC_RULES {
                 let result = call_with(router.clone(), rule.name, on_behalf_of(&caller, ())).await;
-                let is_allowed = !role.is_program() && rule.roles.contains(&role) && !rule.cluster_scoped;
+                let is_allowed = !role.is_program() && permits(rule, role) && !rule.cluster_scoped;
                 assert_eq!(is_authorized(&result), is_allowed, "{caller} calls {}: {result:?}", rule.name);
             }
         }

@@ -33,6 +33,7 @@ mod policy;
 mod progress;
 mod recovery;
 mod rescans;
+mod rules_role;
 mod ruleset_costs;
 mod rulesets;
 mod search;

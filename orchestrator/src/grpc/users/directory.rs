@@ -108,7 +108,7 @@ impl Directory<'_> {
                 self.user(&action.about);
             } else if let Some(identity) = admission::audited_identity(&action.caller) {
                 // The identity of a token has the token's tenant and role, and the name that its owner had at the time.
-                if !identity.role.is_program() && !action.caller.contains(WITH_TOKEN) {
+                if identity.role.is_person() && !action.caller.contains(WITH_TOKEN) {
                     let user = self.user(identity.name.as_str());
                     user.scopes.insert(identity.tenant.clone());
                     user.audited_roles.insert(identity.tenant, identity.role);

@@ -13,7 +13,7 @@ pub(crate) const NO_ROLE: &str = "none";
 
 /// Parses the role of a person. Returns `None` for any other text.
 pub(crate) fn parse(role: &str) -> Option<Role> {
-    role.parse().ok().filter(|role: &Role| !role.is_program())
+    role.parse().ok().filter(|role: &Role| role.is_person())
 }
 
 /// Returns the name of a role, or [`NO_ROLE`].

@@ -79,6 +79,17 @@ impl Cluster {
         Self { leader: self.leader.with_retry_handler(on_retry), notices, ..self }
     }
 
+    /// Returns a client with the same settings that opens its own connections. These present the current certificate,
+    /// whereas an open connection keeps the one from its handshake.
+    pub fn reconnected(&self) -> Self {
+        let notices = Arc::clone(&self.notices.0);
+        Self::new(self.addresses().to_vec(), self.tenant.clone())
+            .with_dialer(self.dialer.clone())
+            .with_bucket_access(self.reads_bucket)
+            .with_worker_wait(self.worker_wait)
+            .with_notice_handler(move |notice| notices(notice))
+    }
+
     pub(crate) fn notify(&self, notice: Notice) {
         (self.notices.0)(notice);
     }

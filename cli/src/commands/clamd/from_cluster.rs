@@ -14,7 +14,7 @@ use types::{DisabledRules, Name};
 use super::UpdateError;
 
 pub(super) struct ClusterRules<'a> {
-    cluster: &'a Cluster,
+    cluster: Box<Cluster>,
     names: &'a [Name],
     policy: Policy,
     loaded: BTreeMap<&'a Name, Loaded>,
@@ -26,21 +26,37 @@ struct Loaded {
     ruleset: Arc<Ruleset>,
 }
 
+fn is_denied(error: &client::Error) -> bool {
+    matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied)
+}
+
 impl From<client::Error> for UpdateError {
     fn from(error: client::Error) -> Self {
-        let is_refused =
-            matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied | ErrorKind::NotFound);
+        let is_refused = is_denied(&error) || error.kind() == ErrorKind::NotFound;
         if is_refused { Self::Withdraw(error.into()) } else { Self::Keep(error.into()) }
     }
 }
 
 impl<'a> ClusterRules<'a> {
-    pub(super) fn new(cluster: &'a Cluster, names: &'a [Name]) -> Self {
-        Self { cluster, names, policy: Policy::default(), loaded: BTreeMap::new() }
+    pub(super) fn new(cluster: &Cluster, names: &'a [Name]) -> Self {
+        Self { cluster: Box::new(cluster.reconnected()), names, policy: Policy::default(), loaded: BTreeMap::new() }
     }
 
     /// Returns the current rules. Downloads only the rulesets that have changed.
     pub(super) async fn current(&mut self) -> Result<Rules, UpdateError> {
+        match self.read().await {
+            Err(UpdateError::Withdraw(denial)) if denial.downcast_ref::<client::Error>().is_some_and(is_denied) => {
+                // The certificate may have been replaced since the connection was opened. The denial stands unless
+                // the cluster accepts a new connection.
+                *self.cluster = self.cluster.reconnected();
+                self.cluster.rulesets().await.map_err(|_| UpdateError::Withdraw(denial))?;
+                self.read().await
+            }
+            result => result,
+        }
+    }
+
+    async fn read(&mut self) -> Result<Rules, UpdateError> {
         let listed = self.cluster.rulesets().await?;
         let versions: Vec<_> = self.names.iter().map(|name| active_version(&listed, name)).collect::<Result<_, _>>()?;
         self.policy = self.cluster.refresh_policy(&self.policy).await?;

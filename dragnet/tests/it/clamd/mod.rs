@@ -1,6 +1,7 @@
 //! `dragnet clamd` serves ClamAV's clients, follows its rules, and by default never answers OK without a full scan.
 
 mod files;
+mod identity;
 mod policy;
 
 use std::{

@@ -104,6 +104,25 @@ const ALERT_DESTINATION: &[Column] = &[
     MESSAGE,
     AGE,
 ];
+const CREDENTIAL: &[Column] = &[
+    text("ROLE", ".spec.role"),
+    text("SECRET", ".status.secretName"),
+    text("EXPIRES", ".status.expiresAt"),
+    READY,
+    REASON,
+    wide("TOKEN ID", ".status.tokenId"),
+    MESSAGE,
+    AGE,
+];
+const SUPPRESSION_LIST: &[Column] = &[
+    number("ACTIVE", ".status.active"),
+    number("EXPIRED", ".status.expired"),
+    READY,
+    REASON,
+    wide("HELD BY USERS", ".status.heldByUsers"),
+    MESSAGE,
+    AGE,
+];
 
 /// Returns the columns of `kind`, from left to right after the name.
 pub fn columns(kind: Kind) -> &'static [Column] {
@@ -115,6 +134,8 @@ pub fn columns(kind: Kind) -> &'static [Column] {
         Kind::Corpus => CORPUS,
         Kind::YaraRuleset => YARA_RULESET,
         Kind::AlertDestination => ALERT_DESTINATION,
+        Kind::Credential => CREDENTIAL,
+        Kind::SuppressionList => SUPPRESSION_LIST,
     }
 }
 

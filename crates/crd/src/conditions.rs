@@ -23,10 +23,12 @@ pub enum Kind {
     Corpus,
     YaraRuleset,
     AlertDestination,
+    Credential,
+    SuppressionList,
 }
 
 /// All kinds, in the order in which a user creates them.
-pub const KINDS: [Kind; 7] = [
+pub const KINDS: [Kind; 9] = [
     Kind::Orchestrator,
     Kind::ScanWorker,
     Kind::BatchDataset,
@@ -34,6 +36,8 @@ pub const KINDS: [Kind; 7] = [
     Kind::Corpus,
     Kind::YaraRuleset,
     Kind::AlertDestination,
+    Kind::Credential,
+    Kind::SuppressionList,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,7 +126,9 @@ impl Kind {
             Self::Site => &[Ready, Progressing, Degraded, Paused, CellsHealthy, WebReady],
             Self::Corpus => &[Ready, Progressing, Degraded, Paused, Listed],
             Self::YaraRuleset => &[Ready, Progressing, Degraded, Paused, RulesValid, Complete],
-            Self::AlertDestination => &[Ready, Progressing, Degraded, Paused],
+            Self::AlertDestination | Self::Credential | Self::SuppressionList => {
+                &[Ready, Progressing, Degraded, Paused]
+            }
         }
     }
 
@@ -135,6 +141,8 @@ impl Kind {
             Self::Corpus => "Corpus",
             Self::YaraRuleset => "YaraRuleset",
             Self::AlertDestination => "AlertDestination",
+            Self::Credential => "Credential",
+            Self::SuppressionList => "SuppressionList",
         }
     }
 }
@@ -269,12 +277,19 @@ pub mod reason {
     pub const SCANNING: &str = "Scanning";
     /// `spec.expires` has passed.
     pub const EXPIRED: &str = "Expired";
-    /// The operator lacks permission to read a Secret. The Helm chart's value `rbac.userSecrets` lists the Secrets that
-    /// the operator may read.
+    /// The operator lacks permission to access a Secret. The Helm chart's value `rbac.userSecrets` lists the Secrets that
+    /// the operator may read, and `rbac.credentials` lists the Credentials whose Secrets it may write.
     pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
     /// The Orchestrator cannot accept a destination, feed, rule override or YARA-X ruleset yet, for example during an
     /// upgrade or without a keyring.
     pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
+    /// The Orchestrator's release lacks a feature that the spec uses. Upgrade the Orchestrator.
+    pub const ORCHESTRATOR_TOO_OLD: &str = "OrchestratorTooOld";
+    /// The Orchestrator rejected the request. The message quotes its reason.
+    pub const REQUEST_REFUSED: &str = "RequestRefused";
+    /// The CRDs are older than the operator, which stops reconciling until they are upgraded. Only Events have this
+    /// reason.
+    pub const CRDS_OUTDATED: &str = "CrdsOutdated";
     /// A destination or feed is not contacted until an administrator approves it.
     pub const NOT_APPROVED: &str = "NotApproved";
     /// Alerts cannot be delivered. They stay pending and are retried.

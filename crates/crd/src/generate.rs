@@ -4,7 +4,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube_core::CustomResourceExt;
 
 use crate::{
-    AlertDestination, BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, Site, YaraRuleset, columns,
+    AlertDestination, BatchDataset, Corpus, Credential, KINDS, Kind, Orchestrator, ScanWorker, Site, SuppressionList,
+    YaraRuleset, columns, revision,
 };
 
 /// Returns all CRDs, in the order of [`KINDS`].
@@ -36,9 +37,14 @@ fn definition(kind: Kind) -> CustomResourceDefinition {
         Kind::Corpus => Corpus::crd(),
         Kind::YaraRuleset => YaraRuleset::crd(),
         Kind::AlertDestination => AlertDestination::crd(),
+        Kind::Credential => Credential::crd(),
+        Kind::SuppressionList => SuppressionList::crd(),
     };
     for version in &mut crd.spec.versions {
         version.additional_printer_columns = Some(columns(kind).iter().map(Into::into).collect());
+        let mut schema = serde_json::to_value(&version.schema).expect("a schema always serializes to JSON");
+        revision::add_defaults(&mut schema["openAPIV3Schema"]["properties"]["status"]);
+        version.schema = serde_json::from_value(schema).expect("the defaults keep the schema valid");
     }
     crd
 }

@@ -20,16 +20,19 @@ mod batch_dataset;
 mod columns;
 mod conditions;
 mod corpus;
+mod credential;
 mod feed;
 mod generate;
 pub mod manifest;
 mod orchestrator;
 mod proxy;
+pub mod revision;
 mod rule_override;
 mod scan_worker;
 mod schemas;
 mod shared;
 mod site;
+mod suppression_list;
 mod web;
 mod yara_ruleset;
 
@@ -44,6 +47,7 @@ pub use batch_dataset::{
 pub use columns::{Column, columns};
 pub use conditions::{Condition, ConditionType, KINDS, Kind, reason};
 pub use corpus::{Archives, ContentIndex, Corpus, CorpusEvents, CorpusSpec, CorpusStatus, EventSourceKind};
+pub use credential::{Credential, CredentialRole, CredentialSpec, CredentialStatus};
 pub use feed::{Feed, FeedStatus, GitSource};
 pub use generate::{crds, yaml};
 pub use k8s_openapi::ByteString;
@@ -61,6 +65,7 @@ pub use shared::{
 pub use site::{
     MoveStatus, Site, SiteCell, SiteCellStatus, SiteComponent, SiteSpec, SiteStatus, SiteTenant, SiteTenantStatus,
 };
+pub use suppression_list::{SuppressionEntry, SuppressionList, SuppressionListSpec, SuppressionListStatus};
 pub use web::{GroupGrant, Oidc, UploadQuota, UserRole, Web, WebIngress};
 pub use yara_ruleset::{
     ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetEngine, RulesetState, YaraRuleset,

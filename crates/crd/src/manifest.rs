@@ -9,7 +9,10 @@ use kube_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{AlertDestination, BatchDataset, Corpus, GROUP, Orchestrator, ScanWorker, Site, VERSION, YaraRuleset};
+use crate::{
+    AlertDestination, BatchDataset, Corpus, Credential, GROUP, Orchestrator, ScanWorker, Site, SuppressionList,
+    VERSION, YaraRuleset,
+};
 
 /// A validation error in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,8 @@ pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
         "Corpus" => validate_as::<Corpus>(object),
         "YaraRuleset" => validate_as::<YaraRuleset>(object),
         "AlertDestination" => validate_as::<AlertDestination>(object),
+        "Credential" => validate_as::<Credential>(object),
+        "SuppressionList" => validate_as::<SuppressionList>(object),
         other => return error("kind", format!("there is no kind {other:?} in {GROUP}")),
     })
 }

@@ -36,7 +36,7 @@ const WORKER_MEMORY: u128 = 512 << 20;
     cel,
     validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which this pool takes jobs from: create another \
+    validation = Rule::new(schemas::KEEPS_ORCHESTRATOR).message("orchestratorRef cannot change to a value other than status.orchestrator, which this pool takes jobs from: create another \
          ScanWorker for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]

@@ -17,6 +17,17 @@ pub(crate) const IS_PLAIN_URL: &str = "self.matches('^https?://[^/?#@ ]+(/[^?# ]
 /// CEL rule that accepts a list of HTTP or HTTPS URLs without user info, a query or a fragment.
 pub(crate) const ARE_PLAIN_URLS: &str = "self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))";
 
+/// CEL rule that accepts a new `orchestratorRef` only if it names the Orchestrator that already manages the resource.
+pub(crate) const KEEPS_ORCHESTRATOR: &str = "has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) \
+    || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) \
+    || oldSelf.status.orchestrator == self.spec.orchestratorRef.name";
+
+/// CEL rule that rejects a change of `siteRef` once a Site or an Orchestrator manages the resource.
+pub(crate) const KEEPS_SITE: &str = "!has(oldSelf.status) \
+    || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) \
+    || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef \
+    : !has(oldSelf.spec.siteRef))";
+
 pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",

@@ -25,9 +25,9 @@ use crate::{Feed, FeedStatus, OrchestratorRef, RuleOverride, SiteRef, schemas};
          creates a new version; deleting the resource retires the ruleset.",
     cel,
     validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
-    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another \
+    validation = Rule::new(schemas::KEEPS_ORCHESTRATOR).message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another \
          YaraRuleset for another Orchestrator"),
-    validation = Rule::new("!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))").message("siteRef cannot change once a Site or an Orchestrator manages this ruleset: create another YaraRuleset")
+    validation = Rule::new(schemas::KEEPS_SITE).message("siteRef cannot change once a Site or an Orchestrator manages this ruleset: create another YaraRuleset")
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]

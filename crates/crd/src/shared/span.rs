@@ -41,6 +41,13 @@ impl Span {
         let rule = comparisons.into_iter().flatten().collect::<Vec<_>>().join(" && ");
         Rule::from((rule.as_str(), message))
     }
+
+    /// Returns a CEL rule for an object whose field `part` may be at most half of its field `whole`. Both need defaults.
+    pub(crate) fn at_most_half(part: &str, whole: &str, message: &str) -> Rule {
+        let seconds = |field: &str| SECONDS.replace("self", &format!("self.{field}"));
+        let rule = format!("2 * ({}) <= {}", seconds(part), seconds(whole));
+        Rule::from((rule.as_str(), message))
+    }
 }
 
 impl fmt::Display for Span {

@@ -1,4 +1,5 @@
 //! Tests of the custom resource definitions.
 
 mod columns;
+mod revision;
 mod rules;

@@ -6,7 +6,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use crd::{AlertDestination, BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
+use crd::{
+    AlertDestination, BatchDataset, Corpus, Credential, Orchestrator, ScanWorker, Site, SuppressionList, YaraRuleset,
+};
 use kube_core::{
     CustomResourceExt,
     cel::{CompiledSchema, compile_schema, validate_compiled},
@@ -717,6 +719,55 @@ fn shared_fields_are_validated_in_every_kind() {
     assert_ne!(moved, [""; 0]);
 }
 
+/// Checks the rules for names and references that `Credential` and `SuppressionList` share.
+fn assert_checks_name_and_references<K: CustomResourceExt>(base: &Value) {
+    let name = |length: usize| format!("{:x<length$}", K::api_resource().plural);
+    assert_eq!(rejections::<K>(&name(40), base, None), [""; 0]);
+    assert_eq!(rejections::<K>(&name(41), base, None), ["metadata.name must have at most 40 characters"]);
+    let (site, other) = (json!({ "siteRef": { "name": "s" } }), json!({ "orchestratorRef": { "name": "b" } }));
+    let referring = merged(base, &json!({ "orchestratorRef": { "name": "a" } }));
+    assert_rejects::<K>(&referring, &site, "not both");
+    assert_rejects_change::<K>(&referring, &other, "orchestratorRef cannot change");
+    let status = json!({ "orchestrator": "a" });
+    let change_to = |spec: &Value| rejections_with_status::<K>("x", spec, Some(base), Some(&status)).join(" ");
+    assert_eq!(change_to(&referring), "");
+    assert!(change_to(&merged(base, &other)).contains("other than status.orchestrator"));
+    assert!(change_to(&merged(base, &site)).contains("siteRef cannot change"));
+}
+
+#[test]
+fn invalid_credential_is_rejected() {
+    let credential = json!({ "role": "ingest", "lifetime": "2d", "overlap": "24h" });
+    assert_checks_name_and_references::<Credential>(&credential);
+    assert_rejects_change::<Credential>(&credential, &json!({ "role": "verdict" }), "role cannot change");
+    for (change, words) in [
+        (json!({ "overlap": "1d1s" }), "at most half of lifetime"),
+        (json!({ "overlap": "0s" }), "at least 1s"),
+        (json!({ "overlap": "soon" }), "must be a duration"),
+        (json!({ "lifetime": "59m", "overlap": "1s" }), "between 1h and 8784h"),
+        (json!({ "lifetime": "366d1s" }), "between 1h and 8784h"),
+    ] {
+        assert_rejects::<Credential>(&credential, &change, words);
+    }
+}
+
+#[test]
+fn invalid_suppression_list_is_rejected() {
+    let by_hash = json!({ "sha256": "aB".repeat(32), "reason": "ours", "expiresAt": "2020-01-31T00:00:00+01:00" });
+    let by_rule = json!({ "ruleset": "web", "rule": "shell", "path": "vendor/*", "reason": "ours" });
+    let valid = json!({ "entries": [by_hash, by_rule] });
+    assert_checks_name_and_references::<SuppressionList>(&valid);
+    for (entry, words) in [
+        (json!({ "rule": "shell", "reason": "ours" }), "or rule and path"),
+        (merged(&by_hash, &json!({ "ruleset": "web" })), "sha256 alone"),
+        (merged(&by_hash, &json!({ "sha256": "ab" })), "64 hexadecimal digits"),
+        (merged(&by_rule, &json!({ "expiresAt": "30d" })), "must be a time"),
+        (merged(&by_rule, &json!({ "reason": " " })), "must say why"),
+    ] {
+        assert_rejects::<SuppressionList>(&valid, &json!({ "entries": [entry] }), words);
+    }
+}
+
 /// Returns the cases of all tests above.
 fn all_cases() -> Vec<Case> {
     CASES.take();
@@ -744,6 +795,8 @@ fn all_cases() -> Vec<Case> {
     override_needs_one_rule_an_effect_and_a_reason();
     events_and_index_are_validated();
     shared_fields_are_validated_in_every_kind();
+    invalid_credential_is_rejected();
+    invalid_suppression_list_is_rejected();
     CASES.take()
 }
 

@@ -1,15 +1,16 @@
-//! Waits until all CRDs are installed and have every status field that this operator writes.
+//! Waits until all CRDs are installed and have every field that this operator uses, and records a later rollback.
 //!
 //! A chart may install the CRDs after the operator. Waiting is faster than exiting, because Kubernetes delays the
 //! restarts of a failing container.
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use axum::http::Request;
 use crd::{GROUP, KINDS, Kind, VERSION};
 use kube::Client;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::{http::Health, metrics::Metrics};
@@ -17,14 +18,35 @@ use crate::{http::Health, metrics::Metrics};
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Cancelled once the API server has used an outdated CRD. It is global because deserializers take no context, and it is
+/// never reset because caches may hold incomplete objects.
+static OUTDATED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
+
+/// Records that a CRD is older than this operator, which stops all reconciliation in this process.
+pub(crate) fn set_outdated() {
+    OUTDATED.cancel();
+}
+
+/// Returns whether objects that this process has read may lack settings, because a CRD is older than this operator.
+pub(crate) fn is_outdated() -> bool {
+    OUTDATED.is_cancelled()
+}
+
+/// Waits until [`is_outdated`] is true.
+pub(crate) async fn until_outdated() {
+    OUTDATED.cancelled().await;
+}
+
 /// Returns once all CRDs exist and are at least as new as this operator.
 pub(crate) async fn wait(client: &Client, health: &Health, metrics: &Metrics) {
     let mut last_reason: Option<String> = None;
     loop {
         let reason = match timeout(REQUEST_TIMEOUT, missing(client)).await {
             Ok(Ok(missing)) => {
-                metrics.set_missing_crds(missing.len());
-                if missing.is_empty() { outdated(client).await } else { Some(missing_message(&missing)) }
+                let unknown = if missing.len() < KINDS.len() { outdated(client).await } else { Vec::new() };
+                metrics.set_missing_crds(missing.len() + unknown.len());
+                // An older chart may also lack whole kinds, and the remedy is then an upgrade.
+                outdated_message(&unknown).or_else(|| (!missing.is_empty()).then(|| missing_message(&missing)))
             }
             Ok(Err(error)) => Some(format!("the API server does not respond: {error}")),
             Err(_) => Some("the request to the API server timed out".to_owned()),
@@ -60,9 +82,8 @@ fn missing_message(missing: &[Kind]) -> String {
     format!("custom resource definitions are missing for {names} ({GROUP}/{VERSION}); install the chart dragnet-crds")
 }
 
-/// Returns a message that lists the status fields missing from the installed CRDs. Returns `None` if no field is
-/// missing, or if the check fails.
-async fn outdated(client: &Client) -> Option<String> {
+/// Returns one missing field of each outdated CRD. Returns none if the check fails.
+async fn outdated(client: &Client) -> Vec<String> {
     // The `system:discovery` role lets every account read this.
     let request =
         Request::get(format!("/openapi/v3/apis/{GROUP}/{VERSION}")).body(Vec::new()).expect("the path is a valid URI");
@@ -70,10 +91,13 @@ async fn outdated(client: &Client) -> Option<String> {
         Ok(Ok(served)) => served,
         failure => {
             warn!(?failure, "failed to check whether the CRDs are up to date");
-            return None;
+            return Vec::new();
         }
     };
-    let unknown = unknown_fields(&served);
+    unknown_fields(&served)
+}
+
+fn outdated_message(unknown: &[String]) -> Option<String> {
     (!unknown.is_empty()).then(|| {
         format!(
             "custom resource definitions are older than this operator and lack {}; upgrade the chart dragnet-crds \
@@ -83,7 +107,7 @@ async fn outdated(client: &Client) -> Option<String> {
     })
 }
 
-/// Detects outdated CRDs. For each kind, returns the first of the operator's status fields that is missing from
+/// Detects outdated CRDs. For each kind, returns the first of the operator's fields that is missing from
 /// `served`, the API server's OpenAPI document.
 fn unknown_fields(served: &Value) -> Vec<String> {
     let schemas = || served["components"]["schemas"].as_object().into_iter().flatten();
@@ -93,8 +117,9 @@ fn unknown_fields(served: &Value) -> Vec<String> {
         let (_, served) = schemas().find(|(name, _)| name.rsplit('.').next() == Some(kind.as_str()))?;
         let schema = definition.spec.versions.into_iter().next()?.schema?.open_api_v3_schema;
         let ours = serde_json::to_value(schema).ok()?;
-        let status = json!({ "properties": { "status": ours["properties"]["status"] } });
-        let path = first_unknown_field("", &status, served)?;
+        let parts =
+            json!({ "properties": { "spec": ours["properties"]["spec"], "status": ours["properties"]["status"] } });
+        let path = first_unknown_field("", &parts, served)?;
         Some(format!("{} of {kind}", path.trim_start_matches('.')))
     });
     unknown.collect()
@@ -140,6 +165,14 @@ mod tests {
         let newer = served(|status| status["properties"]["later"] = json!({ "type": "string" }));
         assert_eq!(unknown_fields(&newer), [""; 0]);
         assert_eq!(unknown_fields(&json!({})), [""; 0], "nothing is published yet");
+    }
+
+    #[test]
+    fn missing_spec_field_is_named() {
+        let mut older = served(|_| ());
+        let spec = &mut older["components"]["schemas"]["dev.dragnet.v1alpha1.Corpus"]["properties"]["spec"];
+        spec["properties"].as_object_mut().unwrap().remove("gatingRulesets").unwrap();
+        assert_eq!(unknown_fields(&older), ["spec.gatingRulesets of Corpus"]);
     }
 
     #[test]

@@ -81,7 +81,7 @@ impl Metrics {
         );
         registry.register(
             "dragnet_operator_missing_definitions",
-            "Number of Dragnet CRDs that are not installed",
+            "Number of Dragnet CRDs that are not installed or are older than the operator",
             self.missing_definitions.clone(),
         );
         registry.register("dragnet_operator_reconciles", "Reconciles, including failed ones", self.reconciles.clone());

@@ -7,8 +7,8 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use crd::Orchestrator;
-use futures::future;
+use crd::{Orchestrator, reason};
+use futures::{StreamExt as _, future, stream};
 use kube::{Api, Client, api::ListParams};
 use service::MetricsAuth;
 use tokio::{
@@ -36,6 +36,9 @@ use crate::{
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How long shutdown waits for reconciles in progress. This is less than the pod's termination grace period of 30 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time limit for publishing all Events about outdated CRDs.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_CONCURRENT_WARNINGS: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -57,11 +60,17 @@ pub enum Error {
     Leadership(#[from] leadership::Error),
     #[error("the initial cache sync timed out")]
     InitialSync,
+    #[error(
+        "custom resource definitions are older than this operator, so nothing is reconciled; upgrade the chart \
+         dragnet-crds"
+    )]
+    CrdsOutdated,
     #[error("{0} stopped unexpectedly")]
     TaskStopped(&'static str),
 }
 
-/// Runs the operator until `stop` is cancelled. Fails if a background task ends or leadership is lost.
+/// Runs the operator until `stop` is cancelled. Fails if a background task ends, leadership is lost, or the CRDs are
+/// rolled back.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
     let Config {
         settings,
@@ -229,6 +238,7 @@ async fn run_controllers(
             lost = &mut keep => lost.map_err(Error::from),
             Some(ended) = controller_tasks.join_next() => ended.unwrap_or(Err(Error::TaskStopped("a controller"))).and(Err(Error::TaskStopped("the controllers"))),
             Some(_) = caches.join_next() => Err(Error::TaskStopped("a cache")),
+            () = crd_check::until_outdated() => Err(Error::CrdsOutdated),
             () = stop.cancelled() => {
                 info!("stopping; waiting for running reconciles");
                 controllers_stop.cancel();
@@ -241,8 +251,23 @@ async fn run_controllers(
         }
     };
     controller_tasks.shutdown().await;
-    if ended.is_ok() {
+    let is_outdated = matches!(ended, Err(Error::CrdsOutdated));
+    if ended.is_ok() || is_outdated {
         leadership.release().await;
     }
+    if is_outdated {
+        _ = timeout(WARNING_TIMEOUT, Box::pin(warn_of_outdated_crds(&ctx))).await;
+    }
     ended
+}
+
+/// Publishes a Warning Event on each Orchestrator. Writing a condition would store the object without the fields that
+/// its CRD lacks.
+async fn warn_of_outdated_crds(ctx: &Context) {
+    ctx.orchestrators.wait_for_sync().await;
+    stream::iter(ctx.orchestrators.all())
+        .for_each_concurrent(MAX_CONCURRENT_WARNINGS, |orchestrator| async move {
+            ctx.warning(&*orchestrator, reason::CRDS_OUTDATED, Error::CrdsOutdated.to_string()).await;
+        })
+        .await;
 }

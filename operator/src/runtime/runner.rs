@@ -31,6 +31,7 @@ use tracing::{Instrument as _, debug, info_span, warn};
 use types::{Backoff, Lock as _};
 
 use super::{Context, Error, Watched, network_policies, status, watched::cleanup_stub};
+use crate::crd_check;
 
 /// Maximum concurrent reconciles per kind. Reconciles wait for the network, not the CPU.
 const MAX_CONCURRENT_RECONCILES: u16 = 8;
@@ -202,6 +203,10 @@ where
     F: Fn(Arc<K>, Arc<Context>) -> Fut,
     Fut: Future<Output = Result<Outcome, Error>>,
 {
+    if crd_check::is_outdated() {
+        // The object may lack settings, and the process is about to exit.
+        return Ok(Action::await_change());
+    }
     if ctx.last_writes.is_ahead_of(watched.meta()) {
         return Ok(Action::requeue(STALE_CACHE_DELAY));
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crd::{Condition, Kind, reason};
+use crd::{Condition, Kind, reason, revision};
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use kube::{
@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{Context, Error, apply::FIELD_MANAGER, conditions};
-use crate::runtime::conditions::ConditionUpdate;
+use crate::{crd_check, runtime::conditions::ConditionUpdate};
 
 /// Conditions whose unhealthy state produces a Warning Event.
 const WARNINGS: [&str; 7] =
@@ -58,11 +58,11 @@ where
         return Ok(());
     }
     let status = json!({ "observedGeneration": generation, "conditions": merged });
-    let body = json!({ "status": status });
+    let body = revision::mark(json!({ "status": status }));
     ctx.metrics.request("status");
     // A merge patch keeps the other status fields, which an apply would remove.
     untyped::<K>(ctx, invalid)
-        .patch_status(&name, &PatchParams::default(), &Patch::Merge(&body))
+        .patch_status(&name, &PatchParams::default().validation_strict(), &Patch::Merge(&body))
         .await
         .map_err(Error::api(format!("write the status of {kind} {name}")))?;
     Ok(())
@@ -96,12 +96,12 @@ where
 {
     let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
     let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
-    let mut body = json!({
+    let mut body = revision::mark(json!({
         "apiVersion": K::api_version(&()), "kind": K::kind(&()),
         // The UID prevents writing this status to a recreated resource with the same name.
         "metadata": { "name": name, "uid": object.uid(), "resourceVersion": object.resource_version() },
         "status": status,
-    });
+    }));
     let (params, mut retries) = (PatchParams::apply(FIELD_MANAGER).force(), 0);
     let _in_flight = ctx.last_writes.begin(object.meta());
     let written = loop {
@@ -123,6 +123,11 @@ where
         }
         // The resource was deleted in the meantime.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        // Server-side apply reports a field that the CRD lacks as an internal error.
+        Err(kube::Error::Api(status)) if status.code == 500 && status.message.contains(".status.schema") => {
+            crd_check::set_outdated();
+            Err(Error::Other(format!("the CRD of {} is older than this operator", K::kind(&()))))
+        }
         Err(error) => Err(Error::api(format!("write the status of {} {name}", K::kind(&())))(error)),
     }
 }

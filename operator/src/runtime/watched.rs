@@ -2,24 +2,38 @@
 
 use std::borrow::Cow;
 
-use crd::Kind;
+use crd::{Kind, revision};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{
     Resource,
     core::{DeserializeGuard, DynamicObject, error_boundary::InvalidObject},
 };
-use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error as _},
+};
 use serde_json::{Value, json};
 
-/// A `K`, or the reason why it cannot be parsed.
+use crate::crd_check;
+
+/// A Dragnet resource `K`, or the reason why it cannot be parsed.
 ///
-/// `managedFields`, which is about half of most objects' metadata, is dropped before caching.
+/// `managedFields`, which is about half of most objects' metadata, is dropped before caching. So is the API server's
+/// default status, so that a new resource has none. Reading an object that was served under an outdated CRD stops the
+/// operator; see [`revision`].
 #[derive(Clone, Debug)]
 pub struct Watched<K>(pub Result<K, InvalidObject>);
 
 impl<'de, K: Resource + Deserialize<'de>> Deserialize<'de> for Watched<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let DeserializeGuard(read) = DeserializeGuard::<K>::deserialize(deserializer)?;
+        let mut object = Value::deserialize(deserializer)?;
+        if !revision::is_marked(&object) {
+            crd_check::set_outdated();
+        }
+        if revision::has_default_status(&object) {
+            object["status"] = Value::Null;
+        }
+        let DeserializeGuard(read) = DeserializeGuard::<K>::deserialize(object).map_err(D::Error::custom)?;
         let mut watched = Self(read);
         watched.meta_mut().managed_fields = None;
         Ok(watched)
@@ -75,7 +89,12 @@ pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
         Kind::Corpus => json!({ "url": "" }),
         Kind::YaraRuleset => json!({ "sources": [] }),
         Kind::AlertDestination => json!({ "format": "json" }),
-        Kind::Orchestrator | Kind::ScanWorker | Kind::BatchDataset | Kind::Site => return None,
+        Kind::Orchestrator
+        | Kind::ScanWorker
+        | Kind::BatchDataset
+        | Kind::Site
+        | Kind::Credential
+        | Kind::SuppressionList => return None,
     };
     let at = |path: &str| stored.data.pointer(path);
     if let Some(name) = at("/spec/orchestratorRef/name").and_then(Value::as_str) {
@@ -100,13 +119,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_the_default_status_is_dropped() {
+        let has_status = |status: Value| {
+            let object = json!({
+                "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator", "metadata": { "name": "x" },
+                "spec": { "storage": { "url": "s3://bucket/x" } }, "status": status,
+            });
+            let watched: Watched<crd::Orchestrator> = serde_json::from_value(revision::mark(object)).unwrap();
+            watched.0.unwrap().status.is_some()
+        };
+        assert!(!has_status(json!({ "observedGeneration": -1, "conditions": [], "founded": false, "voters": 0 })));
+        assert!(has_status(json!({ "observedGeneration": -1, "founded": true })));
+        assert!(has_status(json!({ "observedGeneration": 1 })));
+    }
+
+    #[test]
     fn unparsable_object_keeps_its_name_and_error() {
         let object = json!({
             "apiVersion": "dragnet.dev/v1alpha1", "kind": "Orchestrator",
             "metadata": { "name": "x", "namespace": "n", "managedFields": [{ "manager": "kubectl" }] },
             "spec": { "replicas": "three" }
         });
-        let watched: Watched<crd::Orchestrator> = serde_json::from_value(object).unwrap();
+        let watched: Watched<crd::Orchestrator> = serde_json::from_value(revision::mark(object)).unwrap();
         assert_eq!(watched.meta().name.as_deref(), Some("x"));
         assert_eq!(watched.meta().managed_fields, None);
         assert!(watched.0.unwrap_err().error.contains("three"));

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use crd::reason;
+use crd::{reason, revision};
 use k8s_openapi::NamespaceResourceScope;
 use kube::{
     Api, Resource, ResourceExt as _,
@@ -116,9 +116,10 @@ where
     let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
     // The resource version prevents overwriting a finalizer that another controller added.
     let patch = json!({ "metadata": { "finalizers": finalizers, "resourceVersion": object.resource_version() } });
+    let (patch, params) = (revision::mark(patch), PatchParams::default().validation_strict());
     ctx.metrics.request("patch");
     // Request only metadata in the response, because the spec may not be parsable.
-    match api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+    match api.patch_metadata(&name, &params, &Patch::Merge(&patch)).await {
         Ok(updated) => {
             ctx.last_writes.record(&updated.metadata);
             Ok(())

@@ -399,10 +399,13 @@ fn unparsable_object_does_not_block_others() {
     let Some(server) = ApiServer::start_or_skip() else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    // Simulate an object stored under an older, less strict CRD.
+    // Simulate an object stored under a less strict CRD. The status keeps its schema, which has the revision marker.
+    let strict = kubectl.get("crd", "orchestrators.dragnet.dev").unwrap();
+    let status = strict.pointer("/spec/versions/0/schema/openAPIV3Schema/properties/status").unwrap();
+    let spec = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     let lax = json!({ "spec": { "versions": [{
         "name": "v1alpha1", "served": true, "storage": true, "subresources": { "status": {} },
-        "schema": { "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } }
+        "schema": { "openAPIV3Schema": { "type": "object", "properties": { "spec": spec, "status": status } } }
     }]}});
     kubectl.patch("crd", "orchestrators.dragnet.dev", &lax).unwrap();
     let bad = ORCHESTRATOR.replace("name: main", "name: bad").replace("replicas: 3", "replicas: three");

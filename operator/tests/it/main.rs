@@ -5,6 +5,8 @@ mod affinity;
 mod api;
 mod clock_skew;
 mod conflicts;
+mod crd_rollback;
+mod credentials;
 mod member;
 mod ports;
 mod process;

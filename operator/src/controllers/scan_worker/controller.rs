@@ -491,8 +491,9 @@ async fn scale(ctx: &Context, worker: &ScanWorker, replicas: i32, cause: &str) -
     // The resource version prevents overwriting a concurrent manual change.
     let body =
         json!({ "metadata": { "resourceVersion": worker.resource_version() }, "spec": { "replicas": replicas } });
+    let (body, params) = (crd::revision::mark(body), PatchParams::default().validation_strict());
     ctx.metrics.request("patch");
-    let now = api.patch(&name, &PatchParams::default(), &Patch::Merge(&body)).await;
+    let now = api.patch(&name, &params, &Patch::Merge(&body)).await;
     ctx.last_writes.record(now.map_err(Error::api(format!("scale ScanWorker {name}")))?.meta());
     let note = format!("scaled from {} to {replicas} pods {cause}", worker.spec.replicas);
     ctx.event(worker, "Scaled", note).await;

@@ -16,7 +16,7 @@ use tracing::info;
 
 use super::{
     plan::{State, StatusInputs, check_location, status},
-    settings::{check_queue, check_supported, is_same, patch, request},
+    settings::{check_queue, check_supported, is_same, request},
 };
 use crate::{
     runtime::{
@@ -194,7 +194,7 @@ async fn sync(
     sent: &SentRequests,
 ) -> Result<Option<v1::Corpus>, Failure> {
     let failed = |error: tenant_watch::Error| Failure::new(client, &error);
-    let wanted = patch(&corpus.spec).map_err(Failure::Rejected)?;
+    let wanted = specs::corpus::patch(&corpus.spec).map_err(Failure::Rejected)?;
     let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
     let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
     let existing = match cached {

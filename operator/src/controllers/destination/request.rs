@@ -1,8 +1,7 @@
 //! Builds the requests that apply an AlertDestination's spec.
 
-use crd::{AlertDestinationSpec, AlertFilter, AlertFormat};
+use crd::AlertDestinationSpec;
 use protocol::v1;
-use types::Severity;
 
 /// The secret parts of a destination.
 pub(super) struct Secrets {
@@ -18,31 +17,8 @@ pub(super) fn request(
     secrets: Secrets,
     web_url: Option<&str>,
 ) -> v1::PutDestinationRequest {
-    let format = match spec.format {
-        AlertFormat::Json => v1::AlertFormat::Json,
-        AlertFormat::Ocsf => v1::AlertFormat::Ocsf,
-        AlertFormat::Ecs => v1::AlertFormat::Ecs,
-        AlertFormat::SplunkHec => v1::AlertFormat::SplunkHec,
-        AlertFormat::Slack => v1::AlertFormat::Slack,
-        AlertFormat::S3Tags => v1::AlertFormat::S3Tags,
-    };
-    // `unsigned_abs` only converts the type here, because the schema rejects negative numbers.
-    let settings = v1::DestinationSettings {
-        format: format.into(),
-        filter: Some(filter(&spec.filter)),
-        unscanned: spec.unscanned,
-        triage: Some(spec.triage),
-        verdicts: Some(spec.verdicts),
-        include_matches: spec.include_matches,
-        max_per_rule_per_hour: spec.max_per_rule_per_hour.map(i32::unsigned_abs),
-        batch_size: spec.batch_size.map(i32::unsigned_abs),
-        ca_pem: spec.ca_bundle.clone().unwrap_or_default(),
-        web_url: spec.web_url.as_deref().or(web_url).unwrap_or_default().to_owned(),
-        paused: spec.paused,
-        role_arn: Some(spec.role_arn.clone().unwrap_or_default()),
-    };
     v1::PutDestinationRequest {
-        settings: Some(settings),
+        settings: Some(specs::destination::settings(spec, web_url)),
         url: secrets.url.or_else(|| spec.url.as_deref().map(v1::Secret::new)),
         secret: secrets.secret,
         // Unlike an access key, a role's name does not prove that the resource's author may use it.
@@ -64,10 +40,4 @@ pub(super) fn pause_request(existing: &v1::Destination, paused: bool) -> Option<
         mode: v1::PutMode::Update.into(),
         ..v1::PutDestinationRequest::default()
     })
-}
-
-fn filter(filter: &AlertFilter) -> v1::AlertFilter {
-    let AlertFilter { rulesets, corpora, rules, tags, min_severity } = filter.clone();
-    let min_severity = min_severity.map(Severity::from).map_or(v1::Severity::Unspecified, v1::Severity::from);
-    v1::AlertFilter { rulesets, corpora, rules, tags, min_severity: min_severity.into() }
 }

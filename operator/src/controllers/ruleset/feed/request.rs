@@ -1,10 +1,9 @@
 //! Builds the request that applies `spec.feed`. Also matches the feed's URL against prefixes, to decide whether the
 //! feed is allowed and whether it may use a Secret's credentials.
 
-use crd::{Feed, GitSource, YaraRulesetSpec, reason};
-use protocol::v1::{self, feed_settings::Source};
+use crd::{Feed, YaraRulesetSpec, reason};
+use protocol::v1;
 use reqwest::Url;
-use types::Engine;
 
 use crate::controllers::outbound::{Problem, UserSecret};
 
@@ -17,26 +16,7 @@ pub(super) fn request(
     is_allowed: bool,
 ) -> Result<v1::PutFeedRequest, Problem> {
     let invalid = |error| Problem::new(reason::INVALID_SPEC, format!("spec.feed.interval: {error}"));
-    let interval = feed.interval.duration().map_err(invalid)?;
-    let source = match feed.git.clone() {
-        Some(GitSource { url, reference, path }) => {
-            Source::Git(v1::GitSource { url, reference: reference.unwrap_or_default(), path: path.unwrap_or_default() })
-        }
-        None => Source::Url(feed.source_url().to_owned()),
-    };
-    let settings = v1::FeedSettings {
-        source: Some(source),
-        ca_pem: feed.ca_bundle.clone().unwrap_or_default(),
-        interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
-        corpora: spec.corpora.clone(),
-        known_good: feed.known_good.clone().unwrap_or_default(),
-        max_loss_percent: Some(feed.max_loss_percent.unsigned_abs()),
-        skip_invalid: spec.skip_invalid,
-        definitions: spec.variables.iter().map(|it| format!("{}={}", it.name, it.value)).collect(),
-        engine: Engine::from(spec.engine).to_string(),
-        read_budget: Some(feed.read_budget.clone().unwrap_or_default()),
-        selective_first: Some(feed.selective_first.unwrap_or_default()),
-    };
+    let settings = specs::ruleset::feed_settings(spec, feed).map_err(invalid)?;
     Ok(v1::PutFeedRequest {
         settings: Some(settings),
         credentials: secret.map(|secret| credentials(secret, feed)).transpose()?,

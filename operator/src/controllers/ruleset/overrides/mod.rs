@@ -12,9 +12,9 @@ use crd::{
     ConditionType::{Complete, Degraded, Ready},
     RuleOverride, YaraRuleset, reason,
 };
-use protocol::{non_empty, v1};
+use specs::ruleset::rule_override;
 use tonic::Code;
-use types::{OverrideSpec, RuleRef, RulesetSource};
+use types::RulesetSource;
 
 use super::plan::Intent;
 use crate::{
@@ -39,19 +39,11 @@ pub(super) async fn sync(
     ctx: &Context,
 ) -> Result<(), Unapplied> {
     let wanted = &ruleset.spec.overrides;
-    let result = resolved.client.set_managed_overrides(name, wanted.iter().map(request).collect()).await;
+    let result = resolved.client.set_managed_overrides(name, wanted.iter().map(rule_override).collect()).await;
     if result.map_err(|error| Unapplied::new(&error, &resolved.target, !wanted.is_empty()))? {
         ctx.event(ruleset, "OverridesChanged", format!("overrides of the spec in effect: {}", wanted.len())).await;
     }
     Ok(())
-}
-
-fn request(entry: &RuleOverride) -> v1::RuleOverride {
-    let rule = RuleRef { rule: entry.rule.clone(), namespace: non_empty(entry.namespace.clone()) };
-    // A YAML block scalar ends with a newline.
-    let reason = entry.reason.trim().to_owned();
-    let spec = OverrideSpec { disabled: entry.disabled, severity: entry.severity.map(Into::into), reason };
-    v1::RuleOverride::new(&rule, &spec)
 }
 
 impl Unapplied {

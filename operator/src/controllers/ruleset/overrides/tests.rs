@@ -1,5 +1,6 @@
 //! Tests the requests, conditions and warnings for `spec.overrides`.
 
+use protocol::v1;
 use serde_json::{Value, json};
 
 use super::*;
@@ -23,7 +24,7 @@ fn entry_becomes_a_request_with_a_trimmed_reason() {
         reason: "noisy".to_owned(),
         ..v1::RuleOverride::default()
     };
-    assert_eq!(request(&entry(fields)), expected);
+    assert_eq!(rule_override(&entry(fields)), expected);
 }
 
 #[test]

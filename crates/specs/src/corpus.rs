@@ -1,0 +1,57 @@
+//! The settings of a Corpus.
+
+use crd::{Archives, CorpusSpec, EventSourceKind, bytes_of};
+use types::{ArchiveLimits, ArchivePatch, CorpusPatch, EventSource, HostPattern, Name, ReadBudget};
+
+/// Returns the patch that applies the spec. An omitted field turns its setting off, except `archives` and `allHashes`.
+pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
+    fn field<T>(name: &str, value: Result<T, impl std::fmt::Display>) -> Result<Option<T>, String> {
+        value.map(Some).map_err(|error| format!("spec.{name}: {error}"))
+    }
+    let names = |names: &[String]| names.iter().map(|name| name.parse::<Name>()).collect::<Result<Vec<_>, _>>();
+    let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
+    let interval = spec.listing_interval.duration().map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let archives = spec.archives.as_ref().map(archive_patch).transpose()?;
+    Ok(CorpusPatch {
+        max_file_bytes: field("maxFileSize", bytes.ok_or("not a valid size"))?,
+        max_container_bytes: match archives {
+            Some(ArchivePatch::On(limits)) => Some(limits.max_container_bytes),
+            Some(ArchivePatch::Off) | None => None,
+        },
+        default_containers: false,
+        listing_interval_ms: field("listingInterval", interval)?,
+        datasets: field("datasets", names(&spec.datasets))?,
+        include: Some(spec.include.clone()),
+        exclude: Some(spec.exclude.clone()),
+        archives,
+        adaptive_listing: Some(spec.is_listing_adaptive()),
+        events: Some(spec.events.as_ref().map(|events| match events.source {
+            EventSourceKind::Webhook => EventSource::Webhook,
+            EventSourceKind::Sqs => EventSource::Sqs { queue_url: events.queue_url.clone().unwrap_or_default() },
+        })),
+        index_percent: Some(spec.index.as_ref().map_or(0, |index| index.percent.unsigned_abs())),
+        no_compaction: Some(!spec.compaction),
+        all_hashes: spec.all_hashes,
+        read_budget: field("readBudget", ReadBudget::parse_setting(spec.read_budget.as_deref().unwrap_or("")))?,
+        host_pattern: field("hostPattern", HostPattern::parse_setting(spec.host_pattern.as_deref().unwrap_or("")))?,
+        gating_rulesets: field("gatingRulesets", names(&spec.gating_rulesets))?,
+    })
+}
+
+fn archive_patch(archives: &Archives) -> Result<ArchivePatch, String> {
+    // Reject 0, which stands for an omitted limit.
+    fn positive<T: TryFrom<u128>>(field: &str, value: Option<u128>) -> Result<T, String> {
+        let value = value.filter(|value| *value > 0).and_then(|value| value.try_into().ok());
+        value.ok_or_else(|| format!("spec.archives.{field} is out of range"))
+    }
+    let Archives { enabled, max_depth, max_members, max_total_size, max_container_size } = archives;
+    let limits = ArchiveLimits {
+        max_depth: positive("maxDepth", u128::try_from(*max_depth).ok())?,
+        max_members: positive("maxMembers", u128::try_from(*max_members).ok())?,
+        max_total_bytes: positive("maxTotalSize", bytes_of(max_total_size))?,
+        max_container_bytes: max_container_size
+            .as_ref()
+            .map_or(Ok(0), |it| positive("maxContainerSize", bytes_of(it)))?,
+    };
+    Ok(if *enabled { ArchivePatch::On(limits) } else { ArchivePatch::Off })
+}

@@ -68,7 +68,11 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 
 /// Returns an object's validation errors, or `None` if it is not a Dragnet resource.
 fn validate(object: &Value) -> Result<Option<Vec<String>>> {
-    let Some(validation_errors) = crd::manifest::check(object) else { return Ok(None) };
+    let Some(mut validation_errors) = crd::manifest::check(object) else { return Ok(None) };
+    // As in the API server, the schema goes first. Some errors would otherwise be reported twice.
+    if validation_errors.is_empty() {
+        validation_errors = specs::check(object);
+    }
     let mut validation_errors: Vec<String> = validation_errors.iter().map(ToString::to_string).collect();
     let spec = &object["spec"];
     let list = |field: &str| spec[field].as_array().map_or(&[][..], Vec::as_slice);

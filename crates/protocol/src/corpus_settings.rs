@@ -60,3 +60,12 @@ pub fn ignored(patch: &CorpusPatch, stored: &CorpusSpec) -> Result<Vec<&'static 
     let wanted = CorpusPatch { adaptive_listing: None, no_compaction: None, ..patch.clone() }.apply(stored.clone())?;
     Ok(changes(stored, &wanted).into_iter().map(|change| change.setting).collect())
 }
+
+/// Checks that a corpus with gating rulesets opens archives.
+pub fn check_gating(spec: &CorpusSpec) -> Result<(), &'static str> {
+    if spec.is_gated() && spec.archives.is_none() {
+        return Err("a corpus with gating rulesets must open archives, or one with a matching member would be clean; \
+                    turn archives on (--archives, or spec.archives.enabled), or remove the gating rulesets");
+    }
+    Ok(())
+}

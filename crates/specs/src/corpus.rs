@@ -1,7 +1,10 @@
 //! The settings of a Corpus.
 
-use crd::{Archives, CorpusSpec, EventSourceKind, bytes_of};
+use crd::{Archives, CorpusSpec, EventSourceKind, bytes_of, manifest::ValidationError};
+use protocol::corpus_settings::check_gating;
 use types::{ArchiveLimits, ArchivePatch, CorpusPatch, EventSource, HostPattern, Name, ReadBudget};
+
+use crate::in_field;
 
 /// Returns the patch that applies the spec. An omitted field turns its setting off, except `archives` and `allHashes`.
 pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
@@ -54,4 +57,14 @@ fn archive_patch(archives: &Archives) -> Result<ArchivePatch, String> {
             .map_or(Ok(0), |it| positive("maxContainerSize", bytes_of(it)))?,
     };
     Ok(if *enabled { ArchivePatch::On(limits) } else { ArchivePatch::Off })
+}
+
+pub(crate) fn check(spec: &CorpusSpec) -> Result<(), ValidationError> {
+    // The messages of `patch` start with their field.
+    let patch = patch(spec).map_err(in_field(""))?;
+    if let Some(Some(events)) = &patch.events {
+        events.check(&spec.url).map_err(in_field("spec.events"))?;
+    }
+    let settings = patch.apply(types::CorpusSpec::new(spec.url.clone())).map_err(in_field("spec"))?;
+    check_gating(&settings).map_err(in_field("spec.gatingRulesets"))
 }

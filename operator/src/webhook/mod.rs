@@ -1,4 +1,4 @@
-//! Admission webhook that checks during `kubectl apply` whether the rules of a YaraRuleset compile.
+//! Admission webhook that checks during `kubectl apply` that a spec is valid and that its rules compile.
 //!
 //! ```text
 //! API server ──TLS──► serve ──► review ──► rule compiler (child process)

@@ -1,4 +1,6 @@
-//! Decides whether to admit a YaraRuleset.
+//! Decides whether to admit a resource.
+//!
+//! A spec that the orchestrator would always refuse is rejected, unless the stored spec is invalid too.
 //!
 //! Rules are rejected, with line and column, only if they certainly do not compile. If the compiler does not respond,
 //! the rules are admitted with a warning.
@@ -13,6 +15,7 @@ use kube::core::{
     DynamicObject,
     admission::{AdmissionRequest, AdmissionResponse, Operation},
 };
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
@@ -23,7 +26,7 @@ use crate::controllers::ruleset::{
 /// Maximum number of rule compilations that are running or queued. Further requests would only use memory and then time
 /// out.
 const MAX_CONCURRENT_CHECKS: usize = 8;
-/// Maximum number of compile errors in a rejection message. `kubectl` prints the whole message.
+/// Maximum number of errors in a rejection message. `kubectl` prints the whole message.
 const MAX_ERRORS: usize = 10;
 /// Limits on the warnings in an admission response, as the Kubernetes API recommends.
 const MAX_WARNINGS: usize = 5;
@@ -54,19 +57,25 @@ impl Reviewer {
         time_limit: Duration,
     ) -> AdmissionResponse {
         let mut response = AdmissionResponse::from(&request);
-        let Some(spec) = changed_spec(request) else { return response };
-        match self.check(spec, time_limit).await {
-            Outcome::Valid { warnings } => {
-                response.warnings = (!warnings.is_empty()).then_some(warnings);
-                response
-            }
-            Outcome::Invalid { errors } => response.deny(rejection_message(&errors)),
-            Outcome::Unknown { cause } => {
-                response.warnings =
-                    Some(vec![truncate_warning(&format!("rules were not checked: {cause}; see the status later"))]);
-                response
+        let Some(change) = Change::of(request) else { return response };
+        let mut warnings = match change.check_settings() {
+            Ok(warnings) => warnings,
+            Err(errors) => return response.deny(rejection_message("the spec is invalid", &errors)),
+        };
+        if let Some(spec) = change.into_changed_rules() {
+            match self.check(spec, time_limit).await {
+                Outcome::Valid { warnings: more } => warnings.extend(more),
+                Outcome::Invalid { errors } => {
+                    return response.deny(rejection_message("the rules do not compile", &errors));
+                }
+                Outcome::Unknown { cause } => {
+                    warnings.push(format!("rules were not checked: {cause}; see the status later"))
+                }
             }
         }
+        let warnings: Vec<_> = warnings.iter().take(MAX_WARNINGS).map(|it| truncate_warning(it)).collect();
+        response.warnings = (!warnings.is_empty()).then_some(warnings);
+        response
     }
 
     async fn check(&self, spec: YaraRulesetSpec, time_limit: Duration) -> Outcome {
@@ -99,8 +108,8 @@ impl Reviewer {
                         let skipped = format_all(&report.skipped).into_iter().chain(format_all(&report.problems));
                         let skipped = skipped.map(|it| format!("skipped: {it}"));
                         // Unused variables are not reported, because rules in ConfigMaps may use them.
-                        let warnings = skipped.chain(warnings).chain(format_all(&report.warnings)).take(MAX_WARNINGS);
-                        Outcome::Valid { warnings: warnings.map(|it| truncate_warning(&it)).collect() }
+                        let warnings = skipped.chain(warnings).chain(format_all(&report.warnings));
+                        Outcome::Valid { warnings: warnings.collect() }
                     }
                     false => Outcome::Invalid { errors: format_all(&report.problems) },
                 }
@@ -114,31 +123,56 @@ impl Reviewer {
     }
 }
 
-/// Returns the spec if it needs a check: the resource is not being deleted, and its rules have changed.
-fn changed_spec(request: AdmissionRequest<DynamicObject>) -> Option<YaraRulesetSpec> {
-    match request.operation {
-        Operation::Create | Operation::Update => {}
-        Operation::Delete | Operation::Connect => return None,
-    }
-    let mut object = request.object?;
-    if object.metadata.deletion_timestamp.is_some() {
-        return None; // Its finalizer is being removed.
-    }
-    let spec = object.data.get_mut("spec")?.take();
-    let before = request.old_object.as_ref().and_then(|old| old.data.get("spec"));
-    let rules = ["sources", "variables", "skipInvalid", "engine"];
-    if before.is_some_and(|before| rules.iter().all(|field| before.get(field) == spec.get(field))) {
-        return None;
-    }
-    // The API server reports schema violations, with better messages.
-    serde_json::from_value(spec).ok()
+/// A new or changed spec.
+struct Change {
+    kind: String,
+    spec: Value,
+    before: Option<Value>,
 }
 
-fn rejection_message(errors: &[String]) -> String {
+impl Change {
+    /// Returns `None` if the spec is unchanged or the resource is being deleted.
+    fn of(request: AdmissionRequest<DynamicObject>) -> Option<Self> {
+        match request.operation {
+            Operation::Create | Operation::Update => {}
+            Operation::Delete | Operation::Connect => return None,
+        }
+        let mut object = request.object?;
+        if object.metadata.deletion_timestamp.is_some() {
+            return None; // Its finalizer is being removed.
+        }
+        let spec = object.data.get_mut("spec")?.take();
+        let before = request.old_object.and_then(|mut old| old.data.get_mut("spec").map(Value::take));
+        (before.as_ref() != Some(&spec)).then_some(Self { kind: request.kind.kind, spec, before })
+    }
+
+    /// Checks everything but the rules, and returns either warnings or errors.
+    ///
+    /// Errors are only warnings if the stored spec is invalid too, so that it can be paused or corrected in steps.
+    fn check_settings(&self) -> Result<Vec<String>, Vec<String>> {
+        let errors: Vec<_> = specs::check_spec(&self.kind, &self.spec).iter().map(ToString::to_string).collect();
+        let is_invalid = |before: &Value| !specs::check_spec(&self.kind, before).is_empty();
+        if errors.is_empty() || self.before.as_ref().is_some_and(is_invalid) { Ok(errors) } else { Err(errors) }
+    }
+
+    /// Returns the spec of a YaraRuleset whose rules have changed.
+    fn into_changed_rules(self) -> Option<YaraRulesetSpec> {
+        let Self { kind, spec, before } = self;
+        let rules = ["sources", "variables", "skipInvalid", "engine"];
+        let is_same = before.is_some_and(|before| rules.iter().all(|field| before.get(field) == spec.get(field)));
+        if kind != "YaraRuleset" || is_same {
+            return None;
+        }
+        // The API server reports schema violations, with better messages.
+        serde_json::from_value(spec).ok()
+    }
+}
+
+fn rejection_message(summary: &str, errors: &[String]) -> String {
     let shown = errors.iter().take(MAX_ERRORS).map(String::as_str).collect::<Vec<_>>().join("\n");
     match errors.len().checked_sub(MAX_ERRORS) {
-        Some(more @ 1..) => format!("the rules do not compile:\n{shown}\nand {more} more"),
-        _ => format!("the rules do not compile:\n{shown}"),
+        Some(more @ 1..) => format!("{summary}:\n{shown}\nand {more} more"),
+        _ => format!("{summary}:\n{shown}"),
     }
 }
 

@@ -299,3 +299,44 @@ async fn client_with_another_ca_cannot_connect() {
     assert!(webhook.connect(&other.authority).await.is_err());
     webhook.connect(&webhook.authority).await.unwrap();
 }
+
+#[tokio::test]
+async fn invalid_spec_is_rejected_but_a_stored_one_stays_editable_and_deletable() {
+    let webhook = Webhook::start().await;
+    let corpus = |archives: bool, paused: bool| {
+        json!({
+            "apiVersion": "dragnet.dev/v1alpha1", "kind": "Corpus", "metadata": { "name": "web" },
+            "spec": { "url": "s3://files", "gatingRulesets": ["a"], "archives": { "enabled": archives }, "paused": paused },
+        })
+    };
+    let (valid, invalid, paused, none) = (corpus(true, false), corpus(false, false), corpus(false, true), Value::Null);
+    let mut terminating = paused.clone();
+    terminating["metadata"]["deletionTimestamp"] = json!("2027-01-01T00:00:00Z");
+    for (operation, object, old, is_allowed, is_reported) in [
+        ("CREATE", &valid, &none, true, false),
+        ("CREATE", &invalid, &none, false, true),
+        ("UPDATE", &invalid, &valid, false, true),
+        ("UPDATE", &invalid, &invalid, true, false),
+        ("UPDATE", &paused, &invalid, true, true),
+        ("UPDATE", &valid, &invalid, true, false),
+        ("UPDATE", &terminating, &invalid, true, false),
+        ("DELETE", &none, &invalid, true, false),
+    ] {
+        let mut request = review(operation, object, old);
+        request["request"]["kind"]["kind"] = json!("Corpus");
+        let response = webhook.send(&request).await;
+        assert_eq!(response["allowed"], is_allowed, "{request}: {response}");
+        assert_eq!(response.to_string().contains("spec.gatingRulesets"), is_reported, "{request}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn settings_of_a_ruleset_are_checked_although_its_rules_are_unchanged() {
+    let webhook = Webhook::start().await;
+    let old = ruleset(json!([{ "name": "a.yar", "inline": "rule a { condition: true }" }]));
+    let mut changed = old.clone();
+    changed["spec"]["corpora"] = json!(["Upper"]);
+    let response = webhook.send(&review("UPDATE", &changed, &old)).await;
+    assert_eq!(response["allowed"], false);
+    assert!(response.to_string().contains("spec.corpora"), "{response}");
+}

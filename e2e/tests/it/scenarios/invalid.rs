@@ -58,6 +58,10 @@ const CASES: &[(&str, &str, &str)] = &[
     ("YaraRuleset", "{sources: [{name: a, inline: ''}], priorityClass: now}", "spec.priorityClass: Unsupported value"),
     ("YaraRuleset", "{sources: []}", "sources must have at least one entry"),
     ("YaraRuleset", "{sources: [{name: a}]}", "exactly one of inline and configMap"),
+    // The webhook rejects these.
+    ("Corpus", "{url: 's3://bucket/x', gatingRulesets: [a], archives: {enabled: false}}", "must open archives"),
+    ("AlertDestination", "{format: slack, urlFrom: {key: chat}, verdicts: true}", "spec.verdicts: verdict events need"),
+    ("SuppressionList", "{entries: [{rule: '*', path: '*', reason: noise}]}", "every rule in every path"),
 ];
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {

@@ -8,7 +8,6 @@ use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::Api;
 use protocol::v1;
 use tokio::time::Instant;
-use tonic::Code;
 use types::Lock as _;
 
 use super::ruleset::status::truncate;
@@ -39,22 +38,23 @@ impl Problem {
     /// Creates a `Problem` from a failed call to `target`. `subject` is the feature name to use in the message, such as
     /// `alerts` or `feeds`.
     pub(super) fn of_call(error: &tenant_watch::Error, target: &Target, subject: &str) -> Self {
-        let (reason, message) = match error.transient_reason(target) {
-            None => (reason::INVALID_SPEC, format!("{target} rejected the spec: {error}")),
-            Some(_) if error.has_code(Code::Unimplemented) => {
-                (reason::ORCHESTRATOR_NOT_READY, format!("{target} is too old to support {subject}; upgrade it"))
-            }
-            Some(_) if error.has_code(Code::FailedPrecondition) || error.has_code(Code::PermissionDenied) => {
-                (reason::ORCHESTRATOR_NOT_READY, format!("{target} refused the request; retrying: {error}"))
-            }
-            Some(transient) => transient,
-        };
+        // These calls write no objects, so a denial does not come from object storage.
+        let (reason, message) = error
+            .refusal(target, subject)
+            .or_else(|| error.transient_reason(target))
+            .unwrap_or_else(|| (reason::INVALID_SPEC, format!("{target} rejected the spec: {error}")));
         Self::new(reason, truncate(&message))
     }
 
     pub(super) fn condition(&self, condition: ConditionType, status: bool) -> ConditionUpdate {
         ConditionUpdate { condition, status: Some(status), reason: self.reason, message: self.message.clone() }
     }
+}
+
+/// Returns whether a condition's reason means that the cluster is starting, overloaded or being upgraded.
+pub(super) fn is_temporary(cause: &str) -> bool {
+    [reason::ORCHESTRATOR_UNREACHABLE, reason::ORCHESTRATOR_BUSY, reason::ORCHESTRATOR_NOT_READY, reason::UNKNOWN]
+        .contains(&cause)
 }
 
 /// A Secret that a spec refers to.
@@ -139,6 +139,8 @@ impl UserSecret {
 
 #[cfg(test)]
 mod tests {
+    use tonic::Code;
+
     use super::*;
 
     #[test]
@@ -172,6 +174,23 @@ mod tests {
         assert_eq!(problem(Code::InvalidArgument).reason, reason::INVALID_SPEC);
         assert_eq!(problem(Code::Unimplemented).message, "Orchestrator main is too old to support alerts; upgrade it");
         let waiting = "Orchestrator main refused the request; retrying: no keyring";
-        assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::ORCHESTRATOR_NOT_READY, waiting));
+        assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::REQUEST_REFUSED, waiting));
+        assert_eq!(problem(Code::PermissionDenied), Problem::new(reason::REQUEST_REFUSED, waiting));
+    }
+
+    #[test]
+    fn only_a_refusal_during_an_upgrade_is_temporary() {
+        let target = Target::Orchestrator("main".to_owned());
+        for (code, message, expected) in [
+            (Code::FailedPrecondition, "member 2 is unreachable and may run an older release", "OrchestratorNotReady"),
+            (Code::FailedPrecondition, "there is no corpus uploads; add it first", "ReferenceNotFound"),
+            (Code::FailedPrecondition, "another corpus uses this queue", "RequestRefused"),
+            (Code::Unimplemented, "", "OrchestratorTooOld"),
+        ] {
+            let error = tenant_watch::Error::Rejected { code, message: message.to_owned() };
+            assert_eq!(Problem::of_call(&error, &target, "alerts").reason, expected);
+            assert_eq!(error.transient_reason(&target).unwrap().0, expected);
+            assert_eq!(is_temporary(expected), expected == "OrchestratorNotReady");
+        }
     }
 }

@@ -99,7 +99,7 @@ impl Error {
             // Releases without YARA-X reject its artifacts for their format.
             Self::Rejected { code: Code::InvalidArgument, message } if message.contains("artifact has format 2") => {
                 let message = format!("{target} is too old to run YARA-X; upgrade it, or set spec.engine to libyara");
-                Some((reason::ORCHESTRATOR_NOT_READY, message))
+                Some((reason::ORCHESTRATOR_TOO_OLD, message))
             }
             _ if self.is_invalid_request() => None,
             Self::Unreachable(_) if target.site().is_some() => {
@@ -117,9 +117,9 @@ impl Error {
                 let message = format!("{target} is overloaded; retrying");
                 Some((reason::ORCHESTRATOR_BUSY, message))
             }
-            // The cell has not received a change of the Site's allowed prefixes yet.
+            // The cell may not have received a change of the Site's allowed prefixes yet.
             Self::Rejected { code: Code::PermissionDenied, message } if message.contains("allowed prefixes") => {
-                Some((reason::UNKNOWN, format!("{target} rejected the location; retrying: {message}")))
+                Some((reason::REQUEST_REFUSED, format!("{target} rejected the location; retrying: {message}")))
             }
             Self::Rejected { code: Code::PermissionDenied, message } if message.contains("RequestTimeTooSkewed") => {
                 let message = format!(
@@ -135,11 +135,29 @@ impl Error {
                 );
                 Some((reason::STORAGE_REFUSED, message))
             }
-            Self::Rejected { message, .. } => {
-                let message = format!("{target} returned an error; retrying: {message}");
-                Some((reason::UNKNOWN, message))
-            }
+            Self::Rejected { message, .. } => self
+                .refusal(target, "this spec")
+                .or_else(|| Some((reason::UNKNOWN, format!("{target} returned an error; retrying: {message}")))),
         }
+    }
+
+    /// Returns the `reason` and `message` of a status condition if the cluster refused a valid request for the feature
+    /// `subject`. Callers still retry, because resources are applied in any order.
+    pub(crate) fn refusal(&self, target: &Target, subject: &str) -> Option<(&'static str, String)> {
+        let Self::Rejected { code, message } = self else { return None };
+        // Released orchestrators distinguish these causes only in their messages.
+        let lacks_corpus = message.contains("there is no corpus") || message.contains("there is no such corpus");
+        let reason = match code {
+            Code::Unimplemented => {
+                let message = format!("{target} is too old to support {subject}; upgrade it");
+                return Some((reason::ORCHESTRATOR_TOO_OLD, message));
+            }
+            Code::FailedPrecondition if message.contains("an older release") => reason::ORCHESTRATOR_NOT_READY,
+            Code::FailedPrecondition | Code::NotFound if lacks_corpus => reason::REFERENCE_NOT_FOUND,
+            Code::FailedPrecondition | Code::PermissionDenied => reason::REQUEST_REFUSED,
+            _ => return None,
+        };
+        Some((reason, format!("{target} refused the request; retrying: {message}")))
     }
 }
 

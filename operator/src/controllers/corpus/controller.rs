@@ -19,6 +19,7 @@ use super::{
     settings::{check_queue, check_supported, is_same, request},
 };
 use crate::{
+    controllers::outbound::is_temporary,
     runtime::{
         self, Context, Error, Outcome,
         conditions::{self, ConditionUpdate},
@@ -121,14 +122,15 @@ async fn reconcile(
                 Ok(None) if corpus.spec.paused => State::NeverSent,
                 Ok(None) => State::Pending,
                 Err(Failure::Rejected(message)) => State::Rejected(message),
-                Err(Failure::Transient { message, .. }) => {
+                Err(Failure::Retryable { reason, message }) if !is_temporary(reason) => State::Rejected(message),
+                Err(Failure::Retryable { message, .. }) => {
                     info!(corpus = key.1, error = message, "corpus is waiting for its orchestrator");
                     State::Unreachable
                 }
             };
             is_waiting |= matches!(state, State::Unreachable | State::Rejected(_));
             let (status, mut updates) = status(&inputs(Some(target), state));
-            if let Err(Failure::Transient { reason, message }) = &synced {
+            if let Err(Failure::Retryable { reason, message }) = &synced {
                 refine_reason(&mut updates, reason, message);
             }
             (status, updates)
@@ -159,18 +161,18 @@ async fn reconcile(
     })
 }
 
-/// Replaces the generic "unreachable" reason with a more specific one.
+/// Replaces the generic reason for an unreachable cluster or a rejected spec with a more specific one.
 fn refine_reason(updates: &mut [ConditionUpdate], reason: &'static str, message: &str) {
     for update in updates {
-        if update.reason == reason::ORCHESTRATOR_UNREACHABLE {
+        if [reason::ORCHESTRATOR_UNREACHABLE, reason::INVALID_SPEC].contains(&update.reason) {
             (update.reason, update.message) = (reason, message.to_owned());
         }
     }
 }
 
 enum Failure {
-    /// A transient failure.
-    Transient { reason: &'static str, message: String },
+    /// A failure that can end without a change to the spec.
+    Retryable { reason: &'static str, message: String },
     /// The spec is invalid, or the cluster rejected it.
     Rejected(String),
 }
@@ -178,7 +180,7 @@ enum Failure {
 impl Failure {
     fn new(client: &TenantClient, error: &tenant_watch::Error) -> Self {
         match error.transient_reason(&client.key().target) {
-            Some((reason, message)) => Self::Transient { reason, message },
+            Some((reason, message)) => Self::Retryable { reason, message },
             None => Self::Rejected(error.to_string()),
         }
     }
@@ -211,7 +213,8 @@ async fn sync(
     request.key = Some(v1::Key { tenant: key.0.clone(), name: key.1.clone() });
     let response = client.put_corpus(request.clone()).await.map_err(failed)?;
     let stored = request.stored(&response).map_err(|error| Failure::Rejected(error.to_string()))?;
-    check_supported(&wanted, &stored).map_err(Failure::Rejected)?;
+    check_supported(&wanted, &stored)
+        .map_err(|message| Failure::Retryable { reason: reason::ORCHESTRATOR_TOO_OLD, message })?;
     sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);
     if response.created {
         ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;

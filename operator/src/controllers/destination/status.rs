@@ -9,7 +9,7 @@ use protocol::v1::{self, DeliveryState};
 
 use crate::{
     controllers::{
-        outbound::Problem,
+        outbound::{Problem, is_temporary},
         ruleset::status::{saturating_i64, truncate},
     },
     runtime::conditions::{self, ConditionUpdate},
@@ -37,7 +37,7 @@ pub(super) fn check_headers(
         return Ok(());
     }
     let message = format!("{target} is too old to support spec.headers, so alerts are sent without them; upgrade it");
-    Err(Problem::new(reason::ORCHESTRATOR_NOT_READY, message))
+    Err(Problem::new(reason::ORCHESTRATOR_TOO_OLD, message))
 }
 
 /// Checks that the cluster stored `spec.roleArn`. An older release keeps using the access key.
@@ -49,10 +49,7 @@ pub(super) fn check_role(
     if spec.role_arn.is_none() || role_of(stored).is_some() {
         return Ok(());
     }
-    Err(Problem::new(
-        reason::ORCHESTRATOR_NOT_READY,
-        format!("{target} is too old to support spec.roleArn; upgrade it"),
-    ))
+    Err(Problem::new(reason::ORCHESTRATOR_TOO_OLD, format!("{target} is too old to support spec.roleArn; upgrade it")))
 }
 
 fn role_of(destination: &v1::Destination) -> Option<&str> {
@@ -119,9 +116,7 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
 
 /// Returns whether the spec cannot be applied yet because the cluster is starting, overloaded or being upgraded.
 pub(super) fn is_transient(synced: &Synced) -> bool {
-    let transient =
-        [reason::ORCHESTRATOR_UNREACHABLE, reason::ORCHESTRATOR_BUSY, reason::ORCHESTRATOR_NOT_READY, reason::UNKNOWN];
-    synced.problem.as_ref().is_some_and(|problem| transient.contains(&problem.reason))
+    synced.problem.as_ref().is_some_and(|problem| is_temporary(problem.reason))
 }
 
 fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem> {

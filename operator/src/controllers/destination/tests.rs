@@ -115,7 +115,7 @@ fn role_needs_an_explicit_approval_and_a_cluster_that_stores_it() {
     let request = request(&spec, Secrets { url: None, secret: None, headers: Vec::new() }, None);
     assert!(request.request_approval);
     let (mut stored, target) = (destination(DeliveryState::AwaitingApproval), Target::Orchestrator("main".to_owned()));
-    assert_eq!(check_role(&spec, &stored, &target).unwrap_err().reason, reason::ORCHESTRATOR_NOT_READY);
+    assert_eq!(check_role(&spec, &stored, &target).unwrap_err().reason, reason::ORCHESTRATOR_TOO_OLD);
     stored.settings = request.settings;
     check_role(&spec, &stored, &target).unwrap();
     let updates = condition_updates(&Synced { destination: Some(stored), ..Synced::default() }, "tags", false);
@@ -200,7 +200,7 @@ fn cluster_that_ignores_headers_is_too_old() {
     let headers = json!([{ "name": "X-Api-Key", "valueFrom": { "key": "key" } }]);
     assert_eq!(check(json!([]), &[]), Ok(()));
     assert_eq!(check(headers.clone(), &["x-api-key"]), Ok(()));
-    assert_eq!(check(headers, &[]), Err(reason::ORCHESTRATOR_NOT_READY));
+    assert_eq!(check(headers, &[]), Err(reason::ORCHESTRATOR_TOO_OLD));
 }
 
 #[test]

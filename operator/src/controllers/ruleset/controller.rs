@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use crd::{Kind, RulesetEngine, YaraRuleset, YaraRulesetStatus, reason};
+use crd::{Kind, YaraRuleset, YaraRulesetStatus, reason};
 use futures::{Stream, StreamExt as _, stream};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -17,7 +17,6 @@ use kube::{
 };
 use protocol::v1;
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 use tracing::{info, warn};
 
 use super::{
@@ -160,10 +159,6 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
                 Err(Failure::Cluster(error)) => match error.transient_reason(target) {
                     Some((reason, message)) => {
                         info!(ruleset = key.1, %error, "ruleset is waiting for its orchestrator");
-                        // The leader refuses YARA-X rulesets until every member is upgraded.
-                        let is_upgrading =
-                            ruleset.spec.engine == RulesetEngine::YaraX && error.has_code(Code::FailedPrecondition);
-                        let reason = if is_upgrading { reason::ORCHESTRATOR_NOT_READY } else { reason };
                         unreachable = Some(Unreachable { reason, message });
                     }
                     None => {

@@ -440,7 +440,7 @@ fn yara_x_ruleset_waits_for_an_upgrade() {
     let message = "the ruleset's artifact has format 2, but this program reads only format 1".to_owned();
     let rejected = super::Error::Rejected { code: Code::InvalidArgument, message };
     let (reason, message) = rejected.transient_reason(&tenant_key().target).unwrap();
-    assert_eq!(reason, "OrchestratorNotReady");
+    assert_eq!(reason, "OrchestratorTooOld");
     assert!(message.contains("too old to run YARA-X"), "{message}");
 }
 
@@ -464,10 +464,10 @@ fn only_invalid_requests_are_permanent_errors() {
 fn denial_by_a_site_is_not_blamed_on_storage() {
     let site = Target::Site(SiteKey { namespace: "shared".to_owned(), name: "main".to_owned() });
     let outside = scheduling::Rejection::OutsideAllowedPrefixes { url: "s3://samples/blue".to_owned() };
-    for (message, words) in [(outside.to_string(), "rejected the location"), ("no".to_owned(), "returned an error")] {
+    for (message, words) in [(outside.to_string(), "rejected the location"), ("no".to_owned(), "refused the request")] {
         let denied = super::Error::Rejected { code: Code::PermissionDenied, message };
         let (reason, message) = denied.transient_reason(&site).unwrap();
-        assert_eq!(reason, "Unknown");
+        assert_eq!(reason, "RequestRefused");
         assert!(message.starts_with(&format!("Site shared/main {words}")), "{message}");
     }
 }

@@ -50,7 +50,7 @@ impl Unapplied {
     fn new(error: &tenant_watch::Error, target: &Target, has_overrides: bool) -> Self {
         let cause = if error.has_code(Code::Unimplemented) {
             let message = format!("{target} is too old to support overrides; upgrade it, or remove spec.overrides");
-            Problem::new(reason::ORCHESTRATOR_NOT_READY, message)
+            Problem::new(reason::ORCHESTRATOR_TOO_OLD, message)
         } else {
             Problem::of_call(error, target, "overrides")
         };

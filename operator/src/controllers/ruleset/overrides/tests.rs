@@ -29,17 +29,23 @@ fn entry_becomes_a_request_with_a_trimmed_reason() {
 
 #[test]
 fn waiting_overrides_give_the_cause() {
-    let waits = |cause: &str| {
+    let waits = |reason: &'static str, cause: &str| {
         let message = format!("spec.overrides is not in effect, and changes to the rules wait for it: {cause}");
-        Unapplied { problem: Problem::new(reason::ORCHESTRATOR_NOT_READY, message), holds_rules: true }
+        Unapplied { problem: Problem::new(reason, message), holds_rules: true }
     };
     assert_eq!(
         unapplied(Code::Unimplemented, true),
-        waits("Orchestrator main is too old to support overrides; upgrade it, or remove spec.overrides")
+        waits(
+            reason::ORCHESTRATOR_TOO_OLD,
+            "Orchestrator main is too old to support overrides; upgrade it, or remove spec.overrides"
+        )
     );
     assert_eq!(
         unapplied(Code::FailedPrecondition, true),
-        waits("Orchestrator main refused the request; retrying: member 2 runs an older release")
+        waits(
+            reason::ORCHESTRATOR_NOT_READY,
+            "Orchestrator main refused the request; retrying: member 2 runs an older release"
+        )
     );
 }
 

@@ -162,7 +162,7 @@ pub(crate) fn random_token() -> Result<String, Error> {
     }))
 }
 
-fn parse_name(name: &str) -> Result<Name, Error> {
+pub(crate) fn parse_name(name: &str) -> Result<Name, Error> {
     Name::new(name).map_err(|error| Error::Other(error.to_string()))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn router_address(namespace: &str, site: &str) -> String {
 
 /// Returns the trust domain of a Site, normally `SITE.NAMESPACE.site`. The suffix keeps it distinct from every
 /// Orchestrator's domain.
-pub(super) fn trust_domain(namespace: &str, site: &str) -> Result<Name, Error> {
+pub(crate) fn trust_domain(namespace: &str, site: &str) -> Result<Name, Error> {
     parse_name(&format!("{site}.{namespace}.site"))
         .or_else(|_| parse_name(&format!("{site}.{}.ns.site", digest_of(namespace))))
 }

@@ -89,7 +89,7 @@ fn secret_of(role: Role) -> &'static str {
         Role::Admin => "dragnet-admin",
         Role::Curator => "dragnet-curator",
         Role::Analyst => "dragnet-analyst",
-        Role::Viewer | Role::Worker | Role::Member | Role::Router => "dragnet-viewer",
+        Role::Rules | Role::Viewer | Role::Worker | Role::Member | Role::Router => "dragnet-viewer",
     }
 }
 

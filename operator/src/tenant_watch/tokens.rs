@@ -1,6 +1,6 @@
 //! Calls that list, create and revoke a tenant's managed tokens, which are those that belong to Credentials.
 
-use auth::{credentials::Credentials, managed};
+use auth::credentials::Credentials;
 use crd::Access;
 use protocol::{
     Channel, MAX_MESSAGE_BYTES,
@@ -15,17 +15,11 @@ use crate::{pki::site::router_address, runtime::orchestrators::stable_addresses}
 impl TenantClient {
     /// Returns the managed tokens that are neither expired nor revoked.
     pub(crate) async fn managed_tokens(&self) -> Result<Vec<v1::ApiToken>, Error> {
-        let request = v1::ListTokensRequest { tenant: self.key().namespace.clone() };
-        let call = async |channel: Channel, request: Request<v1::ListTokensRequest>| {
-            TokensClient::new(channel).list_tokens(request).await
-        };
-        let mut tokens = match self.send(self.timeout(), request, call).await {
+        match self.managed_tokens_of(&self.key().namespace).await {
             // The cluster is too old to have tokens, or the Site does not know the tenant yet.
-            Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Vec::new(),
-            other => other?.tokens,
-        };
-        tokens.retain(|token| managed::is_managed(&token.owner, &token.name));
-        Ok(tokens)
+            Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Ok(Vec::new()),
+            other => other,
+        }
     }
 
     /// Registers a token in this client's tenant, whichever tenant `request` names.
@@ -39,14 +33,7 @@ impl TenantClient {
 
     /// Revokes a token. A missing token is not an error.
     pub(crate) async fn revoke_token(&self, id: &str) -> Result<(), Error> {
-        let request = v1::RevokeTokenRequest { tenant: self.key().namespace.clone(), id: id.to_owned() };
-        let call = async |channel: Channel, request: Request<v1::RevokeTokenRequest>| {
-            TokensClient::new(channel).revoke_token(request).await
-        };
-        match self.send(self.timeout(), request, call).await {
-            Err(error) if error.has_code(Code::NotFound) => Ok(()),
-            other => other.map(drop),
-        }
+        self.revoke_token_of(&self.key().namespace, id).await
     }
 
     /// Returns the time of the clock that dates tokens, in milliseconds since the Unix epoch.

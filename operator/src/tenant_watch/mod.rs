@@ -15,7 +15,10 @@ mod outbound;
 mod overrides;
 mod resolve;
 mod site_users;
+mod suppressions;
 mod target;
+mod tenancies;
+mod tokens;
 mod watcher;
 
 use std::{
@@ -29,8 +32,9 @@ use tokio::sync::mpsc;
 
 pub(crate) use client::{Endpoints, Error, HuntStatus, TenantClient, TenantKey};
 pub(crate) use eta::format_eta;
-pub(crate) use resolve::{Reference, Resolved, resolve};
+pub(crate) use resolve::{Reference, Resolved, resolve, unwatched_client};
 pub(crate) use site_users::SiteUsers;
+pub(crate) use suppressions::StoredSuppressions;
 pub(crate) use target::{SiteKey, Target};
 
 /// Resources to reconcile because their status in the cluster changed.

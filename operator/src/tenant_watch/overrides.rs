@@ -1,8 +1,8 @@
 //! Calls that read and replace a tenant's managed rule overrides, which are those that belong to YaraRulesets.
 
 use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
 };
 
 use protocol::{
@@ -10,28 +10,32 @@ use protocol::{
     v1::{self, policy_client::PolicyClient},
 };
 use tonic::Code;
-use types::MAX_OVERRIDE_CHANGES;
+use types::{Lock as _, MAX_OVERRIDE_CHANGES, Timestamp};
 
 use super::{Error, TenantClient};
 
-/// The last policy that the cluster sent. A policy can have thousands of entries, so it is sent only if it changed.
+/// The last known policy of each tenant. A policy can have thousands of entries, so it is sent only if it changed.
 #[derive(Debug, Default)]
-pub(super) struct PolicyCache(Mutex<Arc<KnownPolicy>>);
+pub(super) struct PolicyCache(Mutex<BTreeMap<String, Arc<KnownPolicy>>>);
+
+impl PolicyCache {
+    /// Drops the policies of all other tenants.
+    pub(super) fn retain(&self, tenants: &BTreeSet<String>) {
+        self.0.locked().retain(|tenant, _| tenants.contains(tenant));
+    }
+}
 
 #[derive(Debug, Default)]
-struct KnownPolicy {
+pub(super) struct KnownPolicy {
     digest: String,
     overrides: Vec<v1::RuleOverride>,
+    pub(super) suppressions: Vec<v1::Suppression>,
 }
 
 impl TenantClient {
     /// Returns either the managed overrides of a ruleset or those of its users, with only the fields that requests set.
     pub(super) async fn overrides(&self, ruleset: &str, managed: bool) -> Result<Vec<v1::RuleOverride>, Error> {
-        let policy = match self.policy().await {
-            // The cluster is too old to have overrides, or the Site does not know the tenant yet.
-            Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Arc::default(),
-            other => other?,
-        };
+        let (policy, _) = self.policy(&self.key().namespace).await?;
         let as_requested = |stored: &v1::RuleOverride| {
             let v1::RuleOverride { rule, disabled, severity, reason, .. } = stored.clone();
             v1::RuleOverride { rule, disabled, severity, reason, ..v1::RuleOverride::default() }
@@ -101,24 +105,31 @@ impl TenantClient {
         Ok(self.send(self.timeout(), request, call).await?.changed)
     }
 
-    async fn policy(&self) -> Result<Arc<KnownPolicy>, Error> {
-        let cache = || self.policy_cache.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = Arc::clone(&*cache());
+    /// Returns the policy of `tenant` and the cluster time. The time is 0 if the tenant cannot have a policy yet.
+    pub(super) async fn policy(&self, tenant: &str) -> Result<(Arc<KnownPolicy>, Timestamp), Error> {
+        let known = self.policy_cache.0.locked().get(tenant).cloned().unwrap_or_default();
         let request = v1::GetPolicyRequest {
-            tenant: self.key().namespace.clone(),
+            tenant: tenant.to_owned(),
             known_digest: known.digest.clone(),
             ..Default::default()
         };
         let call = async |channel: protocol::Channel, request: tonic::Request<v1::GetPolicyRequest>| {
             PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
         };
-        let response = self.send(self.timeout(), request, call).await?;
-        if response.unchanged {
-            return Ok(known);
+        let response = match self.send(self.timeout(), request, call).await {
+            // The cluster is too old to have policies, or the Site does not know the tenant yet.
+            Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => {
+                v1::GetPolicyResponse::default()
+            }
+            other => other?,
+        };
+        let v1::GetPolicyResponse { unchanged, digest, overrides, suppressions, now_ms, .. } = response;
+        if unchanged {
+            return Ok((known, Timestamp(now_ms)));
         }
-        let current = Arc::new(KnownPolicy { digest: response.digest, overrides: response.overrides });
-        *cache() = Arc::clone(&current);
-        Ok(current)
+        let current = Arc::new(KnownPolicy { digest, overrides, suppressions });
+        self.policy_cache.0.locked().insert(tenant.to_owned(), Arc::clone(&current));
+        Ok((current, Timestamp(now_ms)))
     }
 }
 

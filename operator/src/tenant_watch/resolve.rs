@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crd::{Access, OrchestratorRef, Site, SiteRef, reason};
+use crd::{Access, Orchestrator, OrchestratorRef, Site, SiteRef, reason};
 use kube::{Resource as _, ResourceExt as _};
 use protocol::dialer::Dialer;
 use tracing::warn;
@@ -86,16 +86,7 @@ async fn resolve_orchestrator(
         }
     })?;
     let name = entry.name_any();
-    // The addresses do not depend on the number of members, because changing them would discard the cached status.
-    let access = entry.0.as_ref().map(|orchestrator| access::member_mode(ctx, orchestrator)).unwrap_or_default();
-    let dialer = ctx.pki.dialer(namespace, &name, access).await.unwrap_or_else(|error| {
-        // Continue without a certificate. The Orchestrator's own status reports this error, and calls that need a
-        // certificate fail with a clear message.
-        warn!(%error, namespace, orchestrator = name, "no client certificate is available");
-        Dialer::default()
-    });
-    let client =
-        clients.get_or_create(&key(&name), Endpoints { addresses: stable_addresses(namespace, &name), access, dialer });
+    let client = clients.get_or_create(&key(&name), endpoints(ctx, &entry).await);
     let is_terminating = entry.meta().deletion_timestamp.is_some();
     let spec = entry.0.as_ref().ok().map(|orchestrator| &orchestrator.spec);
     Ok(Resolved {
@@ -108,6 +99,31 @@ async fn resolve_orchestrator(
         web_url: spec.and_then(|spec| spec.web.as_ref()).map(web::public_url),
         client,
     })
+}
+
+/// Returns a client of an Orchestrator without starting a watch. Reuses `previous` if its settings are still current.
+pub(crate) async fn unwatched_client(
+    ctx: &Context,
+    entry: &Watched<Orchestrator>,
+    previous: Option<TenantClient>,
+) -> TenantClient {
+    let endpoints = endpoints(ctx, entry).await;
+    let key =
+        TenantKey { namespace: entry.namespace().unwrap_or_default(), target: Target::Orchestrator(entry.name_any()) };
+    previous.filter(|client| client.matches_endpoints(&endpoints)).unwrap_or_else(|| TenantClient::new(key, endpoints))
+}
+
+async fn endpoints(ctx: &Context, entry: &Watched<Orchestrator>) -> Endpoints {
+    let (namespace, name) = (entry.namespace().unwrap_or_default(), entry.name_any());
+    let access = entry.0.as_ref().map(|orchestrator| access::member_mode(ctx, orchestrator)).unwrap_or_default();
+    let dialer = ctx.pki.dialer(&namespace, &name, access).await.unwrap_or_else(|error| {
+        // Continue without a certificate. The Orchestrator's own status reports this error, and calls that need a
+        // certificate fail with a clear message.
+        warn!(%error, namespace, orchestrator = name, "no client certificate is available");
+        Dialer::default()
+    });
+    // The addresses do not depend on the number of members, because changing them would discard the cached status.
+    Endpoints { addresses: stable_addresses(&namespace, &name), access, dialer }
 }
 
 async fn resolve_site(

@@ -1,4 +1,4 @@
-//! Runs the Corpus, YaraRuleset and AlertDestination controllers. They share one set of Orchestrator clients.
+//! Runs the controllers of tenants' resources, which share one set of Orchestrator clients, and the garbage collector.
 
 use std::sync::Arc;
 
@@ -8,8 +8,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     controllers::{
-        corpus, destination,
+        corpus, credential, destination,
+        garbage::Collector,
         ruleset::{self, CompileCache, Compiler, SentFeeds, Shared, WebhookProbe},
+        suppressions,
     },
     runtime::Context,
     tenant_watch::{ReconcileTriggers, tenant_clients},
@@ -21,8 +23,17 @@ pub(super) async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: Cancel
     let (cache, webhook_probe) = (CompileCache::default(), WebhookProbe::default());
     let feeds = SentFeeds::new();
     let shared = Arc::new(Shared { clients: Arc::clone(&clients), compiler, cache, webhook_probe, feeds });
+    let collector = Arc::new(Collector::default());
     let controllers = async {
         tokio::join!(
+            Box::pin(collector.run(&ctx, &stop)),
+            Box::pin(credential::run(
+                Arc::clone(&ctx),
+                Arc::clone(&clients),
+                Arc::clone(&collector.wake),
+                stop.clone()
+            )),
+            Box::pin(suppressions::run(Arc::clone(&ctx), Arc::clone(&clients), Arc::clone(&collector), stop.clone())),
             destination::run(Arc::clone(&ctx), Arc::clone(&clients), stop.clone()),
             corpus::run(Arc::clone(&ctx), clients, received(corpora), stop.clone()),
             ruleset::run(Arc::clone(&ctx), shared, received(rulesets), stop.clone()),

@@ -1,14 +1,17 @@
 //! The controllers, one per kind of resource, and the function that starts them.
 
 mod corpus;
+mod credential;
 mod dataset;
 pub(crate) mod destination;
+mod garbage;
 mod hunting;
 pub(crate) mod orchestrator;
 mod outbound;
 pub mod ruleset;
 mod scan_worker;
 mod site;
+mod suppressions;
 pub(crate) mod web;
 
 use std::sync::Arc;

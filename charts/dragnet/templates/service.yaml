@@ -12,7 +12,10 @@ spec:
     - name: webhook
       port: 443
       targetPort: webhook
+      appProtocol: tcp
     {{- end }}
     - name: http
       port: 8080
       targetPort: http
+      # Istio would infer plaintext from the name, but metrics may use TLS.
+      appProtocol: tcp

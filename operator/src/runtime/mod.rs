@@ -26,6 +26,7 @@ pub mod pods;
 pub(crate) mod proxy;
 pub mod runner;
 pub(crate) mod secret_files;
+pub(crate) mod service_ports;
 pub(crate) mod stateless;
 pub mod status;
 pub(crate) mod storage;

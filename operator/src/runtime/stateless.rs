@@ -33,14 +33,8 @@ pub(crate) fn selector<K: Resource>(owner: &K, component: Component) -> LabelSel
     LabelSelector { match_labels: Some(labels::selector(component, &owner.name_any())), ..LabelSelector::default() }
 }
 
-/// Returns a Service with a single port called `name`. It targets the container port with the same name.
-pub(crate) fn service<K: Resource<DynamicType = ()>>(
-    owner: &K,
-    component: Component,
-    (name, port): (&str, i32),
-) -> Service {
-    let target_port = Some(IntOrString::String(name.to_owned()));
-    let port = ServicePort { name: Some(name.to_owned()), port, target_port, ..ServicePort::default() };
+/// Returns a Service with a single port.
+pub(crate) fn service<K: Resource<DynamicType = ()>>(owner: &K, component: Component, port: ServicePort) -> Service {
     let selector = selector(owner, component).match_labels;
     Service {
         metadata: meta(owner, component),

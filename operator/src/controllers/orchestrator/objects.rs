@@ -11,7 +11,7 @@ use k8s_openapi::{
         },
         core::v1::{
             Container, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec, PodTemplateSpec, Service,
-            ServiceAccount, ServicePort, ServiceSpec, Volume, VolumeResourceRequirements,
+            ServiceAccount, ServiceSpec, Volume, VolumeResourceRequirements,
         },
         policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
@@ -30,7 +30,7 @@ use crate::{
         Error, affinity, apply,
         labels::{self, Component},
         orchestrators::GRPC_PORT,
-        pods, proxy, storage,
+        pods, proxy, service_ports, storage,
         upgrade_limit::{self, GENERATION, REQUESTED, TEMPLATE},
         volumes,
     },
@@ -74,19 +74,13 @@ pub(crate) fn supporting_objects(orchestrator: &Orchestrator) -> SupportingObjec
     let labels = labels::labels(Component::Orchestrator, &instance);
     let selector = labels::selector(Component::Orchestrator, &instance);
     let meta = |name: String| apply::meta(orchestrator, name, labels.clone());
-    let port = |name: &str, port| ServicePort {
-        name: Some(name.to_owned()),
-        port,
-        target_port: Some(IntOrString::String(name.to_owned())),
-        ..ServicePort::default()
-    };
     let service = |name: String, headless: bool| Service {
         metadata: meta(name),
         spec: Some(ServiceSpec {
             cluster_ip: headless.then(|| "None".to_owned()),
             // Members must find each other before they can become ready.
             publish_not_ready_addresses: headless.then_some(true),
-            ports: Some(vec![port("grpc", GRPC_PORT), port("http", HTTP_PORT)]),
+            ports: Some(vec![service_ports::opaque("grpc", GRPC_PORT), service_ports::opaque("http", HTTP_PORT)]),
             selector: Some(selector.clone()),
             ..ServiceSpec::default()
         }),

@@ -17,7 +17,7 @@ use crate::{
         self,
         site::{CELLS_DIR, IDENTITY_DIR},
     },
-    runtime::{affinity, labels::Component, orchestrators::GRPC_PORT, pods, stateless, storage},
+    runtime::{affinity, labels::Component, orchestrators::GRPC_PORT, pods, service_ports, stateless, storage},
 };
 
 /// Port for metrics and health checks.
@@ -100,7 +100,7 @@ pub(super) fn config_map(site: &Site, file: &str) -> ConfigMap {
 }
 
 pub(super) fn service(site: &Site) -> Service {
-    stateless::service(site, Component::Router, ("grpc", GRPC_PORT))
+    stateless::service(site, Component::Router, service_ports::opaque("grpc", GRPC_PORT))
 }
 
 /// Returns a NetworkPolicy peer for the site's web server, or `None` if it has none.

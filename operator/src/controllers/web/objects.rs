@@ -22,7 +22,7 @@ use super::Server;
 use crate::{
     config::Settings,
     pki,
-    runtime::{affinity, pods, proxy, secret_files, stateless, storage},
+    runtime::{affinity, pods, proxy, secret_files, service_ports, stateless, storage},
 };
 
 /// Port for browsers and API clients.
@@ -121,7 +121,7 @@ impl<K: Resource<DynamicType = ()>> Server<'_, K> {
     }
 
     pub(super) fn service(&self, web: &Web) -> Service {
-        let mut service = stateless::service(self.owner, self.component, ("web", WEB_PORT));
+        let mut service = stateless::service(self.owner, self.component, service_ports::plaintext("web", WEB_PORT));
         service.metadata.annotations = Some(web.service_annotations.clone()).filter(|all| !all.is_empty());
         service
     }

@@ -12,7 +12,7 @@ use k8s_openapi::{
         },
         core::v1::{
             ConfigMap, ConfigMapVolumeSource, Container, EnvVar, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-            PodSpec, Service, ServiceAccount, ServicePort, ServiceSpec, Volume, VolumeResourceRequirements,
+            PodSpec, Service, ServiceAccount, ServiceSpec, Volume, VolumeResourceRequirements,
         },
         policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
@@ -36,7 +36,7 @@ use crate::{
         affinity,
         apply::meta,
         labels::{Component, labels, selector},
-        pods, storage, upgrade_limit, volumes,
+        pods, service_ports, storage, upgrade_limit, volumes,
     },
 };
 
@@ -208,21 +208,15 @@ fn from_config_map(volume: &str, name: &str) -> Volume {
 pub(crate) fn services(dataset: &BatchDataset) -> [Service; 2] {
     let name = dataset.name_any();
     let component = Component::KvServer;
-    let port = |name: &str, port| ServicePort {
-        name: Some(name.to_owned()),
-        port,
-        target_port: Some(IntOrString::String(name.to_owned())),
-        ..ServicePort::default()
-    };
     let clients = ServiceSpec {
         selector: Some(selector(component, &name)),
-        ports: Some(vec![port("redis", REDIS_PORT)]),
+        ports: Some(vec![service_ports::opaque("redis", REDIS_PORT)]),
         ..ServiceSpec::default()
     };
     let nodes = ServiceSpec {
         cluster_ip: Some("None".to_owned()),
         publish_not_ready_addresses: Some(true),
-        ports: Some(vec![port("redis", REDIS_PORT), port("http", ADMIN_PORT)]),
+        ports: Some(vec![service_ports::opaque("redis", REDIS_PORT), service_ports::opaque("http", ADMIN_PORT)]),
         selector: Some(selector(component, &name)),
         ..ServiceSpec::default()
     };

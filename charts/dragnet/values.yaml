@@ -139,6 +139,8 @@ networkPolicy:
   orchestratorEgress: []
   # -- Additional egress rules for orchestrators and web servers, to reach the HTTP proxy in `spec.proxy` or `spec.web.proxy`
   proxyEgress: []
+  # -- Allow the tunnel (port 15008) and the probes of Istio's ambient mode. A peer that may use the tunnel reaches every port of the pod
+  istioAmbient: false
 
 metrics:
   # -- Secret in the operator's namespace whose key `token` is the bearer token for the metrics of all Dragnet pods. Default: no authentication

@@ -99,8 +99,11 @@ spec:
               value: {{ .Values.access }}
             {{- with .Values.networkPolicy }}
             {{- if .enabled }}
+            {{- $peers := dict "operator" (fromYamlArray (include "dragnet.operatorPeer" $)) "clients" .clientsFrom "metrics" .metricsFrom }}
+            {{- /* An older operator rejects the key, so it is omitted if false. */}}
+            {{- if .istioAmbient }}{{ $_ := set $peers "ambient" true }}{{ end }}
             - name: DRAGNET_NETWORK_PEERS
-              value: {{ dict "operator" (fromYamlArray (include "dragnet.operatorPeer" $)) "clients" .clientsFrom "metrics" .metricsFrom | toJson | quote }}
+              value: {{ $peers | toJson | quote }}
             {{- end }}
             {{- end }}
             {{- if .Values.metrics.tokenSecret }}

@@ -15,6 +15,22 @@ spec:
     matchLabels:
       {{- toYaml $labels | nindent 6 }}
   policyTypes: [Ingress, Egress]
+{{- if $root.Values.networkPolicy.istioAmbient }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: dragnet-probes
+  namespace: {{ $namespace }}
+  {{- include "dragnet.metadata" (list $root dict dict) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- toYaml $labels | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    {{- include "dragnet.ingressForProbes" $root | nindent 4 }}
+{{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -33,6 +49,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       from:
         - podSelector:
             matchLabels:
@@ -57,6 +74,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       to:
         - podSelector:
             matchLabels:
@@ -77,6 +95,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     {{- include "dragnet.ingressForMetrics" (list $root 7691) | nindent 4 }}
+    {{- include "dragnet.ingressForTunnel" (list $root $root.Values.networkPolicy.metricsFrom) }}
   egress:
     {{- include "dragnet.egressToDns" $root | nindent 4 }}
     {{- include "dragnet.egressToStorage" $root | nindent 4 }}
@@ -86,6 +105,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       to:
         - podSelector:
             matchLabels:
@@ -94,6 +114,7 @@ spec:
     - ports:
         - port: 6379
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       to:
         - podSelector:
             matchLabels:
@@ -116,6 +137,7 @@ spec:
     - ports:
         - port: 6379
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       from:
         - podSelector:
             matchLabels:
@@ -123,6 +145,7 @@ spec:
         {{- with $root.Values.networkPolicy.clientsFrom }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- include "dragnet.ingressForTunnel" (list $root (fromYamlArray (include "dragnet.operatorPeer" $root))) }}
     # Metrics and the admin API share a port. The admin API requires a token.
     - ports:
         - port: 9121
@@ -174,6 +197,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       from:
         - podSelector:
             matchLabels:
@@ -183,6 +207,8 @@ spec:
         {{- with $root.Values.networkPolicy.clientsFrom }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- else }}
+    {{- include "dragnet.ingressForTunnel" (list $root $root.Values.networkPolicy.metricsFrom) }}
     {{- end }}
     {{- include "dragnet.ingressForMetrics" (list $root 7692) | nindent 4 }}
   egress:
@@ -194,6 +220,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       to:
         - podSelector:
             matchLabels:
@@ -220,6 +247,7 @@ spec:
     - ports:
         - port: 7680
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       from:
         {{- toYaml . | nindent 8 }}
     {{- end }}
@@ -236,6 +264,7 @@ spec:
     - ports:
         - port: 7601
           protocol: TCP
+        {{- include "dragnet.tunnelPort" $root }}
       to:
         - podSelector:
             matchLabels:

@@ -41,6 +41,7 @@ spec:
     - ports:
         - port: {{ .Values.httpPort }}
           protocol: TCP
+        {{- include "dragnet.tunnelPort" . }}
       from:
         - podSelector:
             matchLabels:
@@ -49,6 +50,9 @@ spec:
         {{- with .Values.networkPolicy.metricsFrom }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- if .Values.networkPolicy.istioAmbient }}
+    {{- include "dragnet.ingressForProbes" . | nindent 4 }}
+    {{- end }}
   egress:
     {{- include "dragnet.egressToDns" . | nindent 4 }}
     # The API server, which pod selectors do not match.
@@ -69,6 +73,7 @@ spec:
           protocol: TCP
         - port: 9121
           protocol: TCP
+        {{- include "dragnet.tunnelPort" . }}
       to:
         - namespaceSelector: {}
           podSelector:
@@ -97,6 +102,7 @@ spec:
     - ports:
         - port: {{ .Values.httpPort }}
           protocol: TCP
+        {{- include "dragnet.tunnelPort" . }}
       to:
         - podSelector:
             matchLabels:
@@ -114,4 +120,31 @@ spec:
       protocol: UDP
     - port: 5353
       protocol: TCP
+{{- end -}}
+
+{{/* Adds the HBONE tunnel of Istio's ambient mode to a rule's ports, already indented. The tunnel leads to every port of
+a pod, so scrapers may use it only if the pod serves no data. */}}
+{{- define "dragnet.tunnelPort" -}}
+{{- if .Values.networkPolicy.istioAmbient }}
+        - port: 15008
+          protocol: TCP
+{{- end }}
+{{- end -}}
+
+{{/* Takes (list root peers). Renders an indented ingress rule for the tunnel alone, or nothing without peers. */}}
+{{- define "dragnet.ingressForTunnel" -}}
+{{- $port := include "dragnet.tunnelPort" (index . 0) -}}
+{{- if and $port (index . 1) }}
+    - ports:
+        {{- $port }}
+      from:
+        {{- toYaml (index . 1) | nindent 8 }}
+{{- end }}
+{{- end -}}
+
+{{- define "dragnet.ingressForProbes" -}}
+# In Istio's ambient mode, the kubelet's probes come from these addresses.
+- from:
+    - ipBlock: {cidr: 169.254.7.127/32}
+    - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
 {{- end -}}

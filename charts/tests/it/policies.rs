@@ -172,7 +172,8 @@ fn metadata_server_is_reachable_only_on_gke() {
 fn empty_peer_list_allows_no_traffic() {
     let Some(helm) = Helm::or_skip() else { return };
     let no_peers = r#"networkPolicy={"operandNamespaces":["red"],"metricsFrom":[],"clientsFrom":[]}"#;
-    let objects = helm.template("dragnet", &[no_peers]).unwrap();
+    let mut objects = helm.template("dragnet", &[no_peers]).unwrap();
+    objects.extend(helm.template("dragnet", &[no_peers, "networkPolicy.istioAmbient=true"]).unwrap());
     let mut count = 0;
     for policy in policies(&objects) {
         for rule in policy.0["spec"]["ingress"].as_array().into_iter().flatten() {
@@ -230,4 +231,51 @@ fn watched_namespaces_get_policies_without_being_named_twice() {
     let objects =
         helm.template("dragnet", &[r#"watchNamespaces=["red"]"#, r#"networkPolicy={"enabled":false}"#]).unwrap();
     assert!(policies(&objects).is_empty());
+}
+
+#[test]
+#[ignore = "needs helm; run by `make e2e`"]
+fn ambient_tunnel_connects_pods_without_exposing_data_to_scrapers() {
+    let Some(helm) = Helm::or_skip() else { return };
+    let values = [
+        r#"networkPolicy={"operandNamespaces":["red"],"istioAmbient":true}"#,
+        r#"networkPolicy.clientsFrom=[{"podSelector":{"matchLabels":{"peer":"client"}}}]"#,
+        r#"networkPolicy.metricsFrom=[{"podSelector":{"matchLabels":{"peer":"scraper"}}}]"#,
+    ];
+    let objects = helm.template("dragnet", &values).unwrap();
+    let spec = |name: &str| {
+        let name = format!("dragnet-{name}");
+        policies(&objects).into_iter().find(|policy| policy.name() == name).unwrap().0["spec"].clone()
+    };
+    for (name, from, to) in [
+        ("operator", "test scraper", "managed"),
+        ("operator-test", "", "operator"),
+        ("orchestrator", "managed operator client", "orchestrator"),
+        ("scan-worker", "scraper", "orchestrator kv-server"),
+        ("kv-server", "managed client operator", ""),
+        ("dataset-build", "", ""),
+        ("router", "site-web operator client", "orchestrator"),
+        ("site-controller", "scraper", "orchestrator"),
+        ("web", "client", "orchestrator"),
+        ("site-web", "client", "router"),
+    ] {
+        assert_eq!(tunnel_peers(&spec(name)["ingress"], "from"), from, "{name}");
+        assert_eq!(tunnel_peers(&spec(name)["egress"], "to"), to, "{name}");
+    }
+    for name in ["operator", "probes"] {
+        assert!(spec(name)["ingress"].to_string().contains("169.254.7.127/32"), "{name}");
+    }
+    assert!(helm.render("dragnet", &values).unwrap().contains(r#"\"ambient\":true"#));
+}
+
+/// Returns the names of the peers in the rules that allow Istio's tunnel. `key` is `from` or `to`.
+fn tunnel_peers(rules: &Value, key: &str) -> String {
+    let has_tunnel = |rule: &&Value| rule["ports"].as_array().into_iter().flatten().any(|port| port["port"] == 15008);
+    let peers =
+        rules.as_array().into_iter().flatten().filter(has_tunnel).flat_map(|rule| rule[key].as_array().unwrap());
+    let names = peers.map(|peer| {
+        let labels = &peer["podSelector"]["matchLabels"];
+        labels["peer"].as_str().or_else(|| labels["app.kubernetes.io/component"].as_str()).unwrap_or("managed")
+    });
+    names.collect::<Vec<_>>().join(" ")
 }

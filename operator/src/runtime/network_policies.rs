@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Mutex};
 use crd::Kind;
 use k8s_openapi::{
     api::networking::v1::{
-        NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+        IPBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
@@ -22,6 +22,11 @@ use super::{
     labels::{self, Component},
 };
 
+/// Port of the HBONE tunnel, which carries all traffic between pods in Istio's ambient mode.
+const TUNNEL_PORT: i32 = 15008;
+/// Source addresses of the kubelet's probes in Istio's ambient mode.
+const PROBE_SOURCES: [&str; 2] = ["169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"];
+
 /// Allowed peers, as configured in the chart.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,6 +37,9 @@ pub struct Peers {
     pub clients: Vec<NetworkPolicyPeer>,
     /// Metrics scrapers.
     pub metrics: Vec<NetworkPolicyPeer>,
+    /// Whether to allow the tunnel and the probes of Istio's ambient mode.
+    #[serde(default)]
+    pub ambient: bool,
 }
 
 /// The desired policies that have already been reconciled, by namespace and name.
@@ -106,6 +114,21 @@ fn name(instance: &str, component: Component) -> String {
 
 fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Component) -> NetworkPolicy {
     let instance = owner.name_any();
+    NetworkPolicy {
+        metadata: apply::meta(owner, name(&instance, component), labels::labels(component, &instance)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(LabelSelector {
+                match_labels: Some(labels::selector(component, &instance)),
+                ..LabelSelector::default()
+            }),
+            policy_types: Some(vec!["Ingress".to_owned()]),
+            ingress: Some(ingress(peers, component)),
+            egress: None,
+        }),
+    }
+}
+
+fn ingress(peers: &Peers, component: Component) -> Vec<NetworkPolicyIngressRule> {
     let managed_pods = NetworkPolicyPeer {
         pod_selector: Some(LabelSelector {
             match_labels: Some(
@@ -117,9 +140,9 @@ fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Co
         }),
         ..NetworkPolicyPeer::default()
     };
-    let Peers { operator, clients, metrics } = peers;
+    let Peers { operator, clients, metrics, ambient } = peers;
     let managed_pods = std::slice::from_ref(&managed_pods);
-    let ports = match component {
+    let mut ports = match component {
         Component::Orchestrator => vec![(7601, [managed_pods, operator, clients].concat()), (7690, metrics.clone())],
         Component::ScanWorker => vec![(7691, metrics.clone())],
         Component::KvServer => {
@@ -130,6 +153,17 @@ fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Co
         Component::Web | Component::SiteWeb => vec![(7680, clients.clone()), (7693, metrics.clone())],
         Component::DatasetBuild => Vec::new(),
     };
+    if *ambient {
+        // The tunnel leads to every port of a pod, so scrapers may use it only if the pod serves no data.
+        let from = match component {
+            Component::Orchestrator | Component::KvServer => [managed_pods, operator, clients].concat(),
+            Component::Router => [&operator[..], clients].concat(),
+            Component::Web | Component::SiteWeb => clients.clone(),
+            Component::ScanWorker | Component::SiteController => metrics.clone(),
+            Component::DatasetBuild => Vec::new(),
+        };
+        ports.push((TUNNEL_PORT, from));
+    }
     // A rule without peers would allow all traffic.
     let ports = ports.into_iter().filter(|(_, from)| !from.is_empty());
     let rule = |(port, from): (i32, Vec<NetworkPolicyPeer>)| NetworkPolicyIngressRule {
@@ -140,18 +174,16 @@ fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Co
         }]),
         from: Some(from),
     };
-    NetworkPolicy {
-        metadata: apply::meta(owner, name(&instance, component), labels::labels(component, &instance)),
-        spec: Some(NetworkPolicySpec {
-            pod_selector: Some(LabelSelector {
-                match_labels: Some(labels::selector(component, &instance)),
-                ..LabelSelector::default()
-            }),
-            policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(ports.map(rule).collect()),
-            egress: None,
-        }),
-    }
+    ports.map(rule).chain(ambient.then(ambient_probes)).collect()
+}
+
+/// Returns a rule that lets the kubelet reach every port, as it can outside the mesh.
+fn ambient_probes() -> NetworkPolicyIngressRule {
+    let from = PROBE_SOURCES.map(|cidr| NetworkPolicyPeer {
+        ip_block: Some(IPBlock { cidr: cidr.to_owned(), except: None }),
+        ..NetworkPolicyPeer::default()
+    });
+    NetworkPolicyIngressRule { from: Some(from.into()), ports: None }
 }
 
 #[cfg(test)]
@@ -185,5 +217,42 @@ mod tests {
     fn port_without_peers_is_closed() {
         let policy = render(Component::ScanWorker, json!({ "operator": [], "clients": [], "metrics": [] }));
         assert_eq!(policy["spec"]["ingress"], json!([]), "an empty list allows no traffic");
+    }
+
+    #[test]
+    fn ambient_tunnel_does_not_expose_data_to_scrapers() {
+        let peer = |name: &str| json!([{ "podSelector": { "matchLabels": { "peer": name } } }]);
+        let peers = json!({
+            "operator": peer("operator"), "clients": peer("client"), "metrics": peer("scraper"), "ambient": true,
+        });
+        for (component, expected) in [
+            (Component::Orchestrator, "managed operator client"),
+            (Component::KvServer, "managed operator client"),
+            (Component::Router, "operator client"),
+            (Component::Web, "client"),
+            (Component::SiteWeb, "client"),
+            (Component::ScanWorker, "scraper"),
+            (Component::SiteController, "scraper"),
+        ] {
+            let policy = render(component, peers.clone());
+            let rules = policy["spec"]["ingress"].as_array().unwrap();
+            let names: Vec<&str> = rules
+                .iter()
+                .filter(|rule| rule["ports"][0]["port"] == 15008)
+                .flat_map(|rule| rule["from"].as_array().unwrap())
+                .map(|from| from["podSelector"]["matchLabels"]["peer"].as_str().unwrap_or("managed"))
+                .collect();
+            assert_eq!(names.join(" "), expected, "{}", component.as_str());
+        }
+    }
+
+    #[test]
+    fn ambient_mode_without_peers_allows_only_probes() {
+        let policy = render(Component::Web, json!({ "operator": [], "clients": [], "metrics": [], "ambient": true }));
+        let from = json!([
+            { "ipBlock": { "cidr": "169.254.7.127/32" } },
+            { "ipBlock": { "cidr": "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" } },
+        ]);
+        assert_eq!(policy["spec"]["ingress"], json!([{ "from": from }]));
     }
 }

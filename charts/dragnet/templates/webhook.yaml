@@ -7,11 +7,12 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   name: {{ include "dragnet.fullname" . }}
-  {{- $inject := dict }}
+  {{- /* Stops AKS from editing namespaceSelector. */}}
+  {{- $annotations := dict "admissions.enforcer/disabled" "true" }}
   {{- if include "dragnet.usesCertManager" . }}
-  {{- $inject = dict "cert-manager.io/inject-ca-from" (printf "%s/%s" .Release.Namespace (include "dragnet.webhookSecret" .)) }}
+  {{- $_ := set $annotations "cert-manager.io/inject-ca-from" (printf "%s/%s" .Release.Namespace (include "dragnet.webhookSecret" .)) }}
   {{- end }}
-  {{- include "dragnet.metadata" (list . $inject dict) | nindent 2 }}
+  {{- include "dragnet.metadata" (list . $annotations dict) | nindent 2 }}
 webhooks:
   - name: yararulesets.dragnet.dev
     admissionReviewVersions: [v1]
@@ -34,15 +35,35 @@ webhooks:
         resources: [yararulesets]
         operations: [CREATE, UPDATE]
         scope: Namespaced
-    {{- with .Values.watchNamespaces }}
+    {{- with include "dragnet.namespaceSelector" . | fromJson }}
     namespaceSelector:
-      matchExpressions:
-        - key: kubernetes.io/metadata.name
-          operator: In
-          values:
-            {{- toYaml . | nindent 12 }}
+      {{- toYaml . | nindent 6 }}
     {{- end }}
 {{- end }}
+
+{{/* The webhook's selector, as JSON: the watched namespaces, and everything that others have added to the live selector.
+Server-side apply treats a selector as one value, so after an edit by AKS it accepts only an equal one. */}}
+{{- define "dragnet.namespaceSelector" -}}
+{{- $selector := dict -}}
+{{- $expressions := list -}}
+{{- with .Values.watchNamespaces -}}
+{{- $expressions = list (dict "key" "kubernetes.io/metadata.name" "operator" "In" "values" .) -}}
+{{- end -}}
+{{- with (lookup "admissionregistration.k8s.io/v1" "ValidatingWebhookConfiguration" "" (include "dragnet.fullname" .)).webhooks -}}
+{{- $live := default dict (first .).namespaceSelector -}}
+{{- $selector = pick $live "matchLabels" -}}
+{{- range $live.matchExpressions -}}
+{{- if not (include "dragnet.listsNamespaces" .) -}}{{- $expressions = append $expressions . -}}{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- with $expressions -}}{{- $_ := set $selector "matchExpressions" . -}}{{- end -}}
+{{- toJson $selector -}}
+{{- end -}}
+
+{{/* Whether a selector's expression is the list of watched namespaces. */}}
+{{- define "dragnet.listsNamespaces" -}}
+{{- if and (eq .key "kubernetes.io/metadata.name") (eq .operator "In") -}}true{{- end -}}
+{{- end -}}
 
 {{/* Two operators that watch one namespace would keep replacing each other's pods. Each operator's webhook configuration lists its
 namespaces. `helm template` cannot query the cluster, so it skips this check. */}}
@@ -54,7 +75,9 @@ namespaces. `helm template` cannot query the cluster, so it skips this check. */
 {{- range ternary .webhooks list (eq (get $labels "app.kubernetes.io/part-of") "dragnet") -}}
 {{- $namespace := .clientConfig.service.namespace -}}
 {{- $theirs := list -}}
-{{- range dig "namespaceSelector" "matchExpressions" list . -}}{{- $theirs = .values -}}{{- end -}}
+{{- range dig "namespaceSelector" "matchExpressions" list . -}}
+{{- if include "dragnet.listsNamespaces" . -}}{{- $theirs = .values -}}{{- end -}}
+{{- end -}}
 {{- $shared := or (not $ours) (not $theirs) -}}
 {{- range $ours -}}{{- $shared = or $shared (has . $theirs) -}}{{- end -}}
 {{- if and $shared (ne (printf "%s/%s" $namespace $release) (printf "%s/%s" $.Release.Namespace $.Release.Name)) -}}

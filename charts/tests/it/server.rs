@@ -137,6 +137,30 @@ fn two_operators_cannot_watch_one_namespace() {
 
 #[test]
 #[ignore = "needs helm and an API server; run by `make e2e`"]
+fn selector_edited_by_aks_allows_upgrades_and_still_refuses_neighbours() {
+    let Some(server) = Server::or_skip() else { return };
+    let (kind, name) = ("validatingwebhookconfiguration", "dragnet-operator");
+    let selector = || server.kubectl().get(kind, name).unwrap()["webhooks"][0]["namespaceSelector"].clone();
+    let scoped = ["--set", "watchNamespaces={default}"];
+    server.install("dragnet", "dragnet", &scoped);
+    let added = serde_json::json!({"key": "control-plane", "operator": "NotIn", "values": ["true"]});
+    let patch =
+        format!(r#"[{{"op":"add","path":"/webhooks/0/namespaceSelector/matchExpressions/-","value":{added}}}]"#);
+    let manager = "--field-manager=admissionsenforcer";
+    server.kubectl().run(&["patch", kind, name, manager, "--type=json", "--patch", &patch]).unwrap();
+    let edited = selector();
+
+    server.install("dragnet", "dragnet", &scoped);
+    assert_eq!(selector(), edited);
+    let rejection = server.try_install("second", "dragnet", &scoped).unwrap_err().to_string();
+    assert!(rejection.contains("watches the same namespaces"), "{rejection}");
+
+    server.install("dragnet", "dragnet", &["--reset-values", "--force-conflicts"]);
+    assert_eq!(selector(), serde_json::json!({"matchExpressions": [added]}));
+}
+
+#[test]
+#[ignore = "needs helm and an API server; run by `make e2e`"]
 fn upgrade_keeps_the_injected_ca_bundle() {
     let Some(server) = Server::or_skip() else { return };
     server.install("dragnet", "dragnet", &[]);

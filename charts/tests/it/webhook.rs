@@ -103,3 +103,14 @@ fn webhook_selects_only_watched_namespaces() {
     let selector = &configuration(&objects).unwrap().0["webhooks"][0]["namespaceSelector"];
     assert_eq!(selector["matchExpressions"][0]["values"], serde_json::json!(["red"]));
 }
+
+#[test]
+#[ignore = "needs helm; run by `make e2e`"]
+fn webhook_opts_out_of_edits_by_aks() {
+    let Some(helm) = Helm::or_skip() else { return };
+    for values in [&[][..], &[r#"webhook={"certificate":"certManager"}"#]] {
+        let objects = helm.template("dragnet", values).unwrap();
+        let annotations = &configuration(&objects).unwrap().0["metadata"]["annotations"];
+        assert_eq!(annotations["admissions.enforcer/disabled"], "true");
+    }
+}

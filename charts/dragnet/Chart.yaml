@@ -55,3 +55,13 @@ annotations:
       name: alertdestinations.dragnet.dev
       displayName: Alert destination
       description: A webhook, Splunk HEC endpoint or Slack channel that receives new findings
+    - kind: Credential
+      version: v1alpha1
+      name: credentials.dragnet.dev
+      displayName: Credential
+      description: A token or client certificate that the operator writes to a Secret, rotates and revokes
+    - kind: SuppressionList
+      version: v1alpha1
+      name: suppressionlists.dragnet.dev
+      displayName: Suppression list
+      description: Suppressions of known false positives, by file hash or by rule and path

@@ -68,7 +68,7 @@ tracing:
   protocol: ""
 
 webhook:
-  # -- Compile YARA rules on admission, so that `kubectl apply` reports errors. If disabled, errors appear in the resource's status
+  # -- Validate YaraRulesets, Corpora, AlertDestinations and SuppressionLists on admission, so that `kubectl apply` reports errors. If disabled, errors appear in the resource's status
   enabled: true
   # -- Source of the webhook certificate: `own` (the operator), `certManager` or `existingSecret`
   certificate: own
@@ -84,7 +84,7 @@ webhook:
     name: ""
     # -- CA of that certificate, in PEM: `--set-file webhook.existingSecret.caBundle=ca.crt`
     caBundle: ""
-  # -- Behaviour if the webhook is unreachable: `Ignore` admits rulesets, and `Fail` rejects them
+  # -- Behaviour if the webhook is unreachable: `Ignore` admits those four kinds, and `Fail` rejects them
   failurePolicy: Ignore
   # -- Timeout of webhook calls, in seconds
   timeoutSeconds: 10
@@ -104,6 +104,8 @@ rbac:
   loginSubjects: auto
   # -- Names of the Secrets that the operator may read in every watched namespace, for AlertDestinations and the feeds of YaraRulesets
   userSecrets: [dragnet-alerts, dragnet-feeds]
+  # -- Permitted names of Credentials. For each, the operator may manage the Secret `dragnet-credential-<name>` in every watched namespace
+  credentials: [ingest, verdict, rules]
 serviceAccount:
   # -- Create a ServiceAccount
   create: true

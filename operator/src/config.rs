@@ -8,8 +8,8 @@ use service::MetricsAuthArgs;
 
 use crate::{controllers::ruleset, fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
 
-/// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Sites, Corpora, YaraRulesets and
-/// AlertDestinations.
+/// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Sites, Corpora, YaraRulesets,
+/// AlertDestinations, Credentials and SuppressionLists.
 ///
 /// Several replicas may run: the leader reconciles, and the others stand by. The chart passes all settings as
 /// environment variables.
@@ -93,7 +93,7 @@ pub struct Args {
     #[arg(alias = "upgrades-at-a-time")]
     pub max_concurrent_upgrades: u32,
 
-    /// Mode of the admission webhook that validates rules
+    /// Mode of the admission webhook that validates specs and rules
     #[arg(long, env = "DRAGNET_WEBHOOK", value_enum, default_value = "off")]
     pub webhook: WebhookMode,
 

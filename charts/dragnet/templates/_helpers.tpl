@@ -169,8 +169,8 @@ Without `image.architectures`, amd64 is only preferred, because the image may ha
 [orchestrators, scanworkers, batchdatasets, sites, alertdestinations]
 {{- end -}}
 {{- define "dragnet.analystResources" -}}
-[corpora, yararulesets]
+[corpora, yararulesets, credentials, suppressionlists]
 {{- end -}}
 {{- define "dragnet.allResources" -}}
-[orchestrators, scanworkers, batchdatasets, sites, corpora, yararulesets, alertdestinations]
+[orchestrators, scanworkers, batchdatasets, sites, corpora, yararulesets, alertdestinations, credentials, suppressionlists]
 {{- end -}}

@@ -17,7 +17,7 @@ rules:
   {{- nindent 2 . }}
   {{- end }}
 ---
-# Users with the `edit` role manage corpora and rulesets.
+# Users with the `edit` role manage corpora, rulesets, credentials and suppressions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

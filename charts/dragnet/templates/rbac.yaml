@@ -149,10 +149,10 @@ subjects:
   resources: {{ include "dragnet.allResources" . }}
   verbs: [get, list, watch, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, sites/status, corpora/status, yararulesets/status, alertdestinations/status]
+  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, sites/status, corpora/status, yararulesets/status, alertdestinations/status, credentials/status, suppressionlists/status]
   verbs: [get, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, sites/finalizers, corpora/finalizers, yararulesets/finalizers, alertdestinations/finalizers]
+  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, sites/finalizers, corpora/finalizers, yararulesets/finalizers, alertdestinations/finalizers, credentials/finalizers, suppressionlists/finalizers]
   verbs: [update]
 # The objects that the operator creates for them.
 - apiGroups: [apps]
@@ -190,6 +190,16 @@ subjects:
   resources: [secrets]
   resourceNames: [dragnet-keyring]
   verbs: [get, create, patch]
+{{- with .Values.rbac.credentials }}
+# The Secrets that the operator writes for Credentials.
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames:
+    {{- range . }}
+    - dragnet-credential-{{ . }}
+    {{- end }}
+  verbs: [get, create, patch, delete]
+{{- end }}
 {{- with .Values.rbac.userSecrets }}
 # The secrets of alert destinations and rule feeds. The operator cannot read users' other Secrets.
 - apiGroups: [""]

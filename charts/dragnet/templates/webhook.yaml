@@ -32,7 +32,7 @@ webhooks:
     rules:
       - apiGroups: [dragnet.dev]
         apiVersions: [v1alpha1]
-        resources: [yararulesets]
+        resources: [yararulesets, corpora, alertdestinations, suppressionlists]
         operations: [CREATE, UPDATE]
         scope: Namespaced
     {{- with include "dragnet.namespaceSelector" . | fromJson }}

@@ -130,7 +130,7 @@ fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
         rules(role).flat_map(|rule| texts(&rule["resources"])).map(str::to_owned).collect()
     };
     assert_eq!(resources("dragnet-operator-view").len(), crd::KINDS.len());
-    assert_eq!(resources("dragnet-operator-edit"), ["corpora", "yararulesets"]);
+    assert_eq!(resources("dragnet-operator-edit"), ["corpora", "yararulesets", "credentials", "suppressionlists"]);
     assert_eq!(
         resources("dragnet-operator-admin"),
         ["orchestrators", "scanworkers", "batchdatasets", "sites", "alertdestinations", "scanworkers/scale"]
@@ -150,6 +150,7 @@ fn operator_reads_only_the_listed_secrets_of_users() {
         });
         names.collect::<Vec<_>>().join(" ")
     };
-    assert_eq!(readable(&[]), "dragnet-identities dragnet-keyring dragnet-alerts dragnet-feeds");
-    assert_eq!(readable(&[r#"rbac={"userSecrets":[]}"#]), "dragnet-identities dragnet-keyring");
+    let credentials = "dragnet-credential-ingest dragnet-credential-verdict dragnet-credential-rules";
+    assert_eq!(readable(&[]), format!("dragnet-identities dragnet-keyring {credentials} dragnet-alerts dragnet-feeds"));
+    assert_eq!(readable(&[r#"rbac={"userSecrets":[],"credentials":[]}"#]), "dragnet-identities dragnet-keyring");
 }

@@ -195,6 +195,9 @@ fn operator_account_has_only_the_required_permissions() {
         &["patch", "orchestrators.dragnet.dev", "--subresource=status", "-n", "default"],
         &["get", "secrets/dragnet-identities", "-n", "default"],
         &["patch", "secrets/dragnet-keyring", "-n", "default"],
+        &["create", "secrets/dragnet-credential-ingest", "-n", "default"],
+        &["list", "credentials.dragnet.dev", "-n", "default"],
+        &["patch", "suppressionlists.dragnet.dev", "--subresource=status", "-n", "default"],
         // OpenShift demands these to change owner references.
         &["delete", "secrets/dragnet-identities", "-n", "default"],
         &["delete", "secrets/dragnet-viewer", "-n", "default"],
@@ -207,6 +210,7 @@ fn operator_account_has_only_the_required_permissions() {
     }
     for rejected in [
         &["get", "secrets", "-n", "default"][..],
+        &["get", "secrets/dragnet-credential-other", "-n", "default"],
         &["patch", "secrets/other", "-n", "default"],
         &["patch", "secrets/dragnet-alerts", "-n", "default"],
         &["list", "secrets", "-n", "default"],

@@ -58,7 +58,7 @@ fn every_resource_passes_validation() {
         checked.unwrap_or_else(|error| panic!("{} {}: {error}", object.kind(), object.name()));
         kinds.insert(object.kind().to_owned());
     }
-    assert_eq!(kinds.len(), 5, "the tour shows every kind but Site and AlertDestination");
+    assert_eq!(kinds.len(), 5, "the tour shows the kinds that a hunt needs");
     ruleset("edited/ruleset.yaml").validate_cel().unwrap();
 }
 

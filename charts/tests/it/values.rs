@@ -32,6 +32,7 @@ fn invalid_values_are_rejected_by_name() {
         (r#"networkPolicy={"apiServer":{"cidrs":["10.0.0.1"]}}"#, "cidrs"),
         (r#"networkPolicy={"apiServer":{"ports":[70000]}}"#, "ports"),
         (r#"rbac={"userSecrets":["*"]}"#, "userSecrets"),
+        (r#"rbac={"credentials":["*"]}"#, "credentials"),
         (r#"podMonitor={"interval":"soon"}"#, "interval"),
         (r#"tracing={"endpoint":"collector:4317"}"#, "endpoint"),
         (r#"imagePullSecrets=["name"]"#, "imagePullSecrets"),

@@ -47,7 +47,7 @@ impl Audience {
             Self::Users => {
                 "clients that authenticate as the BatchDataset's `spec.access` requires; without it, any client"
             }
-            Self::OverTls => "any client, over TLS; it reports only whether rules compile",
+            Self::OverTls => "any client, over TLS; it reports only whether a resource is valid",
         }
     }
 }

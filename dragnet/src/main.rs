@@ -42,6 +42,7 @@ const PROGRAMS: [(&str, EntryPoint); 7] = [
 ];
 
 fn main() -> ExitCode {
+    scanner::reset_sigchld();
     let _fork_server = match scanner::ForkServer::start_if(needs_fork_server) {
         ControlFlow::Continue(server) => server,
         ControlFlow::Break(code) => return code,

@@ -12,6 +12,7 @@ use telemetry::exit;
 use tokio_util::sync::CancellationToken;
 
 fn main() -> ExitCode {
+    scanner::reset_sigchld();
     let mut args = Args::parse();
     // Handle this subcommand before starting the async runtime, because the runtime's threads would count against the
     // child's memory limit.

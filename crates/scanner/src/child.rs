@@ -146,6 +146,16 @@ pub fn run_if_child() -> Option<ExitCode> {
     })
 }
 
+/// Restores the default action of `SIGCHLD`. Call this at the start of `main`, before any handler is installed.
+///
+/// A program inherits an ignored `SIGCHLD` from its parent. The kernel then discards the exit status of its children,
+/// and waiting for them fails.
+#[expect(unsafe_code, reason = "the standard library cannot set the action of a signal")]
+pub fn reset_sigchld() {
+    // SAFETY: no handler runs.
+    unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
+}
+
 /// Closes all descriptors but the standard streams. The parent may have inherited writable files, such as a shell
 /// script's log, and the sandbox does not protect open files.
 #[expect(unsafe_code, reason = "the standard library cannot close a descriptor that has no owner")]

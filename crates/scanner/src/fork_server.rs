@@ -12,7 +12,7 @@
 
 use std::{
     ffi::{CStr, OsStr, c_char, c_int},
-    io::{self, IoSlice, IoSliceMut},
+    io::{self, IoSlice, IoSliceMut, Read as _, Write as _},
     mem::MaybeUninit,
     ops::ControlFlow,
     os::{
@@ -28,12 +28,12 @@ use std::{
 };
 
 use rustix::{
-    io::retry_on_intr,
+    io::{Errno, retry_on_intr},
     net::{
         AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
         SendFlags, SocketFlags, SocketType, recvmsg, send, sendmsg, socketpair,
     },
-    process::Pid,
+    process::{Pid, WaitOptions, waitpid},
 };
 
 use crate::{
@@ -70,7 +70,8 @@ unsafe extern "C" {
 pub struct ForkServer(Child);
 
 impl ForkServer {
-    /// Starts a server if `is_wanted` accepts the command line, which it must not copy. Call this first in `main`.
+    /// Starts a server if `is_wanted` accepts the command line, which it must not copy. Call this in `main`, before
+    /// anything reads the arguments or the environment.
     ///
     /// The call also returns in the server and its children once they have finished, with `Break` and the code to exit
     /// with. If no server runs, children are started by executing the program.
@@ -132,9 +133,13 @@ fn serve(socket: OwnedFd) -> Option<ExitCode> {
         let mut request = [0; MAX_REQUEST_BYTES];
         let (length, stdio) = receive(&socket, &mut request)?;
         let role = Role::parse(str::from_utf8(&request[..length]).ok()?.split(' '))?;
+        let (mut start_reader, mut start_writer) = io::pipe().ok()?;
         let isolated = role.needs_namespaces().then(|| clone_sibling(namespaces::FLAGS.bits())).and_then(Result::ok);
         let Some(pid) = isolated.or_else(|| clone_sibling(0).ok())? else {
-            drop(socket);
+            drop((socket, start_writer));
+            // If the server rejects this process, the client passes the same streams to another one.
+            start_reader.read_exact(&mut [0]).ok()?;
+            drop(start_reader);
             for (stream, number) in stdio.into_iter().zip(0..) {
                 // SAFETY: the standard streams stay open, and have no buffered data.
                 (unsafe { libc::dup2(stream.as_raw_fd(), number) } == number).then_some(())?;
@@ -142,6 +147,12 @@ fn serve(socket: OwnedFd) -> Option<ExitCode> {
             engine::reserve_heap();
             return Some(role.serve(isolated.is_some()));
         };
+        if !is_sibling(pid) {
+            drop(start_writer);
+            let _ = Child::from_pid(pid).wait(); // only avoids a zombie
+            return None;
+        }
+        start_writer.write_all(&[0]).ok()?;
         send(&socket, &pid.as_raw_nonzero().get().to_ne_bytes(), SendFlags::NOSIGNAL).ok()?;
     }
 }
@@ -161,6 +172,12 @@ fn clone_sibling(namespaces: u32) -> io::Result<Option<Pid>> {
     // SAFETY: without a new stack, this is a fork, and the server has one thread. glibc keeps the server's thread ID,
     // but uses it only to name the owner of a lock.
     forked(unsafe { libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize) })
+}
+
+/// Returns whether a process from [`clone_sibling`] has the server's parent. Some versions of gVisor accept
+/// `CLONE_PARENT` but ignore it.
+fn is_sibling(pid: Pid) -> bool {
+    matches!(waitpid(Some(pid), WaitOptions::NOHANG), Err(Errno::CHILD))
 }
 
 /// Converts the result of a fork to the new process's ID, or to `None` in that process.

@@ -32,7 +32,7 @@ pub mod wire;
 
 pub use archive::{CONTAINER_HEAD_BYTES, may_be_container};
 pub use budget::SharedBudget;
-pub use child::run_if_child;
+pub use child::{reset_sigchld, run_if_child};
 pub use fork_server::ForkServer;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout};

@@ -17,6 +17,25 @@ use crate::{
 /// A rule that runs until it times out.
 const ENDLESS: &str = "rule endless_marker { condition: for all i in (0..0xffffffffffff) : (i + filesize > 0) }";
 
+/// A library that makes `clone` ignore `CLONE_PARENT`, as some versions of gVisor do.
+const IGNORE_CLONE_PARENT: &str = r#"
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <sched.h>
+#include <sys/syscall.h>
+
+static long (*next)(long, ...);
+
+__attribute__((constructor)) static void init(void) { next = dlsym(RTLD_NEXT, "syscall"); }
+
+long syscall(long number, long first, long second, long third, long fourth, long fifth, long sixth) {
+    if (number == SYS_clone && (first & CLONE_PARENT)) {
+        first ^= CLONE_PARENT;
+    }
+    return next(number, first, second, third, fourth, fifth, sixth);
+}
+"#;
+
 fn is_sandboxed(pid: u32) -> bool {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).unwrap_or_default();
     limits.lines().any(|line| line.split_whitespace().take(4).eq(["Max", "file", "size", "0"]))
@@ -83,6 +102,53 @@ fn scanner_restarts_without_the_fork_server() {
         kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL).unwrap();
     }
     eventually("another scanner runs", || scanner_of(&scan).filter(|pid| *pid != scanner));
+}
+
+/// Asserts that `dragnet scan` and `dragnet yara` find a match when `env` starts them with `setting`.
+fn assert_scans_with(setting: &str, dir: &tempfile::TempDir) {
+    fs::write(dir.path().join("r.yar"), "rule r { strings: $a = \"needle\" condition: $a }").unwrap();
+    let run = |args: &[&str]| {
+        let output = Command::new("env").args([setting, PROGRAM]).args(args).current_dir(dir).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        output
+    };
+    let scan = run(&["scan", "--json", "--no-cache", "--rules=r.yar", "r.yar"]);
+    assert!(stdout(&scan).contains(r#""matched":1,"#), "{scan:?}");
+    assert_eq!(stdout(&run(&["yara", "--no-cache", "r.yar", "r.yar"])), "r r.yar\n");
+}
+
+/// Starts a scan that does not end, through `env` with `setting`. Returns it with the ID of its scanner.
+fn start_endless_scan_with(setting: &str, dir: &tempfile::TempDir) -> (Process, u32) {
+    fs::write(dir.path().join("r.yar"), ENDLESS).unwrap();
+    let args = [setting, PROGRAM, "scan", "--no-cache", "--timeout=1h", "--rules=r.yar", "r.yar"];
+    let scan = Process::spawn(Command::new("env").args(args).current_dir(dir));
+    let scanner = eventually("a scanner runs", || scanner_of(&scan));
+    (scan, scanner)
+}
+
+#[test]
+fn ignored_sigchld_is_reset() {
+    let (dir, setting) = (tempfile::tempdir().unwrap(), "--ignore-signal=CHLD");
+    assert_scans_with(setting, &dir);
+
+    let (scan, _) = start_endless_scan_with(setting, &dir);
+    let status = fs::read_to_string(format!("/proc/{}/status", scan.id())).unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t")).unwrap();
+    assert_eq!(u64::from_str_radix(ignored, 16).unwrap() & (1 << (Signal::CHILD.as_raw() - 1)), 0);
+}
+
+#[test]
+fn scanners_are_executed_if_the_kernel_ignores_clone_parent() {
+    let (dir, setting) = (tempfile::tempdir().unwrap(), "LD_PRELOAD=./clone.so");
+    fs::write(dir.path().join("clone.c"), IGNORE_CLONE_PARENT).unwrap();
+    let args = ["-shared", "-fPIC", "clone.c", "-o", "clone.so"];
+    assert!(Command::new("cc").args(args).current_dir(&dir).status().unwrap().success());
+    assert_scans_with(setting, &dir);
+
+    // A forked scanner has no arguments.
+    let (_scan, scanner) = start_endless_scan_with(setting, &dir);
+    let arguments = fs::read_to_string(format!("/proc/{scanner}/cmdline")).unwrap();
+    assert_eq!(arguments.split('\0').nth(1), Some("scanner"));
 }
 
 #[test]

@@ -13,8 +13,9 @@ fail() { printf 'libyara: %s\n' "$*" >&2; exit 1; }
 [[ -n ${LIBYARA:-} ]] || exec "$@"
 [[ -f $LIBYARA ]] || fail "$LIBYARA is not a file; set LIBYARA to a source archive of YARA, such as yara_4.5.8.orig.tar.gz"
 
-# These match the build.rs of yara-sys with the features in Cargo.toml, so that only the version differs.
-flags=(-O3 -fPIC -ffunction-sections -fdata-sections -w -DNDEBUG -DYR_DEBUG_VERBOSITY=0
+# These match the build.rs of yara-sys with the features in Cargo.toml and the flags in .cargo/config.toml, so that only
+# the version differs.
+flags=(-O3 -fPIC -fsigned-char -ffunction-sections -fdata-sections -w -DNDEBUG -DYR_DEBUG_VERBOSITY=0
     -DPOSIX -DUSE_LINUX_PROC -DHAVE_LIBCRYPTO -DBUCKETS_128 -DCHECKSUM_1B
     -DCUCKOO_MODULE -DDEX_MODULE -DDOTNET_MODULE -DHASH_MODULE -DMACHO_MODULE -DMAGIC_MODULE)
 

@@ -30,6 +30,15 @@ fn hit_contains_rule_details_and_matches() {
     assert_eq!(shown, [("$a", 0, 2, &b"ab"[..]), ("$a", 7, 2, b"ab"), ("$b", 3, 6, b"cde ab")]);
 }
 
+/// libyara's results depend on the sign of C's `char`, which is unsigned by default on arm64.
+#[test]
+fn bytes_of_strings_are_signed_on_every_architecture() {
+    for condition in [r#""\xff" < "a""#, r#"math.mean("\xff") < 0.0"#] {
+        let text = format!("import \"math\" rule r {{ condition: {condition} }}");
+        assert_eq!(hits(&compiled(&[source("n", &text)]), b"x").len(), 1, "{condition}");
+    }
+}
+
 #[test]
 fn matches_of_xored_patterns_have_their_key() {
     let text = r#"rule r { strings: $a = "hello" xor $b = "hello" $c = "hello" xor(1-9) condition: any of them }"#;

@@ -54,10 +54,12 @@ mod tests {
     #[ignore = "started by another test"]
     fn child_process_frees_memory() {
         configure();
+        let getconf = Command::new("getconf").arg("PAGESIZE").output().unwrap();
+        let page_bytes: u64 = String::from_utf8_lossy(&getconf.stdout).trim().parse().unwrap();
         let pagemap = File::open("/proc/self/pagemap").unwrap();
         let is_resident = |address: usize| {
             let mut entry = [0; 8];
-            pagemap.read_exact_at(&mut entry, address as u64 / 4096 * 8).unwrap();
+            pagemap.read_exact_at(&mut entry, address as u64 / page_bytes * 8).unwrap();
             u64::from_le_bytes(entry) >> 63 == 1
         };
         let allocate = || {

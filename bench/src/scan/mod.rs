@@ -42,10 +42,10 @@ const SEED: u64 = 20_240_229;
 const DEFAULT_SAMPLE_MB: u64 = 256;
 
 /// Directories in which Debian's `libwine` installs PE files.
-const PE_DIRS: [&str; 2] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/wine"];
+const PE_DIRS: [&str; 3] = ["/usr/lib/x86_64-linux-gnu/wine", "/usr/lib/aarch64-linux-gnu/wine", "/usr/lib/wine"];
 /// The system directories that the demo scans.
-pub(crate) const DEMO_DIRS: [&str; 5] =
-    ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/share"];
+pub(crate) const DEMO_DIRS: [&str; 6] =
+    ["/usr/bin", "/usr/sbin", "/usr/libexec", "/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/share"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -41,7 +41,8 @@ pub fn reserve_heap() {
 /// that much free memory (the trim threshold). Allocating and freeing an unused block triggers it with only 2 system
 /// calls.
 pub fn keep_freed_memory() {
-    const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
+    // The block must stay below 32 MiB after glibc adds a header and rounds up to a page, which can have 64 KiB.
+    const LARGEST_BLOCK: usize = (32 << 20) - (128 << 10);
     let mut block = Vec::<u8>::new();
     // If the allocation fails, continue without the optimisation.
     let _ = block.try_reserve_exact(LARGEST_BLOCK);

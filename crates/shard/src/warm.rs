@@ -16,7 +16,7 @@ use rustix::{
     io::{Errno, ReadWriteFlags},
 };
 
-use crate::{Error, Shard, locator::Locator};
+use crate::{Error, Shard, locator::Locator, mapped};
 
 /// Bytes to read between calls to the `throttle` callback. Reading one chunk takes under 0.1 ms of CPU if it is already
 /// cached.
@@ -26,7 +26,6 @@ const CHUNK_BYTES: usize = 128 << 10;
 const SAMPLES: u64 = 2048;
 /// Number of samples between calls to the `throttle` callback. One batch takes about 50 µs of CPU.
 const SAMPLES_PER_BATCH: u32 = 64;
-const PAGE: u64 = 4096;
 
 impl Shard {
     /// Reads all files once to load them into the page cache, as far as it has room. Returns the number of bytes read.
@@ -81,14 +80,14 @@ impl Shard {
     /// reads. It may sleep to yield the core, or return `Break` to estimate from the samples so far.
     pub fn resident_fraction(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> Result<Option<f64>, Error> {
         let (mut sampled, mut resident) = (0_u32, 0_u32);
-        let bytes = self.bytes().max(1);
+        let (bytes, page_bytes) = (self.bytes().max(1), mapped::page_bytes() as u64);
         'files: for path in self.files() {
             let failed = |source| Error::File { file: path.clone(), source };
-            let (file, pages) = open_for_samples(path).map_err(failed)?;
-            let share = SAMPLES.saturating_mul(pages.saturating_mul(PAGE)) / bytes;
+            let (file, pages) = open_for_samples(path, page_bytes).map_err(failed)?;
+            let share = SAMPLES.saturating_mul(pages.saturating_mul(page_bytes)) / bytes;
             let stride = (pages / share.clamp(1, pages.max(1))).max(1);
             for page in (0..pages).step_by(usize::try_from(stride).unwrap_or(usize::MAX)) {
-                match is_resident(&file, page * PAGE).map_err(failed)? {
+                match is_resident(&file, page * page_bytes).map_err(failed)? {
                     Some(is_resident) => {
                         sampled += 1;
                         resident += u32::from(is_resident);
@@ -104,11 +103,11 @@ impl Shard {
     }
 }
 
-fn open_for_samples(path: &Path) -> io::Result<(File, u64)> {
+fn open_for_samples(path: &Path, page_bytes: u64) -> io::Result<(File, u64)> {
     let file = File::open(path)?;
     // Disable readahead, which would load neighbouring pages and skew later samples.
     rustix::fs::fadvise(&file, 0, None, Advice::Random)?;
-    let pages = file.metadata()?.len().div_ceil(PAGE);
+    let pages = file.metadata()?.len().div_ceil(page_bytes);
     Ok((file, pages))
 }
 

@@ -79,8 +79,7 @@ fn install() -> Handler {
     let action = SigAction::new(SigHandler::SigAction(handle), SaFlags::SA_ONSTACK, SigSet::empty());
     // SAFETY: `handle` uses only atomics, a constant thread-local and system calls.
     let previous = unsafe { sigaction(Signal::SIGBUS, &action) }.expect("SIGBUS can be handled");
-    // SAFETY: `sysconf` has no preconditions.
-    let page_bytes = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).expect("pages have a size");
+    let page_bytes = super::page_bytes();
     Handler { previous, page_bytes }
 }
 

@@ -15,6 +15,7 @@ use std::{
     ptr::{self, NonNull},
 };
 
+use nix::libc;
 use rustix::mm::{self, Advice, MapFlags, ProtFlags};
 
 use fault::FaultGuard;
@@ -106,6 +107,12 @@ impl Drop for Mapping {
         // SAFETY: This is the range that `new` mapped, and nothing borrows from it.
         let _ = unsafe { mm::munmap(self.start.as_ptr().cast(), self.length) };
     }
+}
+
+/// Returns the size of a memory page. On arm64, it depends on the kernel's configuration.
+pub(crate) fn page_bytes() -> usize {
+    // SAFETY: `sysconf` has no preconditions.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).expect("pages have a size")
 }
 
 /// Starts loading the cache line at `address`. Does nothing on processors other than x86-64.

@@ -8,6 +8,7 @@
 # What is in it: the programs, git, the shared libraries they are linked against, certificates of public authorities, licences, and the bill of
 # materials as /usr/share/doc/dragnet/sbom.cdx.json. No shell and no package manager; nothing in it is ever written to.
 
+# The release workflow replaces this stage with the output of tools/release-build.sh.
 FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
         git libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev pkg-config zlib1g-dev \

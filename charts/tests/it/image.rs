@@ -82,7 +82,9 @@ fn image_uses_the_required_rust_version() {
         let rest = text.split(before).nth(1).unwrap_or_else(|| panic!("no {before}"));
         rest.chars().take_while(|c| c.is_ascii_digit() || *c == '.').collect::<String>()
     };
-    assert_eq!(version(&read("Containerfile"), "library/rust:"), version(&read("Cargo.toml"), "\nrust-version = \""));
+    let required = version(&read("Cargo.toml"), "\nrust-version = \"");
+    assert_eq!(version(&read("Containerfile"), "library/rust:"), required);
+    assert_eq!(version(&read(".github/workflows/release.yml"), " rust:"), required);
     assert!(
         read("examples/quickstart/README.md").contains("--build-arg REVISION="),
         "the documented build should record the revision"

@@ -22,7 +22,9 @@ fn every_rendered_object_fits_its_schema() {
 fn every_example_fits_its_schema() {
     let Some(schemas) = Schemas::or_skip() else { return };
     let examples = Checkout::find().unwrap().repository().join("examples");
-    for file in ["quickstart", "tour"].into_iter().flat_map(|dir| files_below(&examples.join(dir), "yaml").unwrap()) {
+    for file in
+        ["quickstart", "tour", "uploads"].into_iter().flat_map(|dir| files_below(&examples.join(dir), "yaml").unwrap())
+    {
         schemas
             .validate(&fs::read_to_string(&file).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error:#}", file.display()));

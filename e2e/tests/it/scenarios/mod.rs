@@ -19,6 +19,7 @@ mod rescan;
 mod scale;
 mod site;
 mod upgrade;
+mod uploads;
 mod volume;
 
 use crate::runner::Scenario;

@@ -1,24 +1,28 @@
 //! Runs the commands of the quickstart and of the tour verbatim, from an empty cluster to findings in the web UI.
 //!
 //! The tour's S3 server stands in for the user's bucket, so it starts first. The rest of the tour runs while the
-//! quickstart's pods start.
+//! quickstart's pods start. The uploads example then uses the quickstart's cluster and bucket.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 
 use anyhow::{Context, Result, bail, ensure};
+use testcluster::is_ready;
 
 use super::browser::{Browser, UI_IS_READY};
 use super::plugin::user::{Session, User};
+use super::uploads::Uploads;
 use crate::context::{TestContext, secs};
 use crate::page;
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario =
-    Scenario { name: "quickstart_produces_findings", timeout: secs(420), cluster: ClusterUse::ExclusiveLocal, run };
+    Scenario { name: "quickstart_produces_findings", timeout: secs(480), cluster: ClusterUse::ExclusiveLocal, run };
 
 const QUICKSTART: &str = "examples/quickstart/README.md";
 const MANIFEST: &str = "examples/quickstart/dragnet.yaml";
+const CLAMD_MANIFEST: &str = "examples/uploads/clamd.yaml";
+const GATE_MANIFEST: &str = "examples/uploads/gate.yaml";
 const TOUR: &str = "examples/tour/README.md";
 
 /// The namespace that the tour creates. The quickstart uses the test's.
@@ -37,12 +41,13 @@ export AWS_ACCESS_KEY_ID=quickstart AWS_SECRET_ACCESS_KEY=only-for-trying-out
 export BROWSER=\"cp --target-directory=$PWD/opened\"
 ";
 
-/// The changes that a user makes to the manifest for their bucket, as (old, new).
+/// The changes that a user makes to the manifests for their bucket, as (old, new).
 const EDITS: [(&str, &str); 3] = [
     ("my-bucket/dragnet", "quickstart/short"),
     ("my-bucket/samples", "quickstart/samples"),
     ("region:", "endpoint: http://object-storage.dragnet-quickstart.svc:7070\n    allowHttp: true\n    region:"),
 ];
+const GATE_EDITS: [(&str, &str); 1] = [("my-bucket/uploads", "quickstart/uploads")];
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let commands = page::commands(ctx, QUICKSTART)?;
@@ -60,9 +65,12 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     for command in [&start_storage, install_plugin, install_chart, create_secret, &wait_for_samples, apply] {
         user.run_verbatim(command)?;
     }
+    let uploads = Uploads::apply(ctx, &user, &s3_address(ctx)?)?;
     let ui = user.start(open_ui)?;
     follow_the_tour(&user, &tour)?;
     check_ui(ctx, &user, ui)?;
+    // This comes after the findings are counted, because the quickstart's rule also matches the uploads.
+    uploads.finish()?;
 
     for example in [ctx.namespace(), TOUR_NAMESPACE].map(|namespace| ctx.in_namespace(namespace)) {
         for (kind, name) in example.all_resources()? {
@@ -79,21 +87,35 @@ fn take_command(commands: &mut Vec<String>, fragment: &str) -> Result<String> {
     Ok(commands.remove(index.with_context(|| format!("the commands of {TOUR} lack `{fragment}`"))?))
 }
 
-/// Makes the user's home directory resemble a clone in which they have edited the manifest.
+/// Returns the address at which the user reaches the tour's S3 server.
+fn s3_address(ctx: &TestContext<'_>) -> Result<String> {
+    let kubectl = ctx.in_namespace(TOUR_NAMESPACE).kubectl();
+    ctx.wait_for("the S3 server is ready", 20, || {
+        let pods = kubectl.list("pods", Some("app.kubernetes.io/name=object-storage"))?;
+        let Some(pod) = pods.iter().find(|pod| is_ready(pod)) else { return Ok(None) };
+        Ok(Some(ctx.installation().pod_endpoint(TOUR_NAMESPACE, pod, 7070)?.address()))
+    })
+}
+
+/// Makes the user's home directory resemble a clone in which they have edited the manifests.
 fn prepare_home(ctx: &TestContext<'_>, user: &User<'_>) -> Result<()> {
     let repository = ctx.installation().checkout().repository();
-    for dir in ["examples/quickstart", "opened"] {
+    for dir in ["examples/quickstart", "examples/uploads", "opened"] {
         fs::create_dir_all(user.home().join(dir))?;
     }
-    for dir in ["charts", "examples/tour"] {
+    for dir in ["charts", "examples/samples", "examples/tour"] {
         symlink(repository.join(dir), user.home().join(dir))?;
     }
-    let mut manifest = fs::read_to_string(repository.join(MANIFEST))?;
-    for (old, new) in EDITS {
-        ensure!(manifest.matches(old).count() == 1, "{MANIFEST} should contain `{old}` once");
-        manifest = manifest.replace(old, new);
+    for (path, edits) in [(MANIFEST, EDITS.as_slice()), (GATE_MANIFEST, GATE_EDITS.as_slice())] {
+        let mut manifest = fs::read_to_string(repository.join(path))?;
+        for &(old, new) in edits {
+            ensure!(manifest.matches(old).count() == 1, "{path} should contain `{old}` once");
+            manifest = manifest.replace(old, new);
+        }
+        fs::write(user.home().join(path), manifest)?;
     }
-    Ok(fs::write(user.home().join(MANIFEST), manifest)?)
+    fs::copy(repository.join(CLAMD_MANIFEST), user.home().join(CLAMD_MANIFEST))?;
+    Ok(())
 }
 
 fn follow_the_tour(user: &User<'_>, commands: &[String]) -> Result<()> {

@@ -18,7 +18,7 @@ export LIBYARA
 BUILD := tools/libyara.sh $(CARGO) build --locked $(if $(LIBYARA),--no-default-features --features dragnet/system-libyara)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e faults servers after-test cluster bench setup build dist image install xtask env
+.PHONY: help demo test check e2e faults servers after-test cluster bench setup build arm64 dist image install xtask env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -99,6 +99,12 @@ setup: ## install all build and test dependencies on Debian, or list the missing
 build: ## build the programs, optimized
 	@tools/setup.sh build
 	@$(BUILD) --release --workspace --bins
+
+arm64: PROFILE ?= release
+arm64: ## cross-build dragnet and the operator for arm64, and test the scanning crates under QEMU; PROFILE=dev is quicker
+	@tools/setup.sh arm64
+	@tools/arm64.sh $(CARGO) build --locked --profile $(PROFILE) --package dragnet --package operator
+	@tools/arm64.sh $(CARGO) test --locked --profile $(PROFILE) --tests --package engine --package hashing --package prefilter
 
 dist: ## build a .deb and a .tar.gz, with link-time optimization, in target/dist
 	@tools/setup.sh package

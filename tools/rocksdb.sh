@@ -6,6 +6,8 @@
 #
 #   rocksdb.sh          build it, unless it is there
 #   rocksdb.sh --where  only print its folder, for ROCKSDB_LIB_DIR: the crate links what it finds there
+#
+# CXX, LD and AR choose the toolchain.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -30,8 +32,9 @@ unoptimized+='|^env/(env_chroot|env_encryption|file_system_tracer|fs_on_demand|f
 unoptimized+='|^options/(cf_|configurable|db_|options_)|^memtable/(hash_|vectorrep|wbwi)'
 unoptimized+='|^table/(cuckoo/|plain/|external_table|sst_file_dumper)'
 
+read -ra compiler <<<"${CXX:-g++}"
 version=$(sed -n '/^name = "librocksdb-sys"/{n;s/^version = "\(.*\)"/\1/p}' Cargo.lock)
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/rocksdb/$version-$(sha256sum <<<"${flags[*]} $omitted $unoptimized" | cut -c1-8)
+folder=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/rocksdb/$version-$(sha256sum <<<"${flags[*]} $omitted $unoptimized${CXX:-}" | cut -c1-8)
 if [ "${1:-}" = --where ]; then
     echo "$folder"
     exit
@@ -72,9 +75,9 @@ compile='
     "$@" "$level" -c "$part" -o "$part.new" && mv "$part.new" "$part.o" &&
         echo "setup: RocksDB, $(find "${part%/*}" -name "part-*.o" | wc -l) of $parts parts"'
 printf '%s\0' "$work"/part-*.cc |
-    xargs -0 -P "$at_a_time" -I {} sh -c "$compile" sh {} "$parts" g++ "${flags[@]}" "${headers[@]}"
+    xargs -0 -P "$at_a_time" -I {} sh -c "$compile" sh {} "$parts" "${compiler[@]}" "${flags[@]}" "${headers[@]}"
 # A linker keeps the first copy of an inline function, but reads the members of an archive in any order. Merging the
 # parts here keeps the optimized copies.
-ld --relocatable --unique -o "$work/rocksdb.o" "$work"/part-optimized-*.o "$work"/part-unoptimized-*.o
-ar crs "$work/librocksdb.a" "$work/rocksdb.o"
+"${LD:-ld}" --relocatable --unique -o "$work/rocksdb.o" "$work"/part-optimized-*.o "$work"/part-unoptimized-*.o
+"${AR:-ar}" crs "$work/librocksdb.a" "$work/rocksdb.o"
 mv "$work/librocksdb.a" "$folder/"

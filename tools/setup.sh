@@ -3,6 +3,7 @@
 #
 #   tools/setup.sh build    what building, and so the demo, needs
 #   tools/setup.sh package  that, and what packages are made with
+#   tools/setup.sh arm64    build dependencies, and the cross toolchain and QEMU of `make arm64`
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
 #   tools/setup.sh check    build dependencies, and the linters of `make check`
 #   tools/setup.sh servers  build dependencies, and the storage servers, Keycloak and ClamAV's clients of `make servers`
@@ -49,6 +50,15 @@ find_missing() {
     have git || missing+=(git)
     have_libclang || missing+=(libclang-dev)
     [ "$for" != build ] || return 0
+    if [ "$for" = arm64 ]; then
+        have aarch64-linux-gnu-g++ || missing+=(g++-aarch64-linux-gnu)
+        have qemu-aarch64 || missing+=(qemu-user)
+        local package
+        for package in {libssl-dev,libmagic-dev,zlib1g-dev,libbz2-dev,liblzma-dev,libjansson-dev}:arm64; do
+            dpkg --status "$package" >/dev/null 2>&1 || missing+=("$package")
+        done
+        return 0
+    fi
     ! have dpkg || have dpkg-shlibdeps || missing+=(dpkg-dev)
     [ "$for" != package ] || return 0
     if [ "$for" = servers ]; then
@@ -337,8 +347,8 @@ check_rust() {
 }
 
 case ${1:-everything} in
-    build | package | test | check | servers | everything) for=${1:-everything} ;;
-    *) fail "usage: tools/setup.sh [build|package|test|check|servers]" ;;
+    build | package | arm64 | test | check | servers | everything) for=${1:-everything} ;;
+    *) fail "usage: tools/setup.sh [build|package|arm64|test|check|servers]" ;;
 esac
 # These include downloads and the temporary files of tests.
 case $for in
@@ -346,6 +356,13 @@ case $for in
     *) build_gib=12 ;;
 esac
 [ "$(uname -s)" != Linux ] || tools/resources.sh check "$build_gib"
+if [ "$for" = arm64 ]; then
+    have dpkg || fail "the cross toolchain comes from Debian's packages, so this needs Debian or a derivative"
+    [ "$(dpkg --print-architecture)" != arm64 ] || fail "this machine is arm64; run make build"
+    [[ $(dpkg --print-foreign-architectures) == *arm64* ]] || fail "please run: sudo dpkg --add-architecture arm64"
+    [ -d "$(rustc --print target-libdir --target aarch64-unknown-linux-gnu)" ] ||
+        fail "please run: rustup target add aarch64-unknown-linux-gnu"
+fi
 find_missing
 if [ "${#missing[@]}" -gt 0 ]; then
     have apt-get || fail "missing (named as on Debian; please install them your system's way): ${missing[*]}"
@@ -354,7 +371,7 @@ if [ "${#missing[@]}" -gt 0 ]; then
     [ "${#missing[@]}" -eq 0 ] || fail "still missing after installing: ${missing[*]}"
 fi
 check_rust
-[ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
+[ "$(uname -s)" != Linux ] || [ "$for" = arm64 ] || tools/rocksdb.sh || fail "RocksDB could not be built"
 nextest=(nextest cargo-nextest=0.9.132)
 minio=(minio minio-server=2025.01.20.14.49.07)
 if [ "$for" = test ] && have micromamba; then

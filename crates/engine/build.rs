@@ -84,7 +84,7 @@ fn link_archives(out: &Path) -> Result<()> {
             continue;
         }
         let file = format!("lib{name}.a");
-        let found = PathBuf::from(output(Command::new("cc").arg(format!("-print-file-name={file}")))?.trim());
+        let found = PathBuf::from(output(tool("CC", "cc").arg(format!("-print-file-name={file}")))?.trim());
         fs::copy(&found, out.join(&file))
             .map_err(|error| format!("failed to copy {file}: {error}; run tools/setup.sh build"))?;
         watch(&found);
@@ -98,7 +98,7 @@ fn link_archives(out: &Path) -> Result<()> {
         "--weaken-symbol=strlcpy",
         "--weaken-symbol=strlcat",
     ];
-    output(Command::new("objcopy").args(changes).arg(out.join("libmagic.a")))?;
+    output(tool("OBJCOPY", "objcopy").args(changes).arg(out.join("libmagic.a")))?;
     println!("cargo:rustc-link-search=native={}", out.display());
     Ok(())
 }
@@ -116,6 +116,15 @@ fn write_magic_database(out: &Path) -> Result<()> {
     let masked = database.iter().zip(key.iter().cycle()).map(|(byte, key)| byte ^ key);
     let file: Vec<u8> = key.into_iter().chain(masked).collect();
     fs::write(out.join("magic.masked"), file).map_err(|error| format!("failed to write the database: {error}"))
+}
+
+/// Returns the command in the environment variable `name`, which may start with a wrapper such as `ccache`.
+fn tool(name: &str, default: &str) -> Command {
+    let value = variable(name).unwrap_or_default();
+    let mut words = value.split_whitespace();
+    let mut command = Command::new(words.next().unwrap_or(default));
+    command.args(words);
+    command
 }
 
 fn watch(path: &Path) {

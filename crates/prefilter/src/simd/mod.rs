@@ -1,9 +1,11 @@
 //! SIMD operations for the searches, dispatched to the widest instruction set that the CPU supports.
 //!
 //! Each search is written once against [`Lanes`] and compiled for every width. Optional CPU features, vector loads and
-//! gathers require `unsafe`, which is confined to `x86`. No load reads past its slice, so a file may end next to an
-//! unreadable page.
+//! gathers require `unsafe`, which is confined to `neon` and `x86`. No load reads past its slice, so a file may end
+//! next to an unreadable page.
 
+#[cfg(target_arch = "aarch64")]
+mod neon;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
@@ -84,6 +86,8 @@ impl Table {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum InstructionSet {
     Portable,
+    #[cfg(target_arch = "aarch64")]
+    Neon,
     #[cfg(target_arch = "x86_64")]
     Avx2(x86::Avx2),
     #[cfg(target_arch = "x86_64")]
@@ -95,6 +99,8 @@ impl InstructionSet {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let all = [
             Some(Self::Portable),
+            #[cfg(target_arch = "aarch64")]
+            Some(Self::Neon),
             #[cfg(target_arch = "x86_64")]
             x86::Avx2::detect().map(Self::Avx2),
             #[cfg(target_arch = "x86_64")]
@@ -110,6 +116,8 @@ impl InstructionSet {
     pub(crate) fn run<W: SimdTask>(self, work: W) -> W::Output {
         match self {
             Self::Portable => work.run(Portable),
+            #[cfg(target_arch = "aarch64")]
+            Self::Neon => work.run(neon::Neon),
             #[cfg(target_arch = "x86_64")]
             Self::Avx2(lanes) => lanes.run(work),
             #[cfg(target_arch = "x86_64")]
@@ -118,7 +126,7 @@ impl InstructionSet {
     }
 }
 
-/// Portable implementation on arrays, which the compiler vectorises for the baseline target (NEON on ARM).
+/// Portable implementation on arrays, which the compiler partly vectorises for the baseline target.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Portable;
 

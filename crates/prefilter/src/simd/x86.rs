@@ -1,4 +1,4 @@
-//! AVX2 and AVX-512 implementations, which contain all of this crate's unsafe code.
+//! AVX2 and AVX-512 implementations.
 //!
 //! The unsafe blocks rely on 3 invariants:
 //!

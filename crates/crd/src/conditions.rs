@@ -203,6 +203,8 @@ pub mod reason {
     pub const RESIZING: &str = "Resizing";
     /// A volume cannot be expanded.
     pub const RESIZE_REFUSED: &str = "ResizeRefused";
+    /// A Credential needs a new token, and the operator waits before issuing it.
+    pub const ROTATION_PENDING: &str = "RotationPending";
     /// A new cluster is being bootstrapped.
     pub const BOOTSTRAPPING: &str = "Bootstrapping";
     /// A cluster is being restored from a backup.
@@ -281,7 +283,7 @@ pub mod reason {
     /// the operator may read, and `rbac.credentials` lists the Credentials whose Secrets it may write.
     pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
     /// The Orchestrator cannot accept a destination, feed, rule override or YARA-X ruleset yet, for example during an
-    /// upgrade or without a keyring.
+    /// upgrade.
     pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
     /// The Orchestrator's release lacks a feature that the spec uses. Upgrade the Orchestrator.
     pub const ORCHESTRATOR_TOO_OLD: &str = "OrchestratorTooOld";

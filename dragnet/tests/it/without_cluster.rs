@@ -48,6 +48,8 @@ fn lint_validates_manifests() {
     assert!(code == Some(1) && text.contains("Corpus in: spec"), "{text}");
     let (code, text) = lint(&good.replace("s3://", "http://"));
     assert!(code == Some(1) && text.contains("Corpus in: spec") && text.contains("url must be"), "{text}");
+    let (code, text) = lint(&good.replace("/in}", "/in, gatingRulesets: [a], archives: {enabled: false}}"));
+    assert!(code == Some(1) && text.contains("Corpus in: spec.gatingRulesets: "), "{text}");
     let rules = "apiVersion: dragnet.dev/v1alpha1\nkind: YaraRuleset\nmetadata: {name: r}\n\
                  spec: {sources: [{name: a.yar, inline: 'rule a { condition: nonsense }'}]}\n";
     let (code, text) = lint(rules);

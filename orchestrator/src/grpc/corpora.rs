@@ -152,13 +152,8 @@ impl Change {
             self.node.replica.view.read(|state| self.authorize_overlap(state, &spec.url))?;
             self.node.replica.view.read(|state| tags::check_new_corpus(state, &self.caller, &self.key, &spec.url))?;
         }
+        protocol::corpus_settings::check_gating(&spec).map_err(Status::invalid_argument)?;
         if spec.is_gated() {
-            if spec.archives.is_none() {
-                return Err(Status::invalid_argument(
-                    "a corpus with gating rulesets must open archives, or one with a matching member would be clean; \
-                     turn archives on (--archives, or spec.archives.enabled), or remove the gating rulesets",
-                ));
-            }
             log_versions.require_format(VERDICTS_FORMAT).await.map_err(|it| explain("set gating rulesets", it))?;
         }
         if spec.host_pattern.is_some() {

@@ -233,3 +233,24 @@ async fn destinations_and_feeds_are_approved_only_on_request() {
     }
     assert_eq!((client.destination("chat").await.unwrap(), client.feed("web").await.unwrap()), (None, None));
 }
+
+#[tokio::test]
+async fn one_client_reaches_the_suppressions_of_every_tenant() {
+    let orchestrator = Orchestrator::start();
+    let client = TenantClient::new(tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&client, &orchestrator).await;
+    let target = types::SuppressionTarget::Hash(types::Digest::from_bytes([7; 32]));
+    client.put_suppression("red", &target, "kubernetes:a: ok", None).await.unwrap();
+    assert_eq!(Vec::from_iter(client.writable_tenants().await.unwrap()), ["red", "team"]);
+    // The second reads come from the cache.
+    for _ in 0..2 {
+        let stored = client.suppressions("red").await.unwrap();
+        let suppression = &stored.by_id[&target.id()];
+        assert!(auth::managed::is_managed(&suppression.user, &suppression.reason) && stored.now.0 > 0, "{stored:?}");
+        assert!(client.suppressions("team").await.unwrap().by_id.is_empty());
+    }
+    for _ in 0..2 {
+        client.delete_suppression("red", target.id()).await.unwrap();
+        assert!(client.suppressions("red").await.unwrap().by_id.is_empty());
+    }
+}

@@ -29,7 +29,7 @@ use crate::{OrchestratorRef, SiteRef, Span, schemas};
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
-#[x_kube(validation = Span::at_most_half("overlap", "lifetime", "overlap must be at most half of lifetime; it defaults to 720h, so set it if lifetime is below 1440h"))]
+#[x_kube(validation = Span::at_most_half("overlap", "lifetime", "overlap must be at most half of lifetime"))]
 pub struct CredentialSpec {
     /// Orchestrator that manages this credential. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,10 +47,10 @@ pub struct CredentialSpec {
     #[x_kube(validation = Span::range(Some("1h"), Some("8784h"), "lifetime must be between 1h and 8784h"))]
     pub lifetime: Span,
     /// Time for which the previous token or certificate stays valid after a rotation. Rotation starts this long before
-    /// the expiry.
-    #[serde(default = "default_overlap")]
+    /// the expiry. Default: a third of `lifetime`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Span::range(Some("1s"), None, "overlap must be at least 1s"))]
-    pub overlap: Span,
+    pub overlap: Option<Span>,
 }
 
 // This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.
@@ -104,8 +104,4 @@ pub struct CredentialStatus {
 
 fn default_lifetime() -> Span {
     Span("2160h".to_owned())
-}
-
-fn default_overlap() -> Span {
-    Span("720h".to_owned())
 }

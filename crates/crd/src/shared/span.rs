@@ -42,10 +42,10 @@ impl Span {
         Rule::from((rule.as_str(), message))
     }
 
-    /// Returns a CEL rule for an object whose field `part` may be at most half of its field `whole`. Both need defaults.
+    /// Returns a CEL rule that limits the optional field `part` to half of the field `whole`, which needs a default.
     pub(crate) fn at_most_half(part: &str, whole: &str, message: &str) -> Rule {
         let seconds = |field: &str| SECONDS.replace("self", &format!("self.{field}"));
-        let rule = format!("2 * ({}) <= {}", seconds(part), seconds(whole));
+        let rule = format!("!has(self.{part}) || 2 * ({}) <= {}", seconds(part), seconds(whole));
         Rule::from((rule.as_str(), message))
     }
 }

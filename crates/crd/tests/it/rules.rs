@@ -739,6 +739,7 @@ fn assert_checks_name_and_references<K: CustomResourceExt>(base: &Value) {
 fn invalid_credential_is_rejected() {
     let credential = json!({ "role": "ingest", "lifetime": "2d", "overlap": "24h" });
     assert_checks_name_and_references::<Credential>(&credential);
+    assert_eq!(rejections::<Credential>("brief", &json!({ "role": "ingest", "lifetime": "1h" }), None), [""; 0]);
     assert_rejects_change::<Credential>(&credential, &json!({ "role": "verdict" }), "role cannot change");
     for (change, words) in [
         (json!({ "overlap": "1d1s" }), "at most half of lifetime"),

@@ -22,11 +22,12 @@ impl Desired {
             Ok(duration) => Ok(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)),
             Err(error) => Err(Problem::new(reason::INVALID_SPEC, format!("{field}: {error}"))),
         };
-        Ok(Self {
-            lifetime_ms: millis("spec.lifetime", &resource.spec.lifetime)?,
-            overlap_ms: millis("spec.overlap", &resource.spec.overlap)?,
-            rotate: resource.annotations().get(ROTATE).cloned(),
-        })
+        let lifetime_ms = millis("spec.lifetime", &resource.spec.lifetime)?;
+        let overlap_ms = match &resource.spec.overlap {
+            Some(overlap) => millis("spec.overlap", overlap)?,
+            None => lifetime_ms / 3,
+        };
+        Ok(Self { lifetime_ms, overlap_ms, rotate: resource.annotations().get(ROTATE).cloned() })
     }
 }
 

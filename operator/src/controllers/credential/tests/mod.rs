@@ -8,6 +8,7 @@ use auth::authority::Authority;
 use jiff::Timestamp;
 use protocol::v1::ApiToken;
 use scheduling::Token;
+use serde_json::json;
 
 use super::{
     issuer::{Issuer, Signer},
@@ -50,6 +51,18 @@ fn only_the_tokens_of_the_secret_stay_valid() {
         let listed = tokens(listed);
         let plan = plan(&DESIRED, &record(stored), &listed, now_ms);
         assert_eq!((plan.revoke.concat().as_str(), plan.issue), (revoked, issue), "{case}");
+    }
+}
+
+#[test]
+fn overlap_defaults_to_a_third_of_the_lifetime() {
+    for (spec, minutes) in [
+        (json!({ "role": "ingest" }), 720 * 60),
+        (json!({ "role": "ingest", "lifetime": "1h" }), 20),
+        (json!({ "role": "ingest", "lifetime": "1h", "overlap": "5m" }), 5),
+    ] {
+        let resource = crd::Credential::new("ingest", serde_json::from_value(spec).unwrap());
+        assert_eq!(Desired::of(&resource).unwrap().overlap_ms, minutes * 60_000);
     }
 }
 

@@ -179,12 +179,26 @@ mod tests {
     }
 
     #[test]
+    fn unknown_role_means_an_old_release_and_an_outage_does_not() {
+        let target = Target::Orchestrator("main".to_owned());
+        let cause = |error: tenant_watch::Error| Problem::of_call(&error, &target, "the role rules").reason;
+        let denied = |text: &str| tenant_watch::Error::Rejected { code: Code::PermissionDenied, message: text.into() };
+        assert_eq!(cause(denied("unknown role \"rules\"; expected viewer, analyst")), reason::ORCHESTRATOR_TOO_OLD);
+        // An old cell behind a new router.
+        assert_eq!(cause(denied("invalid dragnet-caller; expected a SPIFFE URI")), reason::ORCHESTRATOR_TOO_OLD);
+        let source = Box::new(tonic::Status::unavailable("connection refused"));
+        let outage = protocol::client::Error::NoLeader { waited: Duration::ZERO, addresses: String::new(), source };
+        assert_eq!(cause(tenant_watch::Error::Unreachable(outage)), reason::ORCHESTRATOR_UNREACHABLE);
+    }
+
+    #[test]
     fn only_a_refusal_during_an_upgrade_is_temporary() {
         let target = Target::Orchestrator("main".to_owned());
         for (code, message, expected) in [
             (Code::FailedPrecondition, "member 2 is unreachable and may run an older release", "OrchestratorNotReady"),
             (Code::FailedPrecondition, "there is no corpus uploads; add it first", "ReferenceNotFound"),
             (Code::FailedPrecondition, "another corpus uses this queue", "RequestRefused"),
+            (Code::NotFound, "tenant red has no corpora, rulesets or approvals", "ReferenceNotFound"),
             (Code::Unimplemented, "", "OrchestratorTooOld"),
         ] {
             let error = tenant_watch::Error::Rejected { code, message: message.to_owned() };

@@ -146,12 +146,14 @@ impl Error {
     pub(crate) fn refusal(&self, target: &Target, subject: &str) -> Option<(&'static str, String)> {
         let Self::Rejected { code, message } = self else { return None };
         // Released orchestrators distinguish these causes only in their messages.
-        let lacks_corpus = message.contains("there is no corpus") || message.contains("there is no such corpus");
+        let mentions = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
+        let lacks_corpus = mentions(&["there is no corpus", "there is no such corpus", "has no corpora, rulesets"]);
+        let lacks_role = *code == Code::PermissionDenied && mentions(&["unknown role", "invalid dragnet-caller"]);
+        if *code == Code::Unimplemented || lacks_role {
+            let message = format!("{target} is too old to support {subject}; upgrade it");
+            return Some((reason::ORCHESTRATOR_TOO_OLD, message));
+        }
         let reason = match code {
-            Code::Unimplemented => {
-                let message = format!("{target} is too old to support {subject}; upgrade it");
-                return Some((reason::ORCHESTRATOR_TOO_OLD, message));
-            }
             Code::FailedPrecondition if message.contains("an older release") => reason::ORCHESTRATOR_NOT_READY,
             Code::FailedPrecondition | Code::NotFound if lacks_corpus => reason::REFERENCE_NOT_FOUND,
             Code::FailedPrecondition | Code::PermissionDenied => reason::REQUEST_REFUSED,
@@ -218,6 +220,12 @@ impl TenantClient {
 
     pub(crate) fn key(&self) -> &TenantKey {
         &self.key
+    }
+
+    /// Returns a client for the same tenant and addresses that connects with `dialer`.
+    pub(super) fn with_dialer(&self, dialer: Dialer) -> Self {
+        let addresses = self.leader.addresses().to_vec();
+        Self::new(self.key.clone(), Endpoints { addresses, access: self.access, dialer })
     }
 
     pub(super) fn matches_endpoints(&self, endpoints: &Endpoints) -> bool {

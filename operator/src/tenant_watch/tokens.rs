@@ -1,25 +1,19 @@
 //! Calls that list, create and revoke a tenant's managed tokens, which are those that belong to Credentials.
 
 use auth::credentials::Credentials;
-use crd::Access;
 use protocol::{
     Channel, MAX_MESSAGE_BYTES,
     dialer::Dialer,
     v1::{self, policy_client::PolicyClient, tokens_client::TokensClient},
 };
-use tonic::{Code, Request};
+use tonic::Request;
 
-use super::{Endpoints, Error, Target, TenantClient};
-use crate::{pki::site::router_address, runtime::orchestrators::stable_addresses};
+use super::{Error, TenantClient};
 
 impl TenantClient {
     /// Returns the managed tokens that are neither expired nor revoked.
     pub(crate) async fn managed_tokens(&self) -> Result<Vec<v1::ApiToken>, Error> {
-        match self.managed_tokens_of(&self.key().namespace).await {
-            // The cluster is too old to have tokens, or the Site does not know the tenant yet.
-            Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Ok(Vec::new()),
-            other => other,
-        }
+        self.managed_tokens_of(&self.key().namespace).await
     }
 
     /// Registers a token in this client's tenant, whichever tenant `request` names.
@@ -49,11 +43,6 @@ impl TenantClient {
 
     /// Checks on a new connection that `credentials` can read the tenant's policy.
     pub(crate) async fn probe(&self, credentials: Credentials) -> Result<(), Error> {
-        let addresses = match &self.key().target {
-            Target::Orchestrator(name) => stable_addresses(&self.key().namespace, name),
-            Target::Site(site) => vec![router_address(&site.namespace, &site.name)],
-        };
-        let endpoints = Endpoints { addresses, access: Access::Strict, dialer: Dialer::mtls(credentials) };
-        Self::new(self.key().clone(), endpoints).cluster_time_ms().await.map(drop)
+        self.with_dialer(Dialer::mtls(credentials)).cluster_time_ms().await.map(drop)
     }
 }

@@ -7,7 +7,6 @@ use jiff::Timestamp;
 use protocol::v1::{self, ApiToken};
 use scheduling::Token;
 use tokio::time::Instant;
-use tonic::Code;
 use tracing::info;
 use types::Backoff;
 
@@ -54,7 +53,8 @@ impl Syncer<'_> {
     /// Updates the tokens, the Secret and the status, except for its conditions. Returns the requeue delay.
     pub(super) async fn run(mut self) -> Result<Duration, Problem> {
         let (desired, name) = (Desired::of(self.resource)?, token_name(&self.resource.metadata));
-        let mut tokens = self.client.managed_tokens().await.map_err(|error| self.failed(&error))?;
+        let listed = self.client.managed_tokens().await;
+        let mut tokens = listed.map_err(|error| self.blocker.clone().unwrap_or_else(|| self.failed(&error)))?;
         tokens.retain(|token| token.name == name);
         let mut now_ms = 0;
         if !tokens.is_empty() {
@@ -155,19 +155,11 @@ impl Syncer<'_> {
         }
         if self.history.probed.as_ref() != Some(&token.id) {
             let credentials = load(&self.secret).ok_or_else(|| self.unusable())?;
-            self.client.probe(credentials).await.map_err(|error| self.probe_failed(&error))?;
+            let probed = self.client.probe(credentials).await;
+            probed.map_err(|error| Problem::of_call(&error, &self.client.key().target, "the role rules"))?;
             self.history.probed = Some(token.id.clone());
         }
         Ok(())
-    }
-
-    fn probe_failed(&self, error: &tenant_watch::Error) -> Problem {
-        if !error.has_code(Code::Unauthenticated) && !matches!(error, tenant_watch::Error::Unreachable(_)) {
-            return self.failed(error);
-        }
-        let target = &self.client.key().target;
-        let message = format!("{target} does not accept the certificate; upgrade it if it runs release 0.5 or older");
-        Problem::new(reason::ORCHESTRATOR_TOO_OLD, message)
     }
 
     fn unusable(&self) -> Problem {

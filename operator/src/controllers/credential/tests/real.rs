@@ -1,19 +1,22 @@
 //! Tests a Credential's life cycle against a real API server and a real single-node orchestrator.
 
-use std::{process::Command, sync::Arc, time::Duration};
+use std::{path::Path, process::Command, sync::Arc, time::Duration};
 
-use crd::{Credential, CredentialStatus, reason};
+use auth::{authority::Authority, credentials::Credentials};
+use crd::{Access, Credential, CredentialStatus, reason};
+use jiff::{SignedDuration, Timestamp};
 use kube::{
     Client, Config, ResourceExt as _,
     config::{KubeConfigOptions, Kubeconfig},
 };
+use protocol::{dialer::Dialer, v1};
 use serde_json::json;
 use testcluster::ApiServer;
 use testkit::{Process, free_address, workspace_program};
 
 use crate::{
     controllers::credential::{
-        issuer::{Data, Issuer},
+        issuer::{Data, Issuer, Signer},
         secret::{ROTATE, Record, StoredSecret},
         sync::{History, Syncer},
     },
@@ -23,6 +26,29 @@ use crate::{
 };
 
 const SECRET: &str = "dragnet-credential-ingest";
+
+fn start_orchestrator(dir: &Path, address: &str, flags: &[&str]) -> Process {
+    let [node, objects] = ["node", "objects"].map(|name| {
+        std::fs::create_dir(dir.join(name)).unwrap();
+        dir.join(name).display().to_string()
+    });
+    Process::spawn(
+        Command::new(workspace_program("orchestrator"))
+            .args(["--bootstrap", "--listen", address, "--dir", &node])
+            .args(["--advertise", &member_address("default", "main", 0)])
+            .args(flags)
+            .arg(format!("--storage=file://{objects}")),
+    )
+}
+
+/// Returns a client once the orchestrator is the leader.
+async fn connect(endpoints: Endpoints) -> Arc<TenantClient> {
+    let key = TenantKey { namespace: "default".to_owned(), target: Target::Orchestrator("main".to_owned()) };
+    let client = tenant_clients().0.get_or_create(&key, endpoints);
+    let elected = async { while client.managed_tokens().await.is_err() {} };
+    tokio::time::timeout(Duration::from_secs(60), elected).await.unwrap();
+    client
+}
 
 struct Fixture {
     api: Client,
@@ -35,11 +61,7 @@ impl Fixture {
     async fn connect(server: &ApiServer, address: String) -> Self {
         let kubeconfig = Kubeconfig::read_from(server.kubeconfig()).unwrap();
         let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.unwrap();
-        let key = TenantKey { namespace: "default".to_owned(), target: Target::Orchestrator("main".to_owned()) };
-        let endpoints = Endpoints { addresses: vec![address], ..Endpoints::default() };
-        let client = tenant_clients().0.get_or_create(&key, endpoints);
-        let elected = async { while client.managed_tokens().await.is_err() {} };
-        tokio::time::timeout(Duration::from_secs(60), elected).await.unwrap();
+        let client = connect(Endpoints { addresses: vec![address], ..Endpoints::default() }).await;
         let resource = serde_json::from_value(json!({
             "apiVersion": "dragnet.dev/v1alpha1", "kind": "Credential",
             "metadata": { "name": "ingest", "namespace": "default", "uid": "1" },
@@ -85,16 +107,7 @@ impl Fixture {
 async fn tokens_follow_the_secret_through_rotations_and_edits() {
     let Some(server) = ApiServer::start_or_skip() else { return };
     let (kubectl, dir, address) = (server.kubectl(), tempfile::tempdir().unwrap(), free_address());
-    let [node, objects] = ["node", "objects"].map(|name| {
-        std::fs::create_dir(dir.path().join(name)).unwrap();
-        dir.path().join(name).display().to_string()
-    });
-    let _orchestrator = Process::spawn(
-        Command::new(workspace_program("orchestrator"))
-            .args(["--bootstrap", "--listen", &address, "--dir", &node])
-            .args(["--advertise", &member_address("default", "main", 0)])
-            .arg(format!("--storage=file://{objects}")),
-    );
+    let _orchestrator = start_orchestrator(dir.path(), &address, &[]);
     let mut fixture = Box::pin(Fixture::connect(&server, address)).await;
     let (metrics, resource) = (Metrics::default(), fixture.resource.clone());
     let mut stale = StoredSecret::read(&fixture.api, &metrics, &resource).await.unwrap();
@@ -126,4 +139,35 @@ async fn tokens_follow_the_secret_through_rotations_and_edits() {
     let foreign = kubectl.get("secret", SECRET).unwrap();
     assert_eq!(fixture.sync_after_backoff().await, (Some(reason::NAME_TAKEN), Vec::new()));
     assert_eq!(kubectl.get("secret", SECRET).unwrap(), foreign);
+}
+
+#[tokio::test]
+async fn probe_succeeds_until_the_token_is_revoked() {
+    let (dir, address, now) = (tempfile::tempdir().unwrap(), free_address(), Timestamp::now());
+    let ca = Arc::new(Authority::new("test".parse().unwrap(), now).unwrap());
+    let [member, operator] = ["member/one", "admin/operator"].map(|path| {
+        let identity = format!("spiffe://main.default/{path}").parse().unwrap();
+        ca.issue(&identity, now, SignedDuration::from_hours(1)).unwrap()
+    });
+    let identity = dir.path().join("identity");
+    member.write(&identity).unwrap();
+    let flags = ["--access", "strict", "--identity", identity.to_str().unwrap()];
+    let _orchestrator = start_orchestrator(dir.path(), &address, &flags);
+    let dialer = Dialer::mtls(Credentials::in_memory(&operator).unwrap());
+    let client = Box::pin(connect(Endpoints { addresses: vec![address], access: Access::Strict, dialer })).await;
+
+    let signer = || Signer::new(Arc::clone(&ca), client.key()).unwrap();
+    let (issuer, lifetime_ms) = (Issuer::Certificates(signer()), 3_600_000);
+    let (digest, data) = issuer.generate("default", lifetime_ms, now).unwrap();
+    let (sha256, name, role) = (digest.as_bytes().to_vec(), "kubernetes:rules:1".to_owned(), issuer.role().to_owned());
+    let request = v1::CreateTokenRequest { sha256, name, role, lifetime_ms, ..Default::default() };
+    let id = client.create_token(request).await.unwrap().id;
+    let credentials = signer().load(&id, &data, now).unwrap();
+    client.probe(credentials.clone()).await.unwrap();
+
+    // The garbage collector must find a tenant that has nothing but a token.
+    assert!(client.writable_tenants().await.unwrap().contains("default"));
+    client.revoke_token(&id).await.unwrap();
+    let denial = client.probe(credentials).await.unwrap_err();
+    assert_eq!(denial.refusal(&client.key().target, "the role rules").unwrap().0, reason::REQUEST_REFUSED);
 }

@@ -13,8 +13,8 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{Context, Error, apply::FIELD_MANAGER, conditions};
-use crate::{crd_check, runtime::conditions::ConditionUpdate};
+use super::{Context, Error, Watched, apply::FIELD_MANAGER, conditions};
+use crate::runtime::conditions::ConditionUpdate;
 
 /// Conditions whose unhealthy state produces a Warning Event.
 const WARNINGS: [&str; 7] =
@@ -116,6 +116,13 @@ where
             Err(error) => break Err(error),
         }
     };
+    // Server-side apply reports a field that the CRD lacks as an internal error. Its message proves nothing, because it
+    // can quote the object. Reading the object as `Watched` detects an outdated CRD.
+    if matches!(&written, Err(kube::Error::Api(status)) if status.code == 500) {
+        ctx.metrics.request("get");
+        let watched: Api<Watched<K>> = Api::namespaced(ctx.client.clone(), &namespace);
+        _ = watched.get(&name).await;
+    }
     match written {
         Ok(updated) => {
             ctx.last_writes.record(updated.meta());
@@ -123,11 +130,6 @@ where
         }
         // The resource was deleted in the meantime.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        // Server-side apply reports a field that the CRD lacks as an internal error.
-        Err(kube::Error::Api(status)) if status.code == 500 && status.message.contains(".status.schema") => {
-            crd_check::set_outdated();
-            Err(Error::Other(format!("the CRD of {} is older than this operator", K::kind(&()))))
-        }
         Err(error) => Err(Error::api(format!("write the status of {} {name}", K::kind(&())))(error)),
     }
 }

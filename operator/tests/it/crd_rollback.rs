@@ -21,6 +21,36 @@ metadata: {name: uploads, namespace: default}
 spec: {url: 's3://bucket/uploads', gatingRulesets: [malware], orchestratorRef: {name: later}}
 ";
 
+/// Makes each write of a Corpus's status fail with an internal error that contains the marker's path.
+const FAILING_WEBHOOK: &str = "
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: failing}
+webhooks:
+  - name: failing.status.schema
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {service: {namespace: default, name: missing}}
+    rules: [{apiGroups: [dragnet.dev], apiVersions: ['*'], resources: [corpora/status], operations: [UPDATE]}]
+";
+
+#[test]
+#[ignore = "needs an API server; run by `make e2e`"]
+fn error_that_mentions_the_marker_does_not_stop_the_operator() {
+    let Some(server) = ApiServer::start_or_skip() else { return };
+    let kubectl = server.kubectl();
+    install_crds(&kubectl);
+    kubectl.apply(RESOURCES).unwrap();
+    kubectl.apply(FAILING_WEBHOOK).unwrap();
+    let write = ["patch", "corpus/uploads", "--subresource=status", "--type=merge", "--patch={}"];
+    eventually("the webhook takes effect", || kubectl.run(&write).err());
+
+    let operator = Operator::start(&server, "one", &[]);
+    eventually("the status write fails", || operator.log().contains("failing.status.schema"));
+    kubectl.run(&["delete", "validatingwebhookconfiguration", "failing"]).unwrap();
+    eventually("the retry succeeds", || condition(&kubectl.get("corpus", "uploads").ok()?, "Ready"));
+}
+
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
 fn crd_rollback_stops_the_operator_and_removes_no_setting() {

@@ -190,7 +190,8 @@ subjects:
   resources: [secrets]
   resourceNames: [dragnet-keyring]
   verbs: [get, create, patch]
-{{- with .Values.rbac.credentials }}
+{{- /* The value is missing after `helm upgrade --reuse-values` from a release that did not have it. */}}
+{{- with dig "credentials" (list "ingest" "verdict" "rules") .Values.rbac }}
 # The Secrets that the operator writes for Credentials.
 - apiGroups: [""]
   resources: [secrets]

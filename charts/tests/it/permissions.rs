@@ -152,5 +152,6 @@ fn operator_reads_only_the_listed_secrets_of_users() {
     };
     let credentials = "dragnet-credential-ingest dragnet-credential-verdict dragnet-credential-rules";
     assert_eq!(readable(&[]), format!("dragnet-identities dragnet-keyring {credentials} dragnet-alerts dragnet-feeds"));
+    assert_eq!(readable(&["rbac.credentials=null"]), readable(&[]), "as with --reuse-values from an earlier release");
     assert_eq!(readable(&[r#"rbac={"userSecrets":[],"credentials":[]}"#]), "dragnet-identities dragnet-keyring");
 }

@@ -34,7 +34,7 @@ impl fmt::Display for ValidationError {
 
 /// Validates one object. Returns `None` if it is not in Dragnet's API group.
 ///
-/// Checks types, field names and CEL rules. It does not check string lengths or references to other objects, and it
+/// Checks types, field names, lengths, ranges and CEL rules. It does not check references to other objects, and it
 /// does not compile YARA rules.
 pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
     let (group, version) = object["apiVersion"].as_str()?.split_once('/')?;
@@ -61,7 +61,7 @@ pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
 
 fn validate_as<K: CustomResourceExt + Serialize + DeserializeOwned>(object: &Value) -> Vec<ValidationError> {
     let mut errors = Vec::new();
-    find_unknown_fields(&object["spec"], &schema::<K>()["properties"]["spec"], "spec", &mut errors);
+    check_structure(&object["spec"], &schema::<K>()["properties"]["spec"], "spec", &mut errors);
     match serde_path_to_error::deserialize::<_, K>(object) {
         Ok(read) => {
             let broken = validate_cel(&read).err().map(ValidationErrors::into_vec).unwrap_or_default();
@@ -82,8 +82,9 @@ fn schema<K: CustomResourceExt>() -> Value {
     serde_json::to_value(schema).expect("a schema always serializes to JSON")
 }
 
-/// Reports fields that are not in the schema, which are usually typos.
-fn find_unknown_fields(value: &Value, schema: &Value, path: &str, errors: &mut Vec<ValidationError>) {
+/// Reports fields that are not in the schema, which are usually typos, and values outside its limits.
+fn check_structure(value: &Value, schema: &Value, path: &str, errors: &mut Vec<ValidationError>) {
+    errors.extend(violated_limit(value, schema).map(|message| ValidationError { field: path.to_owned(), message }));
     match value {
         Value::Object(fields) => {
             let known = schema["properties"].as_object();
@@ -91,9 +92,9 @@ fn find_unknown_fields(value: &Value, schema: &Value, path: &str, errors: &mut V
             for (name, value) in fields {
                 let path = format!("{path}.{name}");
                 match known.and_then(|known| known.get(name)) {
-                    Some(schema) => find_unknown_fields(value, schema, &path, errors),
+                    Some(schema) => check_structure(value, schema, &path, errors),
                     None if schema["additionalProperties"].is_object() => {
-                        find_unknown_fields(value, &schema["additionalProperties"], &path, errors);
+                        check_structure(value, &schema["additionalProperties"], &path, errors);
                     }
                     None if allows_unknown => {}
                     None => {
@@ -107,10 +108,27 @@ fn find_unknown_fields(value: &Value, schema: &Value, path: &str, errors: &mut V
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                find_unknown_fields(item, &schema["items"], &format!("{path}[{index}]"), errors);
+                check_structure(item, &schema["items"], &format!("{path}[{index}]"), errors);
             }
         }
         _ => {}
+    }
+}
+
+/// Returns an error message if a value's length, or a number, is outside the schema's limits.
+fn violated_limit(value: &Value, schema: &Value) -> Option<String> {
+    let (subject, actual, min, max) = match value {
+        Value::String(text) => ("the length", Value::from(text.chars().count()), "minLength", "maxLength"),
+        Value::Array(items) => ("the number of items", Value::from(items.len()), "minItems", "maxItems"),
+        Value::Object(fields) => ("the number of entries", Value::from(fields.len()), "minProperties", "maxProperties"),
+        Value::Number(_) => ("the value", value.clone(), "minimum", "maximum"),
+        Value::Null | Value::Bool(_) => return None,
+    };
+    let actual = actual.as_f64()?;
+    match (schema[min].as_f64(), schema[max].as_f64()) {
+        (Some(min), _) if actual < min => Some(format!("{subject} must be at least {min}")),
+        (_, Some(max)) if actual > max => Some(format!("{subject} must be at most {max}")),
+        _ => None,
     }
 }
 
@@ -141,6 +159,16 @@ mod tests {
         assert!(
             errors[0].starts_with("spec.replica: there is no such field; expected ") && errors[0].contains("replicas")
         );
+    }
+
+    #[test]
+    fn lengths_are_checked_in_characters_and_items() {
+        let errors =
+            |include: Value| validation_errors("Corpus", json!({ "url": "s3://bucket/x", "include": include }));
+        assert_eq!(errors(json!(["a", "é".repeat(256)])), [""; 0]);
+        assert_eq!(errors(json!(["a".repeat(257)])), ["spec.include[0]: the length must be at most 256"]);
+        assert_eq!(errors(json!(["a", ""])), ["spec.include[1]: the length must be at least 1"]);
+        assert_eq!(errors(Value::from(vec!["a"; 65])), ["spec.include: the number of items must be at most 64"]);
     }
 
     #[test]

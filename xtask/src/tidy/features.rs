@@ -1,7 +1,8 @@
 //! Checks that building `dragnet` alone enables the same Cargo features as building the whole workspace.
 //!
 //! Cargo unifies features across the selected packages. The demo builds only `dragnet`, and the tests build the
-//! workspace. If the features differed, running both would compile most crates twice.
+//! workspace. If the features differed, running both would compile most crates twice. A release also builds
+//! `dragnet` together with the operator, so the packages' SBOM, which describes `dragnet` alone, could miss crates.
 
 use std::collections::BTreeSet;
 

@@ -283,7 +283,7 @@ pub mod reason {
     /// the operator may read, and `rbac.credentials` lists the Credentials whose Secrets it may write.
     pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
     /// The Orchestrator cannot accept a destination, feed, rule override or YARA-X ruleset yet, for example during an
-    /// upgrade.
+    /// upgrade or without a keyring.
     pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
     /// The Orchestrator's release lacks a feature that the spec uses. Upgrade the Orchestrator.
     pub const ORCHESTRATOR_TOO_OLD: &str = "OrchestratorTooOld";

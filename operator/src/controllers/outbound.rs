@@ -168,12 +168,12 @@ mod tests {
     #[test]
     fn failed_calls_have_distinct_reasons() {
         let problem = |code| {
-            let error = tenant_watch::Error::Rejected { code, message: "no keyring".to_owned() };
+            let error = tenant_watch::Error::Rejected { code, message: "limit reached".to_owned() };
             Problem::of_call(&error, &Target::Orchestrator("main".to_owned()), "alerts")
         };
         assert_eq!(problem(Code::InvalidArgument).reason, reason::INVALID_SPEC);
         assert_eq!(problem(Code::Unimplemented).message, "Orchestrator main is too old to support alerts; upgrade it");
-        let waiting = "Orchestrator main refused the request; retrying: no keyring";
+        let waiting = "Orchestrator main refused the request; retrying: limit reached";
         assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::REQUEST_REFUSED, waiting));
         assert_eq!(problem(Code::PermissionDenied), Problem::new(reason::REQUEST_REFUSED, waiting));
     }
@@ -192,13 +192,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_refusal_during_an_upgrade_is_temporary() {
+    fn only_an_upgrade_or_a_pending_keyring_makes_a_refusal_temporary() {
+        let [absent, unreadable] = ["No such file or directory (os error 2)", "Permission denied (os error 13)"]
+            .map(|cause| format!("failed to read /keys/current.key: {cause}; check the orchestrator's --keyring"));
         let target = Target::Orchestrator("main".to_owned());
         for (code, message, expected) in [
             (Code::FailedPrecondition, "member 2 is unreachable and may run an older release", "OrchestratorNotReady"),
             (Code::FailedPrecondition, "there is no corpus uploads; add it first", "ReferenceNotFound"),
             (Code::FailedPrecondition, "another corpus uses this queue", "RequestRefused"),
             (Code::NotFound, "tenant red has no corpora, rulesets or approvals", "ReferenceNotFound"),
+            (Code::FailedPrecondition, "the orchestrator has no keyring to encrypt secrets", "OrchestratorNotReady"),
+            (Code::FailedPrecondition, absent.as_str(), "OrchestratorNotReady"),
+            (Code::FailedPrecondition, unreadable.as_str(), "RequestRefused"),
+            (Code::FailedPrecondition, "the keyring lacks the key that encrypted the secret", "RequestRefused"),
             (Code::Unimplemented, "", "OrchestratorTooOld"),
         ] {
             let error = tenant_watch::Error::Rejected { code, message: message.to_owned() };

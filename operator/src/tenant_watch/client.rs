@@ -153,8 +153,13 @@ impl Error {
             let message = format!("{target} is too old to support {subject}; upgrade it");
             return Some((reason::ORCHESTRATOR_TOO_OLD, message));
         }
+        // The operator creates the keyring, but a pod gets it only after a rolling update or a refresh of its volume.
+        let awaits_keyring = message.contains("has no keyring")
+            || (message.contains("--keyring") && message.contains("No such file or directory"));
         let reason = match code {
-            Code::FailedPrecondition if message.contains("an older release") => reason::ORCHESTRATOR_NOT_READY,
+            Code::FailedPrecondition if awaits_keyring || message.contains("an older release") => {
+                reason::ORCHESTRATOR_NOT_READY
+            }
             Code::FailedPrecondition | Code::NotFound if lacks_corpus => reason::REFERENCE_NOT_FOUND,
             Code::FailedPrecondition | Code::PermissionDenied => reason::REQUEST_REFUSED,
             _ => return None,

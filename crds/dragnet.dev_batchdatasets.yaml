@@ -835,7 +835,8 @@ spec:
             - message: prefix is for versions built elsewhere; with source, set source.prefix instead
               rule: '!has(self.source) || !has(self.prefix) || self.prefix == '''''
           status:
-            nullable: true
+            default:
+              observedGeneration: -1
             properties:
               address:
                 description: 'Address for clients: `redis://HOST:PORT`.'
@@ -1112,6 +1113,15 @@ spec:
                 - phase
                 - since
                 - version
+                type: object
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
                 type: object
               servers:
                 description: 'Number of servers that serve the expected version, out of all servers: `4/4`.'

@@ -1252,8 +1252,9 @@ spec:
             - message: bootstrap cannot change after creation; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from
               rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of an Orchestrator.
-            nullable: true
             properties:
               access:
                 description: Client authentication mode.
@@ -1515,6 +1516,15 @@ spec:
                 required:
                 - template
                 - updated
+                type: object
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
                 type: object
               term:
                 description: Raft term.

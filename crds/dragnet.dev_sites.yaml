@@ -1224,8 +1224,9 @@ spec:
             - message: a tenant's pin must be the name of one of spec.cells
               rule: '!has(self.tenants) || self.tenants.all(t, !has(t.pin) || self.cells.exists(c, c.name == t.pin))'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of a Site.
-            nullable: true
             properties:
               architecture:
                 description: |-
@@ -1328,6 +1329,15 @@ spec:
                 description: Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
                 nullable: true
                 type: string
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
               signer:
                 description: Signer name for users' CertificateSigningRequests.
                 nullable: true

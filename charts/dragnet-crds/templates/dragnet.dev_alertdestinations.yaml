@@ -326,8 +326,9 @@ spec:
             - message: the format slack takes only urlFrom, because the URL of a Slack webhook is its secret
               rule: self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of an AlertDestination.
-            nullable: true
             properties:
               approvedCorpus:
                 description: Corpus whose objects an `s3-tags` destination is approved to tag.
@@ -435,6 +436,15 @@ spec:
                   current findings.
                 nullable: true
                 type: string
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
               site:
                 description: Site that manages this destination, as `NAMESPACE/NAME`.
                 nullable: true

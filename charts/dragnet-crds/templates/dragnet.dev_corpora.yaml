@@ -286,7 +286,8 @@ spec:
             - message: set either orchestratorRef or siteRef, not both
               rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
           status:
-            nullable: true
+            default:
+              observedGeneration: -1
             properties:
               bytes:
                 default: 0
@@ -365,6 +366,15 @@ spec:
                 description: Orchestrator that manages this corpus.
                 nullable: true
                 type: string
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
               segments:
                 default: 0
                 description: Number of segments.

@@ -552,7 +552,8 @@ spec:
             - message: each dataset in darkReads must also be listed in datasets
               rule: '!has(self.darkReads) || self.darkReads.all(entry, has(self.datasets) && entry.dataset in self.datasets)'
           status:
-            nullable: true
+            default:
+              observedGeneration: -1
             properties:
               architecture:
                 description: |-
@@ -637,6 +638,15 @@ spec:
                 description: Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
                 nullable: true
                 type: string
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
               selector:
                 description: Label selector of the pods, for autoscalers.
                 nullable: true

@@ -413,7 +413,8 @@ spec:
             - message: priorityClass must be sweep when feed is set
               rule: '!has(self.feed) || !has(self.priorityClass) || self.priorityClass == ''sweep'''
           status:
-            nullable: true
+            default:
+              observedGeneration: -1
             properties:
               archives:
                 description: Results of scanning inside archives, summed over all corpora. Absent if no corpus has archive scanning enabled.
@@ -679,6 +680,15 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
               site:
                 description: Site that manages this ruleset, as `NAMESPACE/NAME`.
                 nullable: true

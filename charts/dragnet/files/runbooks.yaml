@@ -214,6 +214,9 @@ DragnetEventsTokenExpiring: |
 
   1. Create a token with `dragnet token create events --role ingest --tenant {{ $labels.tenant }}`, and give it to the sender.
   2. Wait for the next event, which clears this alert. Then revoke the old token.
+
+  If a Credential manages the token, check instead that it is ready, that its
+  `spec.overlap` exceeds 14 days, and that the sender has the current token from its Secret.
 DragnetFeedFailing: |
   What to look at
 
@@ -397,8 +400,10 @@ DragnetOperatorDown: |
      `curl localhost:8080/readyz`. Install missing CRDs with `helm upgrade --install dragnet-crds charts/dragnet-crds`. If
      the API server is unreachable and NetworkPolicies are enabled, check `networkPolicy.apiServer`.
   2. If the log has *forbidden* errors, the RBAC Role differs from the chart's. Run `helm upgrade` again.
-  3. If you must apply a ruleset now and the webhook blocks it, run
+  3. If you must apply a resource now and the webhook blocks it, run
      `helm upgrade dragnet charts/dragnet -n dragnet-system --reset-then-reuse-values --set webhook.failurePolicy=Ignore`.
+  4. If the CRDs are older than the operator, as after a rollback of their chart, upgrade them as in step 1. Then apply your
+     manifests again, because a resource that was written meanwhile has lost its newer fields.
 DragnetProposalsSlow: |
   What to look at
 
@@ -513,6 +518,12 @@ DragnetResourceDegraded: |
   - `NoFiles`: a Corpus is empty. Correct `spec.url`, `spec.include` or `spec.exclude`, or add files.
   - `InsufficientMemory`: raise the ScanWorker's memory limit, or lower `spec.cores` or `spec.scannerMemory`.
   - `ReferenceNotFound` on an AlertDestination: correct the name in `spec.filter`, or create that ruleset or corpus.
+
+  These reasons mean that the spec is not in effect:
+
+  - `RequestRefused`: correct the setting that the cluster's message names.
+  - `OrchestratorTooOld`: upgrade the Orchestrator, or remove the setting.
+  - `SecretForbidden` on a Credential: add its name to the chart's `rbac.credentials`.
 
   If the message does not tell you enough, please report that as a bug, with the message and the resource's YAML.
 DragnetRuleLeftOut: |

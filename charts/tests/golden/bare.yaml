@@ -214,7 +214,8 @@ metadata:
   namespace: dragnet-system
 spec:
   ports:
-  - name: http
+  - appProtocol: tcp
+    name: http
     port: 8080
     targetPort: http
   selector:

@@ -1,6 +1,8 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
+  annotations:
+    admissions.enforcer/disabled: 'true'
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: dragnet
@@ -32,6 +34,9 @@ webhooks:
     - UPDATE
     resources:
     - yararulesets
+    - corpora
+    - alertdestinations
+    - suppressionlists
     scope: Namespaced
   sideEffects: None
   timeoutSeconds: 10
@@ -368,6 +373,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -393,6 +400,8 @@ rules:
   resources:
   - corpora
   - yararulesets
+  - credentials
+  - suppressionlists
   verbs:
   - create
   - update
@@ -458,6 +467,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -473,6 +484,8 @@ rules:
   - corpora/status
   - yararulesets/status
   - alertdestinations/status
+  - credentials/status
+  - suppressionlists/status
   verbs:
   - get
   - patch
@@ -486,6 +499,8 @@ rules:
   - corpora/finalizers
   - yararulesets/finalizers
   - alertdestinations/finalizers
+  - credentials/finalizers
+  - suppressionlists/finalizers
   verbs:
   - update
 - apiGroups:
@@ -596,6 +611,19 @@ rules:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-credential-ingest
+  - dragnet-credential-verdict
+  - dragnet-credential-rules
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
 - apiGroups:
   - ''
   resourceNames:
@@ -927,10 +955,12 @@ metadata:
   namespace: dragnet-system
 spec:
   ports:
-  - name: webhook
+  - appProtocol: tcp
+    name: webhook
     port: 443
     targetPort: webhook
-  - name: http
+  - appProtocol: tcp
+    name: http
     port: 8080
     targetPort: http
   selector:

@@ -2,6 +2,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   annotations:
+    admissions.enforcer/disabled: 'true'
     owner: security@example.com
   labels:
     app.kubernetes.io/component: operator
@@ -35,6 +36,9 @@ webhooks:
     - UPDATE
     resources:
     - yararulesets
+    - corpora
+    - alertdestinations
+    - suppressionlists
     scope: Namespaced
   sideEffects: None
   timeoutSeconds: 10
@@ -1096,6 +1100,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -1124,6 +1130,8 @@ rules:
   resources:
   - corpora
   - yararulesets
+  - credentials
+  - suppressionlists
   verbs:
   - create
   - update
@@ -1195,6 +1203,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -1210,6 +1220,8 @@ rules:
   - corpora/status
   - yararulesets/status
   - alertdestinations/status
+  - credentials/status
+  - suppressionlists/status
   verbs:
   - get
   - patch
@@ -1223,6 +1235,8 @@ rules:
   - corpora/finalizers
   - yararulesets/finalizers
   - alertdestinations/finalizers
+  - credentials/finalizers
+  - suppressionlists/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1333,6 +1347,19 @@ rules:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-credential-ingest
+  - dragnet-credential-verdict
+  - dragnet-credential-rules
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
 - apiGroups:
   - ''
   resourceNames:
@@ -1705,10 +1732,12 @@ metadata:
   namespace: dragnet-system
 spec:
   ports:
-  - name: webhook
+  - appProtocol: tcp
+    name: webhook
     port: 443
     targetPort: webhook
-  - name: http
+  - appProtocol: tcp
+    name: http
     port: 8080
     targetPort: http
   selector:

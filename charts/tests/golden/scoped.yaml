@@ -2,6 +2,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   annotations:
+    admissions.enforcer/disabled: 'true'
     cert-manager.io/inject-ca-from: dragnet-system/dragnet-operator-webhook
   labels:
     app.kubernetes.io/component: operator
@@ -41,6 +42,9 @@ webhooks:
     - UPDATE
     resources:
     - yararulesets
+    - corpora
+    - alertdestinations
+    - suppressionlists
     scope: Namespaced
   sideEffects: None
   timeoutSeconds: 10
@@ -1489,6 +1493,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -1522,6 +1528,8 @@ rules:
   resources:
   - corpora
   - yararulesets
+  - credentials
+  - suppressionlists
   verbs:
   - create
   - update
@@ -1639,6 +1647,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -1654,6 +1664,8 @@ rules:
   - corpora/status
   - yararulesets/status
   - alertdestinations/status
+  - credentials/status
+  - suppressionlists/status
   verbs:
   - get
   - patch
@@ -1667,6 +1679,8 @@ rules:
   - corpora/finalizers
   - yararulesets/finalizers
   - alertdestinations/finalizers
+  - credentials/finalizers
+  - suppressionlists/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1777,6 +1791,19 @@ rules:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-credential-ingest
+  - dragnet-credential-verdict
+  - dragnet-credential-rules
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
 - apiGroups:
   - ''
   resourceNames:
@@ -1832,6 +1859,8 @@ rules:
   - corpora
   - yararulesets
   - alertdestinations
+  - credentials
+  - suppressionlists
   verbs:
   - get
   - list
@@ -1847,6 +1876,8 @@ rules:
   - corpora/status
   - yararulesets/status
   - alertdestinations/status
+  - credentials/status
+  - suppressionlists/status
   verbs:
   - get
   - patch
@@ -1860,6 +1891,8 @@ rules:
   - corpora/finalizers
   - yararulesets/finalizers
   - alertdestinations/finalizers
+  - credentials/finalizers
+  - suppressionlists/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1970,6 +2003,19 @@ rules:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-credential-ingest
+  - dragnet-credential-verdict
+  - dragnet-credential-rules
+  resources:
+  - secrets
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
 - apiGroups:
   - ''
   resourceNames:
@@ -2208,10 +2254,12 @@ metadata:
   namespace: dragnet-system
 spec:
   ports:
-  - name: webhook
+  - appProtocol: tcp
+    name: webhook
     port: 443
     targetPort: webhook
-  - name: http
+  - appProtocol: tcp
+    name: http
     port: 8080
     targetPort: http
   selector:

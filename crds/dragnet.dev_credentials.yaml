@@ -1,0 +1,226 @@
+# Generated from crates/crd by `cargo xtask fix`; not to be edited.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: credentials.dragnet.dev
+spec:
+  group: dragnet.dev
+  names:
+    categories:
+    - dragnet
+    kind: Credential
+    plural: credentials
+    shortNames:
+    - cred
+    singular: credential
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.role
+      name: ROLE
+      type: string
+    - jsonPath: .status.secretName
+      name: SECRET
+      type: string
+    - jsonPath: .status.expiresAt
+      name: EXPIRES
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: READY
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: STATUS
+      type: string
+    - jsonPath: .status.tokenId
+      name: TOKEN ID
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: MESSAGE
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: AGE
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A token or client certificate for the namespace's tenant. The operator writes it to the Secret `dragnet-credential-NAME`, rotates it, and revokes it after this resource is deleted.
+        properties:
+          spec:
+            description: A token or client certificate for the namespace's tenant.
+            properties:
+              lifetime:
+                default: 2160h
+                description: Time for which each token or certificate is valid.
+                maxLength: 16
+                minLength: 2
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 30s, 5m, 1h30m or 30d
+                  rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+                - message: lifetime must be between 1h and 8784h
+                  rule: '(self.contains(''d'') ? int(self.split(''d'')[0]) * 82800 : 0) + duration(self.replace(''d'', ''h'')).getSeconds() >= 3600 && (self.contains(''d'') ? int(self.split(''d'')[0]) * 82800 : 0) + duration(self.replace(''d'', ''h'')).getSeconds() <= 31622400'
+              orchestratorRef:
+                description: 'Orchestrator that manages this credential. Default: the only Orchestrator in the namespace.'
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Orchestrator.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'orchestratorRef cannot change: create another Credential for another Orchestrator'
+                  rule: self == oldSelf
+              overlap:
+                description: |-
+                  Time for which the previous token or certificate stays valid after a rotation. Rotation starts this long before
+                  the expiry. Default: a third of `lifetime`.
+                maxLength: 16
+                minLength: 2
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 30s, 5m, 1h30m or 30d
+                  rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+                - message: overlap must be at least 1s
+                  rule: '(self.contains(''d'') ? int(self.split(''d'')[0]) * 82800 : 0) + duration(self.replace(''d'', ''h'')).getSeconds() >= 1'
+              role:
+                description: |-
+                  Permissions of the credential. `ingest` is a token that sends change events, `verdict` is a token that requests
+                  verdicts, and `rules` is a client certificate that reads rules and policy.
+                enum:
+                - ingest
+                - verdict
+                - rules
+                type: string
+                x-kubernetes-validations:
+                - message: 'role cannot change: create another Credential'
+                  rule: self == oldSelf
+              siteRef:
+                description: Site that manages this credential, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Site.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: 'Namespace of the Site. Default: the namespace of this resource.'
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
+            required:
+            - role
+            type: object
+            x-kubernetes-validations:
+            - message: set either orchestratorRef or siteRef, not both
+              rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
+            - message: overlap must be at most half of lifetime
+              rule: '!has(self.overlap) || 2 * ((self.overlap.contains(''d'') ? int(self.overlap.split(''d'')[0]) * 82800 : 0) + duration(self.overlap.replace(''d'', ''h'')).getSeconds()) <= (self.lifetime.contains(''d'') ? int(self.lifetime.split(''d'')[0]) * 82800 : 0) + duration(self.lifetime.replace(''d'', ''h'')).getSeconds()'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              conditions:
+                default: []
+                description: Current conditions, each with a machine-readable reason and a human-readable message.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    reason:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    status:
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              expiresAt:
+                description: Time at which the current token expires, in RFC 3339 format.
+                nullable: true
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              orchestrator:
+                description: Orchestrator that manages this credential.
+                nullable: true
+                type: string
+              previousTokenId:
+                description: ID of the previous token, while it is still valid.
+                nullable: true
+                type: string
+              schema:
+                default: {}
+                description: Revisions of the installed CRD, by which the operator detects a CRD older than itself.
+                properties:
+                  v1:
+                    default: true
+                    description: Present if the CRD has the fields of revision 1.
+                    type: boolean
+                type: object
+              secretName:
+                description: Name of the Secret that holds the token or certificate.
+                nullable: true
+                type: string
+              site:
+                description: Site that manages this credential, as `NAMESPACE/NAME`.
+                nullable: true
+                type: string
+              tokenId:
+                description: ID of the current token, as `dragnet token list` shows it.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: Credential
+        type: object
+        x-kubernetes-validations:
+        - message: metadata.name must have at most 40 characters
+          rule: self.metadata.name.size() <= 40
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this credential: create another Credential for another Orchestrator'
+          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+        - message: 'siteRef cannot change once a Site or an Orchestrator manages this credential: create another Credential'
+          rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -129,7 +129,11 @@ fn partition_table(disk: &Disk<'_>) -> Option<Table> {
 fn read_volume(disk: &Disk<'_>, range: Range<u64>, name: Option<&str>, walker: &mut Walker<'_>) -> Result<Range<u64>> {
     let prefix = name.map(|name| format!("{name}/")).unwrap_or_default();
     let name = name.unwrap_or(WHOLE_DISK);
-    let (result, end) = match FileSystem::identify(disk, range.start) {
+    let file_system = FileSystem::identify(disk, range.start);
+    if range.end > disk.size || file_system.as_ref().is_some_and(|it| it.exceeds(disk)) {
+        walker.mark_truncated();
+    }
+    let (result, end) = match file_system {
         Some(FileSystem::Fat(geometry)) => (fat::unpack(disk, &geometry, prefix, walker), geometry.end),
         Some(FileSystem::Ntfs(geometry)) => (ntfs::unpack(disk, &geometry, &prefix, walker), geometry.end),
         Some(FileSystem::Unreadable(fault)) => (walker.unreadable(name, fault), range.end),

@@ -39,6 +39,16 @@ impl FileSystem {
         Some(Self::Unreadable(Fault::unsupported(name)))
     }
 
+    /// Returns whether the file system is known to extend beyond the end of `disk`.
+    pub(super) fn exceeds(&self, disk: &Disk<'_>) -> bool {
+        match self {
+            Self::Fat(geometry) => geometry.end > disk.size,
+            // An image of a mounted volume can end with the last whole cluster, before the copy of the boot sector.
+            Self::Ntfs(geometry) => geometry.end.saturating_sub(geometry.cluster_bytes) > disk.size,
+            Self::Unreadable(_) => false,
+        }
+    }
+
     pub(super) fn is_readable(&self) -> bool {
         !matches!(self, Self::Unreadable(_))
     }

@@ -23,6 +23,9 @@ use crate::{
 /// Maximum size of a PAX header or a long name. Larger ones are skipped as damaged. Other tar readers have the same
 /// limit.
 const MAX_EXTENSION_BYTES: u64 = 1 << 20;
+/// Maximum number of zeros that end a complete archive: the end marker, and a record with a blocking factor of 8,192.
+/// More zeros are the unwritten part of a preallocated file.
+const MAX_END_BYTES: u64 = (2 + 8192) * BLOCK_BYTES as u64;
 
 pub(crate) fn detect(head: &[u8]) -> bool {
     // The V7 format has no signature, only a checksum.
@@ -35,9 +38,9 @@ pub(crate) fn unpack_slice(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
 }
 
 pub(crate) fn unpack(input: impl BufRead, walker: &mut Walker<'_>) -> Result {
-    let mut reader = Reader { input, walker, extensions: Extensions::default(), has_end_marker: false };
+    let mut reader = Reader { input, walker, extensions: Extensions::default(), end_bytes: 0 };
     let result = reader.run();
-    if !reader.has_end_marker && !matches!(result, Err(Error::Stop)) {
+    if reader.end_bytes > MAX_END_BYTES || (reader.end_bytes == 0 && !matches!(result, Err(Error::Stop))) {
         reader.walker.mark_truncated();
     }
     result
@@ -47,8 +50,8 @@ struct Reader<'w, 'a, R> {
     input: R,
     walker: &'w mut Walker<'a>,
     extensions: Extensions,
-    /// Whether a block of zeros has followed the last entry.
-    has_end_marker: bool,
+    /// Number of bytes in the blocks of zeros that have followed the last entry.
+    end_bytes: u64,
 }
 
 /// How to interpret a block that should be a tar header, but is neither a header nor all zeros.
@@ -75,13 +78,13 @@ impl<R: BufRead> Reader<'_, '_, R> {
                 return Ok(());
             }
             if let Some(header) = block.first_chunk().and_then(Header::parse) {
-                self.has_end_marker = false;
+                self.end_bytes = 0;
                 self.walker.count(BLOCK_BYTES as u64)?;
                 (non_header, is_damaged) = (self.entry(&header)?, false);
                 continue;
             }
             if is_damaged || is_zero(&block) {
-                self.has_end_marker = is_zero(&block);
+                self.end_bytes = if is_zero(&block) { self.end_bytes + block.len() as u64 } else { 0 };
                 self.walker.count(block.len() as u64)?;
                 non_header = NonHeaderBlock::TrailingData;
                 continue;

@@ -136,6 +136,41 @@ fn tar_that_ends_between_entries_is_truncated() {
 }
 
 #[test]
+fn preallocated_tar_is_truncated() {
+    for (script, expected) in [
+        ("tar cf out.tar a b; truncate -s 1024 out.tar; truncate -s 5M out.tar", vec![Truncated, ContainerBytes]),
+        ("tar cf out.tar -b 8192 a", vec![ContainerBytes]),
+    ] {
+        let bytes = pack(script);
+        assert_eq!(walk(&bytes, 1 << 30, with_spill()), (expected, "a".to_owned()), "{script}");
+        assert!(!walk(&bytes, 0, with_spill()).0.contains(&Truncated), "{script}");
+    }
+}
+
+#[test]
+fn disk_that_ends_within_a_volume_is_truncated() {
+    let fat = "mformat -C -i img -T 128 -h 1 -s 8 -r 1 -c 1 ::; mcopy -i img a ::";
+    let volume = pack(&format!("{fat}; mv img out.img"));
+    let vhd = pack(&format!("{fat}; qemu-img convert -f raw -O vpc -o subformat=fixed img out.vhd"));
+    let ntfs = pack(&format!("{NTFS}; ntfscp img a a; mv img out.img"));
+    // The partition is one sector larger than its file system.
+    let mut disk = [&[0; 512], volume.as_slice(), &[0; 512]].concat();
+    (disk[450], disk[454], disk[458], disk[510], disk[511]) = (1, 1, 129, 0x55, 0xaa);
+    for (name, image, complete_bytes, path) in [
+        ("FAT", volume, 128 * 512, "a"),
+        ("VHD", vhd, 128 * 512, "a"),
+        ("NTFS without the copy of its boot sector", ntfs, 2199 * 512, "a"),
+        ("MBR", disk, 130 * 512, "partition 1/a"),
+    ] {
+        for size in [image.len(), complete_bytes, complete_bytes - 512] {
+            let (problems, paths) = walk(&image[..size], 1 << 30, with_spill());
+            assert_eq!((problems.contains(&Truncated), paths.as_str()), (size < complete_bytes, path), "{name} {size}");
+            assert!(!walk(&image[..size], 0, with_spill()).0.contains(&Truncated), "{name} {size}");
+        }
+    }
+}
+
+#[test]
 fn blank_file_is_truncated_only_with_a_container_name_and_limit() {
     for (name, limit, expected) in [("a.ZIP", 1 << 30, Some(Truncated)), ("a.log", 1 << 30, None), ("a.zip", 0, None)] {
         for size in [0, 2000] {

@@ -42,7 +42,7 @@ const WOF_STREAM: &str = "WofCompressedData";
 /// The layout of a volume. Offsets are relative to the disk.
 pub(super) struct Geometry {
     start: u64,
-    cluster_bytes: u64,
+    pub(super) cluster_bytes: u64,
     record_bytes: u64,
     /// The offsets of the MFT and of the copy of its first records.
     tables: [u64; 2],

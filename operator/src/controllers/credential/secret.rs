@@ -78,9 +78,12 @@ impl<'a> StoredSecret<'a> {
     /// that an edit is detected.
     pub(super) fn record(&self, issuer: &Issuer) -> Record {
         let (Some(secret), Ok(())) = (&self.found, self.check_writable()) else { return Record::default() };
+        let [current, previous] = [TOKEN_ID, PREVIOUS_TOKEN_ID].map(|key| secret.annotations().get(key));
+        // The previous token is valid during the overlap, but storing it again must not undo the rotation.
+        let replaced = previous.filter(|_| previous != current);
         Record {
-            token_id: self.data().and_then(|data| issuer.token_id(data)),
-            previous_token_id: secret.annotations().get(PREVIOUS_TOKEN_ID).cloned(),
+            token_id: self.data().and_then(|data| issuer.token_id(data)).filter(|id| Some(id) != replaced),
+            previous_token_id: previous.cloned(),
             rotate: secret.annotations().get(ROTATE).cloned(),
         }
     }

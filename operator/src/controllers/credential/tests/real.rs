@@ -128,6 +128,15 @@ async fn tokens_follow_the_secret_through_rotations_and_edits() {
         ids = rotated;
     }
 
+    // Storing the previous token during the overlap revokes both tokens, like any other edit.
+    let replaced = kubectl.get("secret", SECRET).unwrap();
+    fixture.resource.annotations_mut().insert(ROTATE.to_owned(), "3".to_owned());
+    let (_, overlapping) = fixture.sync_after_backoff().await;
+    kubectl.patch("secret", SECRET, &json!({ "data": replaced["data"] })).unwrap();
+    let (problem, reissued) = fixture.sync_after_backoff().await;
+    assert_eq!((problem, overlapping.len(), reissued.len()), (None, 2, 1));
+    assert!(!overlapping.contains(&reissued[0]));
+
     // The first token is revoked, and storing it again must not revive it. A refused write registers no token.
     kubectl.patch("secret", SECRET, &json!({ "data": written["data"], "immutable": true })).unwrap();
     assert_eq!(fixture.sync_after_backoff().await, (Some(reason::API_REFUSED), Vec::new()));

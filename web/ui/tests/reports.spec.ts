@@ -319,7 +319,7 @@ test("a host whose collection is too large is named until the limit is raised", 
   await signIn({ role: "curator", tenant, path: "/reports" });
   await paste(page, DOMAIN);
   await button(page, "Check 1 indicator").click();
-  const unsearched = rows(page, "Hosts that were not searched");
+  const unsearched = rows(page, "Hosts with unsearched files");
   await expect(unsearched).toHaveText([/^pc-01triage\.tar\.gz.*too large/]);
   await expect(answer(page)).toContainText(/Unknown.*1 host has files that were not searched/);
   await checkAccessibility();

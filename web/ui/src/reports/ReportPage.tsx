@@ -17,7 +17,7 @@ import { UnsearchedHosts } from "./UnsearchedHosts";
 
 /** The steps in the UI that close a gap, by its kind. The server names commands. */
 const ACTIONS: Partial<Record<string, string>> = {
-  later_files: "An analyst can include them with “Search remaining files”",
+  later_files: "An analyst can include new files with “Search remaining files”",
   unopened_hosts:
     "In the corpus’s settings, raise “Largest container” for a large collection, or “Largest file” for a large file inside one. Fix or exclude the other files, and choose “Search remaining files”",
 };

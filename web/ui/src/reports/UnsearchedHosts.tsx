@@ -12,7 +12,7 @@ import type { Answer } from "./queries";
 type Hosts = Answer["unsearched_hosts"];
 
 const FIRST_HOSTS = 10;
-const UNOPENED = "Hosts that were not searched";
+const UNOPENED = "Hosts with unsearched files";
 const PARTLY = "Hosts that were partly searched";
 
 /** Counts each host once, even if it has files in several corpora. */

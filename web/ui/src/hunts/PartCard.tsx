@@ -6,7 +6,7 @@ import { RotateCw } from "lucide-react";
 import { api, unwrap } from "../api/client";
 import { RecentFindings } from "../overview/RecentFindings";
 import { useTenant } from "../session/tenant";
-import { Button, Card, LinkButton, Notice, Query, Text, toast } from "../ui";
+import { Button, Card, LinkButton, Notice, Query, Table, Text, toast } from "../ui";
 import { type Outcome, outcomeLabel, OUTCOMES } from "./outcomes";
 import { type Hunt, useRescan } from "./queries";
 
@@ -111,7 +111,7 @@ function Files({
               <Text value={warning} />
             </Notice>
           ))}
-          <table className="table hunts-files" aria-label="Files">
+          <Table className="hunts-files" aria-label="Files">
             <thead>
               <tr>
                 <th>Path</th>
@@ -130,7 +130,7 @@ function Files({
                   </tr>
                 ))}
             </tbody>
-          </table>
+          </Table>
           {files.hasNextPage && (
             <div className="table-more">
               <Button busy={files.isFetchingNextPage} onClick={showMore}>

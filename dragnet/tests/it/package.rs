@@ -48,7 +48,11 @@ if [ -n "$package" ]; then
     rm -r "$root/usr/local"/*
     # As on a machine that has what the package depends on, in these versions, and nothing else.
     mkdir -p "$root"/var/lib/dpkg/{info,updates}
-    dpkg --status $(dpkg-deb --field "$package" Depends | sed 's/([^)]*)//g; s/,//g') >"$root/var/lib/dpkg/status"
+    # A library may also be installed for other architectures.
+    for name in $(dpkg-deb --field "$package" Depends | sed 's/([^)]*)//g; s/,//g'); do
+        dpkg --status "$name:$(dpkg --print-architecture)" 2>/dev/null || dpkg --status "$name"
+        echo
+    done >"$root/var/lib/dpkg/status"
     export PATH=$PATH:/usr/sbin:/sbin
     dpkg --root="$root" --log=/dev/null --install "$package" >"$root/dpkg" 2>&1 || { cat "$root/dpkg"; exit 1; }
 fi

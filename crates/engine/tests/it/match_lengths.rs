@@ -8,6 +8,9 @@ use types::{Engine, RulesetArtifact};
 
 use crate::{program_hits, source};
 
+/// Maximum number of atoms for which YARA-X uses Teddy, if the shortest has 3 bytes.
+const TEDDY_ATOMS: usize = if cfg!(target_arch = "aarch64") { 48 } else { 64 };
+
 /// Has 4 atoms, because the rules that read the length share their pattern.
 const READERS: &str = "rule four { strings: $a = /abcd|abc/ condition: !a == 4 }
     rule three { strings: $a = /abcd|abc/ condition: for any of them: (! == 3) }
@@ -54,7 +57,12 @@ fn scan(parts: &[rules::Units], mode: PrefilterMode) -> Vec<(String, u64)> {
 
 #[test]
 fn method_changes_where_that_of_yara_x_does() {
-    let versions = [with_atoms(64), with_atoms(65), version(r#""~" xor(1-12)"#), version(r#""~" xor(1-13)"#)];
+    let versions = [
+        with_atoms(TEDDY_ATOMS),
+        with_atoms(TEDDY_ATOMS + 1),
+        version(r#""~" xor(1-12)"#),
+        version(r#""~" xor(1-13)"#),
+    ];
     for (version, length) in versions.iter().zip([4, 3, 4, 3]) {
         assert_eq!(reference(version)[0], ("either".to_owned(), length));
         let expected = if length == 4 { SearchMethod::Teddy } else { SearchMethod::AhoCorasick };
@@ -64,7 +72,7 @@ fn method_changes_where_that_of_yara_x_does() {
 
 #[test]
 fn each_ruleset_of_a_program_gets_its_own_lengths() {
-    let versions = [with_atoms(64), with_atoms(65), with_atoms(63)];
+    let versions = [with_atoms(TEDDY_ATOMS), with_atoms(TEDDY_ATOMS + 1), with_atoms(TEDDY_ATOMS - 1)];
     let expected: Vec<_> = versions.iter().flat_map(reference).collect();
     // Scanners derive the method of a whole ruleset if it is not recorded.
     let parts = versions.map(|version| rules::program(&version, None).units);
@@ -75,18 +83,18 @@ fn each_ruleset_of_a_program_gets_its_own_lengths() {
 
 #[test]
 fn dependent_units_run_again_only_if_the_method_changes() {
-    let (small, large) = (with_atoms(64), with_atoms(65));
+    let (small, large) = (with_atoms(TEDDY_ATOMS), with_atoms(TEDDY_ATOMS + 1));
     for (from, to) in [(&small, &large), (&large, &small)] {
         let rescan = plan(to, Some(from));
         assert_eq!(rescan.carried, []);
         assert_eq!(scan(&[rescan.units], PrefilterMode::Strict), reference(to));
     }
-    assert_eq!(plan(&with_atoms(66), Some(&large)).carried.len(), 3);
+    assert_eq!(plan(&with_atoms(TEDDY_ATOMS + 2), Some(&large)).carried.len(), 3);
 }
 
 #[test]
 fn added_units_get_the_lengths_of_the_whole_ruleset() {
-    let to = with_atoms(65);
+    let to = with_atoms(TEDDY_ATOMS + 1);
     let rescan = plan(&to, Some(&rules::split_for(Engine::YaraX, to.sources[..1].to_vec())));
     assert_eq!((rescan.units.len(), rescan.carried.len()), (3, 1));
     for mode in [PrefilterMode::Off, PrefilterMode::Strict] {

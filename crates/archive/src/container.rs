@@ -1,25 +1,12 @@
-//! Recognizes the formats that are opened even if they are too large to scan, and declares the storage for them.
+//! Recognizes failed uploads of large containers, and declares the storage for containers that are too large to scan.
 
 use std::io;
 
 use types::{ArchiveProblem, ArchiveReport, Unopened};
 
-use crate::{Options, compression, disk, long_pass, sevenz, tar, zip};
+use crate::{Options, long_pass};
 
-/// Number of bytes at the start of a file that [`may_be_container`] needs.
-pub const CONTAINER_HEAD_BYTES: usize = 64 << 10;
 const EXTENSIONS: [&str; 12] = ["zip", "tar", "gz", "tgz", "bz2", "tbz2", "xz", "txz", "zst", "7z", "vhd", "vhdx"];
-
-/// Returns whether `head` starts like a ZIP, tar, gzip, bzip2, xz, zstd or 7z file, or like a disk image.
-///
-/// It decodes nothing, so it may run outside the sandbox.
-pub fn may_be_container(head: &[u8]) -> bool {
-    zip::detect(head)
-        || tar::detect(head)
-        || compression::has_signature(head)
-        || sevenz::detect(head)
-        || disk::has_signature(head)
-}
 
 /// Returns whether a file is empty or all zeros while `options` allow large containers.
 ///

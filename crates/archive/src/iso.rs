@@ -5,6 +5,9 @@
 
 use std::collections::HashSet;
 
+use sniff::disk::ISO_FIRST_DESCRIPTOR;
+pub(crate) use sniff::disk::is_iso as detect;
+
 use crate::{
     error::{Fault, Result},
     names,
@@ -14,7 +17,6 @@ use crate::{
 };
 
 const SECTOR_BYTES: usize = 2048;
-const FIRST_DESCRIPTOR: usize = 16 * SECTOR_BYTES;
 const MAX_DESCRIPTORS: usize = 64;
 const ROOT_RECORD: usize = 156;
 const IS_DIRECTORY: u8 = 0x02;
@@ -41,13 +43,9 @@ struct Record<'a> {
     system_use: &'a [u8],
 }
 
-pub(crate) fn detect(head: &[u8]) -> bool {
-    matches!(head.get(FIRST_DESCRIPTOR..), Some([0..=3, b'C', b'D', b'0', b'0', b'1', 1 | 2, ..]))
-}
-
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let (mut trees, mut boot_catalog) = (Vec::new(), None);
-    for descriptor in bytes[FIRST_DESCRIPTOR..].chunks_exact(SECTOR_BYTES).take(MAX_DESCRIPTORS) {
+    for descriptor in bytes[ISO_FIRST_DESCRIPTOR..].chunks_exact(SECTOR_BYTES).take(MAX_DESCRIPTORS) {
         match &descriptor[..6] {
             b"\x01CD001" | b"\x02CD001" => trees.push(Tree::parse(bytes, descriptor).ok_or_else(invalid_directory)?),
             b"\0CD001" if descriptor[7..].starts_with(b"EL TORITO") => boot_catalog = le32(descriptor, 71),

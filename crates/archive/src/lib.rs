@@ -69,10 +69,11 @@ mod zip;
 
 use std::ops::ControlFlow;
 
+pub use sniff::{CONTAINER_HEAD_BYTES, is_oversized, may_be_container};
 use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding, Timestamp};
 
 pub use crate::{
-    container::{CONTAINER_HEAD_BYTES, Region, Spill, is_blank, may_be_container},
+    container::{Region, Spill, is_blank},
     names::MAX_NAME_BYTES,
 };
 use crate::{layout::Layout, walker::Walker};
@@ -166,16 +167,6 @@ pub fn walk(
         Some(Layout::detect_encoded(bytes, name, extras.encoding)?)
     };
     Some(Walker::new(name, options, extras, visit).run(bytes, layout.as_ref()))
-}
-
-/// Returns whether content of `size` bytes is too large to scan, while `limits` allow large containers.
-pub fn is_oversized(size: u64, limits: &ArchiveLimits, max_member_bytes: u64) -> bool {
-    limits.max_container_bytes > 0 && size > max_member_bytes
-}
-
-/// Returns whether `name` can make a file an archive that is none under other names.
-pub fn is_format_hint(name: &str) -> bool {
-    format::Format::is_hint(name)
 }
 
 /// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank).

@@ -3,6 +3,7 @@
 use std::io::{Cursor, Read};
 
 use sevenz_rust2::{Archive, ArchiveEntry, BlockDecoder, EncoderMethod, Password};
+pub(crate) use sniff::is_sevenz as detect;
 use types::{ArchiveProblem, Timestamp};
 
 use crate::{
@@ -16,7 +17,6 @@ use crate::{
     walker::Walker,
 };
 
-const SIGNATURE: &[u8] = b"7z\xbc\xaf\x27\x1c";
 const START_HEADER_BYTES: u64 = 32;
 /// Size limit for the member list. Each member takes about 200 bytes.
 const MAX_HEADER_KIB: usize = 64 << 10;
@@ -36,10 +36,6 @@ struct Reader<'a> {
 enum Key<'a> {
     Known(&'a Password),
     Guess(&'a Password),
-}
-
-pub(crate) fn detect(head: &[u8]) -> bool {
-    head.starts_with(SIGNATURE)
 }
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
+use sniff::document::OLE_SIGNATURE;
 use types::{ArchiveLimits, ArchiveProblem, Unopened};
 
 use crate::{
     Error, Result,
     collector::{Collector, Format, one_line},
-    detect::OLE_SIGNATURE,
     office, outlook, sheets,
 };
 

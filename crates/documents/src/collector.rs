@@ -1,14 +1,10 @@
 //! Passes a file to its format's module, and gathers the indicators, warnings and metadata of all its parts.
 
 use indicators::{IndicatorKind, Limits, Reader, Reading};
+use sniff::document::Container;
 use types::MEMBER_SEPARATOR;
 
-use crate::{
-    Document, Error, Result, alternative, archives,
-    detect::{self, Container},
-    flow::Block,
-    hex, html, mail, pdf,
-};
+use crate::{Document, Error, Result, alternative, archives, flow::Block, hex, html, mail, pdf};
 
 /// Maximum nesting of archives and attachments.
 pub(crate) const MAX_DEPTH: usize = 8;
@@ -51,7 +47,7 @@ impl Collector {
 
     pub(crate) fn add_file(&mut self, name: &str, bytes: &[u8]) -> Result<Format> {
         self.start_file();
-        match detect::container(name, bytes) {
+        match sniff::document::container(name, bytes) {
             None => self.reader.add_bytes(bytes).map(|()| None).map_err(Error::from),
             Some(_) if self.path.len() >= MAX_DEPTH => Err(Error::unreadable("it is nested too deeply; extract it")),
             Some(Container::Pdf) => pdf::read(self, bytes).map(|()| Some("PDF")),

@@ -3,25 +3,10 @@
 use std::borrow::Cow;
 
 use rules::{HashList, Opened};
+use sniff::document::{Container, OLE_SIGNATURE, container, is_list_container, is_rule_file};
 use types::MAX_RULESET_BYTES;
 
-use crate::{
-    Error, Result,
-    archives::Archive,
-    collector::MAX_DEPTH,
-    detect::{self, Container, OLE_SIGNATURE},
-    office,
-};
-
-/// Returns whether [`open_list`] would open a file.
-///
-/// A web page that is named like a rule file is not opened. It is usually a login page or a repository's view of the
-/// rules, whose hashes must not replace them.
-pub fn is_list_container(name: &str, bytes: &[u8]) -> bool {
-    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-    let expects_rules = is_rule_file(name) && !detect::has_html_extension(stem);
-    detect::container(name, bytes).is_some_and(|container| container != Container::Html || !expects_rules)
-}
+use crate::{Error, Result, archives::Archive, collector::MAX_DEPTH, office};
 
 /// Decompresses a text file, or reads the indicators in a document. Returns `None` for plain text.
 pub fn open_list(name: &str, bytes: &[u8]) -> Result<Option<Opened>, Error> {
@@ -37,7 +22,7 @@ fn open(name: &str, bytes: &[u8]) -> Result<Opened> {
             }
             return Ok(Opened::Text(bytes.into_owned()));
         }
-        if detect::container(&name, &bytes) != Some(Container::Archive) || bytes.starts_with(OLE_SIGNATURE) {
+        if container(&name, &bytes) != Some(Container::Archive) || bytes.starts_with(OLE_SIGNATURE) {
             break;
         }
         let mut archive = Archive::unpack(&name, &bytes, &mut unpacked_bytes)?;
@@ -53,8 +38,4 @@ fn open(name: &str, bytes: &[u8]) -> Result<Opened> {
         (name, bytes) = (member.name, Cow::Owned(member.bytes));
     }
     Ok(Opened::Document(crate::read(&name, &bytes, HashList::LIMITS)?.reading))
-}
-
-fn is_rule_file(name: &str) -> bool {
-    detect::has_extension(name, &["yar", "yara"])
 }

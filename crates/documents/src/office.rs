@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use quick_xml::{Reader, escape::resolve_predefined_entity, events::Event};
+use sniff::document::has_extension;
 
 use crate::{
     Error, Result,
     archives::{Archive, Member},
     collector::Collector,
-    detect::has_extension,
     flow::{Block, Flow, Span},
     sheets,
 };

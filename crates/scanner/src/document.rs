@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-pub use documents::{Document, MAX_DOCUMENT_BYTES};
+pub use document_types::{Document, MAX_DOCUMENT_BYTES};
 use indicators::Limits;
 use rules::Opened;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -23,7 +23,7 @@ const SANDBOX_LIMITS: compiler::Limits = compiler::Limits { time: Duration::from
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("failed to read {name}: {reason}")]
-    Refused { name: String, reason: documents::Error },
+    Refused { name: String, reason: document_types::Error },
     #[error("failed to read {name}")]
     Io { name: String, source: io::Error },
     #[error("failed to open {name} in the sandbox")]
@@ -39,7 +39,7 @@ pub(crate) struct File {
 
 /// Reads the indicators in a file of any format. `name` appears in errors, and is a hint for the format.
 pub fn read(name: &str, bytes: Vec<u8>, limits: Limits) -> Result<Document, Error> {
-    if documents::is_container(name, &bytes) {
+    if sniff::document::is_container(name, &bytes) {
         return call(READ, name, bytes, limits);
     }
     let reading = indicators::read(&bytes, limits).map_err(|reason| refused(name, reason.into()))?;
@@ -56,7 +56,7 @@ pub fn read_from(name: &str, input: impl Read, limits: Limits) -> Result<Documen
 
 /// Opens a compressed file or a document that is loaded as rules or as a hash list. Returns `None` for plain text.
 pub fn try_open_list(name: &str, bytes: &[u8]) -> Result<Option<Opened>, Error> {
-    if documents::is_list_container(name, bytes) { call(OPEN_LIST, name, bytes.to_vec(), ()) } else { Ok(None) }
+    if sniff::document::is_list_container(name, bytes) { call(OPEN_LIST, name, bytes.to_vec(), ()) } else { Ok(None) }
 }
 
 /// [`try_open_list`] as a [`rules::Opener`].
@@ -69,14 +69,14 @@ pub fn open_list(name: &str, bytes: &[u8]) -> Result<Option<Opened>, String> {
 }
 
 fn call<A: DeserializeOwned>(operation: &str, name: &str, bytes: Vec<u8>, options: impl Serialize) -> Result<A, Error> {
-    documents::check_size(&bytes).map_err(|reason| refused(name, reason))?;
+    document_types::check_size(&bytes).map_err(|reason| refused(name, reason))?;
     let request = (File { name: name.to_owned(), bytes }, options);
     let response = match compiler::call_limited(operation, &request, SANDBOX_LIMITS) {
         Ok(response) => response,
         Err(compiler::Error::TimedOut { limit }) => {
-            Err(documents::Error::Limit(format!("reading it takes more than {} s; split it", limit.as_secs())))
+            Err(document_types::Error::Limit(format!("reading it takes more than {} s; split it", limit.as_secs())))
         }
-        Err(error) if error.is_crash() => Err(documents::Error::Unreadable(format!(
+        Err(error) if error.is_crash() => Err(document_types::Error::Unreadable(format!(
             "it is damaged, or needs more than {} GiB of memory; paste its text instead",
             SANDBOX_LIMITS.memory_bytes >> 30
         ))),
@@ -85,14 +85,14 @@ fn call<A: DeserializeOwned>(operation: &str, name: &str, bytes: Vec<u8>, option
     response.map_err(|reason| refused(name, reason))
 }
 
-fn refused(name: &str, reason: documents::Error) -> Error {
+fn refused(name: &str, reason: document_types::Error) -> Error {
     Error::Refused { name: name.to_owned(), reason }
 }
 
-pub(crate) fn serve_read((file, limits): (File, Limits)) -> Result<Document, documents::Error> {
+pub(crate) fn serve_read((file, limits): (File, Limits)) -> Result<Document, document_types::Error> {
     documents::read(&file.name, &file.bytes, limits)
 }
 
-pub(crate) fn serve_open_list((file, ()): (File, ())) -> Result<Option<Opened>, documents::Error> {
+pub(crate) fn serve_open_list((file, ()): (File, ())) -> Result<Option<Opened>, document_types::Error> {
     documents::open_list(&file.name, &file.bytes)
 }

@@ -30,10 +30,10 @@ mod scanner;
 mod spill;
 pub mod wire;
 
-pub use archive::{CONTAINER_HEAD_BYTES, may_be_container};
 pub use budget::SharedBudget;
 pub use child::{reset_sigchld, run_if_child};
 pub use fork_server::ForkServer;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout};
 pub use sandbox::{Error as SandboxError, Sandbox};
+pub use sniff::{CONTAINER_HEAD_BYTES, may_be_container};

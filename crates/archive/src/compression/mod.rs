@@ -9,6 +9,10 @@ mod probe;
 
 use std::io::{BufReader, Read as _};
 
+use sniff::{
+    compression::{Signature, skippable_frame_bytes},
+    name::BROTLI_EXTENSIONS,
+};
 use zlib_rs::Inflate;
 
 pub(crate) use self::{
@@ -63,23 +67,12 @@ impl Codec {
         MultiDecoder::new(self, bytes, is_expired)
     }
 
-    /// Identifies the codecs of large containers, without decoding anything.
-    fn from_signature(bytes: &[u8]) -> Option<Self> {
-        match bytes {
-            [0x1f, 0x8b, 8, 0..0x20, ..] => Some(Self::Gzip),
-            // In bzip2, the file signature is followed by a block signature or an end-of-stream signature.
-            [b'B', b'Z', b'h', b'1'..=b'9', rest @ ..] => {
-                (rest.starts_with(b"1AY&SY") || rest.starts_with(b"\x17\x72\x45\x38\x50\x90")).then_some(Self::Bzip2)
-            }
-            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Some(Self::Xz),
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Self::Zstd),
-            _ => None,
-        }
-    }
-
     fn from_header(bytes: &[u8]) -> Option<Self> {
-        match Self::from_signature(bytes) {
-            Some(codec) => Some(codec),
+        match Signature::detect(bytes) {
+            Some(Signature::Gzip) => Some(Self::Gzip),
+            Some(Signature::Bzip2) => Some(Self::Bzip2),
+            Some(Signature::Xz) => Some(Self::Xz),
+            Some(Signature::Zstd) => Some(Self::Zstd),
             _ if matches!(le32(bytes, 0), Some(lz4::MAGIC | lz4::LEGACY_MAGIC)) => Some(Self::Lz4),
             _ if probe::is_zlib(bytes) => Some(Self::Zlib),
             _ if probe::is_lzma(bytes) => Some(Self::Lzma),
@@ -119,7 +112,7 @@ impl Codec {
             Self::Lzma => &["lzma"],
             Self::Zlib | Self::Deflate => &["zlib", "zz", "z"],
             Self::Lz4 => &["lz4"],
-            Self::Brotli => &["br", "brotli"],
+            Self::Brotli => &BROTLI_EXTENSIONS,
         };
         let (stem, suffix) = name.rsplit_once('.')?;
         (!stem.is_empty() && suffixes.iter().any(|known| suffix.eq_ignore_ascii_case(known))).then_some(stem)
@@ -132,28 +125,13 @@ fn lzma(header: &[u8]) -> Result<Box<dyn Engine>, Fault> {
     engines::lzma(header[0], dictionary_bytes, (size != u64::MAX).then_some(size))
 }
 
-/// Returns the length of the skippable frame at the start of `bytes`, if there is one.
-fn skippable_frame_bytes(bytes: &[u8]) -> Option<u64> {
-    le32(bytes, 0).filter(|magic| magic & !0xf == 0x184d_2a50)?;
-    Some(8 + u64::from(le32(bytes, 4)?))
-}
-
 pub(crate) fn detect(bytes: &[u8]) -> bool {
     Codec::detect(bytes).is_some()
-}
-
-/// Returns whether `head` starts like a gzip, bzip2, xz or zstd file.
-pub(crate) fn has_signature(head: &[u8]) -> bool {
-    Codec::from_signature(head).is_some() || skippable_frame_bytes(head).is_some()
 }
 
 /// Returns whether a file that is named like a Brotli file decodes as one. Breton translations have the same suffix.
 pub(crate) fn detect_brotli(bytes: &[u8]) -> bool {
     probe::decodes(Codec::Brotli, bytes)
-}
-
-pub(crate) fn is_brotli_name(name: &str) -> bool {
-    Codec::Brotli.strip_suffix(name).is_some()
 }
 
 pub(crate) fn unpack_brotli(bytes: &[u8], walker: &mut Walker<'_>) -> Result {

@@ -13,9 +13,11 @@ mod volume;
 
 use std::ops::Range;
 
+use sniff::disk::{BOOT_SIGNATURE, BOOT_SIGNATURE_OFFSET};
+
 use self::{
     device::{Disk, SECTOR_BYTES, Span, SpanReader},
-    partitions::{BOOT_SIGNATURE, BOOT_SIGNATURE_OFFSET, Partition, Table},
+    partitions::{Partition, Table},
     volume::FileSystem,
 };
 use crate::{
@@ -37,12 +39,6 @@ const ISO_SECTOR_BYTES: u64 = 2048;
 
 pub(crate) fn detect(bytes: &[u8]) -> bool {
     vhd::Footer::find(bytes).is_some() || vhdx::detect(bytes) || is_raw_image(bytes)
-}
-
-/// Returns whether `head` starts like a disk. A bootable ISO image is none, because [`unpack`] omits its files.
-pub(crate) fn has_signature(head: &[u8]) -> bool {
-    let has_boot_sector = array(head, BOOT_SIGNATURE_OFFSET) == Some(BOOT_SIGNATURE);
-    (has_boot_sector || head.starts_with(b"vhdxfile") || head.starts_with(b"conectix")) && !iso::detect(head)
 }
 
 /// Returns whether a file that starts like another format is also a disk. Boot code can look like anything, but a

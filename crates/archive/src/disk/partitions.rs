@@ -4,14 +4,14 @@
 
 use std::ops::Range;
 
+use sniff::disk::{BOOT_SIGNATURE, BOOT_SIGNATURE_OFFSET};
+
 use super::device::{Disk, SECTOR_BYTES};
 use crate::{
     error::Fault,
     source::{is_zero, le32, le64},
 };
 
-pub(super) const BOOT_SIGNATURE: [u8; 2] = [0x55, 0xaa];
-pub(super) const BOOT_SIGNATURE_OFFSET: usize = 510;
 const MBR_ENTRIES: Range<usize> = 446..BOOT_SIGNATURE_OFFSET;
 const EXTENDED_TYPES: [u8; 3] = [0x05, 0x0f, 0x85];
 const PROTECTIVE_TYPE: u8 = 0xee;

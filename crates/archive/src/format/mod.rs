@@ -6,6 +6,8 @@ mod fuzz_templates;
 mod signatures;
 mod table;
 
+use sniff::name::Hint;
+
 use self::table::FORMATS;
 pub(crate) use self::{
     signatures::ZLIB_START,
@@ -35,8 +37,8 @@ enum Detector {
     /// Any of these signatures at this offset.
     Magic(usize, &'static [&'static [u8]]),
     Content(fn(&[u8]) -> bool),
-    /// A test of the file's name and then one that also has its content, for a format without a signature.
-    Named(fn(&str) -> bool, fn(&[u8], &str) -> bool),
+    /// The hint that the file's name must give, and then a test of its content, for a format without a signature.
+    Named(Hint, fn(&[u8], &str) -> bool),
 }
 
 /// The way to open a ZIP file that follows a container. It determines the paths of the ZIP file's members, which are
@@ -52,11 +54,6 @@ pub(crate) enum AppendedZip {
 }
 
 impl Format {
-    /// See [`crate::is_format_hint`].
-    pub(crate) fn is_hint(name: &str) -> bool {
-        FORMATS.iter().any(|format| matches!(format.detector, Detector::Named(is_hint, _) if is_hint(name)))
-    }
-
     /// Returns the first format in the table that matches. `name` is the last component of the file's path.
     pub(crate) fn detect(bytes: &[u8], name: &str) -> Option<&'static Self> {
         FORMATS.iter().find(|format| format.matches(bytes, name))
@@ -72,7 +69,7 @@ impl Format {
                 .iter()
                 .any(|signature| bytes.get(offset) == signature.first() && bytes[offset..].starts_with(signature)),
             Detector::Content(detect) => detect(bytes),
-            Detector::Named(is_hint, detect) => is_hint(name) && detect(bytes, name),
+            Detector::Named(hint, detect) => Hint::of(name) == Some(hint) && detect(bytes, name),
         }
     }
 

@@ -14,9 +14,6 @@ const DMG_TRAILER_BYTES: usize = 512;
 const SUPERBLOCK: usize = 1024;
 /// Maximum distance from the end of a phar's stub to the first zero byte, which is in the length of its manifest.
 const PHAR_STUB_END_BYTES: usize = 32;
-/// The extensions that precede the number of a volume.
-const SPLIT_EXTENSIONS: [&str; 15] =
-    ["7z", "bz2", "cab", "exe", "gz", "img", "iso", "rar", "tar", "tbz2", "tgz", "txz", "wim", "xz", "zip"];
 
 fn has(bytes: &[u8], offset: usize, signature: &[u8]) -> bool {
     bytes.get(offset..offset + signature.len()) == Some(signature)
@@ -182,28 +179,4 @@ pub(super) fn is_ufs(bytes: &[u8]) -> bool {
         le32(bytes, at + MAGIC_OFFSET).is_some_and(|found| found == magic || found == magic.swap_bytes())
             && matches!(array(bytes, at + 48), Some([0, 16 | 32 | 64 | 128, 0, 0] | [0, 0, 16 | 32 | 64 | 128, 0]))
     })
-}
-
-/// Returns whether [`is_later_volume`] accepts this name for binary content.
-pub(super) fn is_volume_name(name: &str) -> bool {
-    is_later_volume(&[0], name)
-}
-
-/// Detects a later volume of a split archive by a name such as `a.7z.002`, `a.tar.gz.ab` or `a.z02`. Only the first
-/// volume has a signature.
-pub(super) fn is_later_volume(bytes: &[u8], name: &str) -> bool {
-    let Some((stem, suffix)) = name.rsplit_once('.') else { return false };
-    let is_split = || {
-        let extension = stem.rsplit_once('.').map_or("", |(_, extension)| extension);
-        SPLIT_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
-    };
-    match suffix.as_bytes() {
-        b"00" | b"000" | b"001" | b"aa" => false,
-        // Other programs use such extensions for text.
-        [b'z' | b'Z', b'0'..=b'9', b'0'..=b'9'] => memchr(0, bytes).is_some(),
-        [b'0', b'0'..=b'9'] | [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9'] | [b'a', b'b'..=b'z'] => {
-            !bytes.is_empty() && is_split()
-        }
-        _ => false,
-    }
 }

@@ -3,6 +3,8 @@
 //! Programs, media and fonts are not containers. To keep ordinary files from matching, a signature must be long or
 //! contain bytes that are rare in text.
 
+use sniff::name::{Hint, is_later_volume};
+
 use super::{
     Detector::{Content, Magic, Named},
     Format, ends, signatures,
@@ -20,7 +22,7 @@ pub(crate) const COMPRESSED: Format =
 pub(crate) const SEVENZ: Format = Format::opened("7z", Content(sevenz::detect), sevenz::unpack).with_known_end();
 pub(crate) const BROTLI: Format = Format::opened(
     "Brotli",
-    Named(compression::is_brotli_name, |bytes, _| compression::detect_brotli(bytes)),
+    Named(Hint::Brotli, |bytes, _| compression::detect_brotli(bytes)),
     compression::unpack_brotli,
 );
 pub(crate) const NSIS: Format = Format::opened("NSIS", Content(nsis::detect), nsis::unpack).searched_from(ends::nsis);
@@ -177,17 +179,13 @@ pub(super) static FORMATS: &[Format] = &[
     Format::opened("e-mail, mbox, MHT, PKCS #7", Content(mail::detect), mail::unpack).with_trailing_zip(),
     Format::opened("PDF", Content(pdf::detect), pdf::unpack),
     BROTLI,
-    Format::reported("split archive", Named(signatures::is_volume_name, signatures::is_later_volume)),
+    Format::reported("split archive", Named(Hint::Volume, is_later_volume)),
     Format::opened("Base64 in text, uuencode", Content(text::detect), text::unpack),
-    Format::reported("bare Base64", Named(|name| has_extension(name, "b64"), |bytes, _| !bytes.is_empty())),
-    Format::reported("LZMA86", Named(|name| has_extension(name, "lzma86"), |bytes, _| matches!(bytes, [0 | 1, ..]))),
+    Format::reported("bare Base64", Named(Hint::Base64, |bytes, _| !bytes.is_empty())),
+    Format::reported("LZMA86", Named(Hint::Lzma86, |bytes, _| matches!(bytes, [0 | 1, ..]))),
     // A disk can start like any other format, and is then opened in addition to it.
     DISK,
 ];
-
-fn has_extension(name: &str, extension: &str) -> bool {
-    name.rsplit_once('.').is_some_and(|(_, found)| found.eq_ignore_ascii_case(extension))
-}
 
 /// Returns a reported format that has one of `signatures` at `offset`.
 const fn magic(name: &'static str, offset: usize, signatures: &'static [&'static [u8]]) -> Format {

@@ -1,11 +1,9 @@
 //! Parses tar headers in the V7, ustar, GNU and PAX formats.
 
 use memchr::memchr;
+use sniff::tar::{Block, decimal, entry_size, number, until_nul};
 
 use crate::{error::Fault, names};
-
-pub(crate) const BLOCK_BYTES: usize = 512;
-pub(super) type Block = [u8; BLOCK_BYTES];
 
 /// A tar header block whose checksum has been verified.
 pub(super) struct Header<'a> {
@@ -15,17 +13,7 @@ pub(super) struct Header<'a> {
 
 impl<'a> Header<'a> {
     pub(super) fn parse(block: &'a Block) -> Option<Self> {
-        let field = &block[148..156];
-        let expected = number(field).filter(|sum| *sum > 0)?;
-        let sum = |value: fn(u8) -> i32| {
-            let total = |bytes: &[u8]| bytes.iter().map(|byte| value(*byte)).sum::<i32>();
-            u64::try_from(total(block) - total(field) + 8 * i32::from(b' ')).ok()
-        };
-        // Some old programs add up signed bytes.
-        if sum(i32::from) != Some(expected) && sum(|byte| i32::from(byte.cast_signed())) != Some(expected) {
-            return None;
-        }
-        Some(Self { block, size: number(&block[124..136])? })
+        Some(Self { block, size: entry_size(block)? })
     }
 
     pub(super) fn kind(&self) -> u8 {
@@ -45,35 +33,6 @@ impl<'a> Header<'a> {
             names::unix(name)
         }
     }
-}
-
-pub(super) fn has_signature(block: &Block) -> bool {
-    matches!(&block[257..265], b"ustar\x0000" | b"ustar  \0")
-}
-
-/// Parses a numeric field, which is octal, or big-endian binary if its first byte is 0x80.
-pub(super) fn number(field: &[u8]) -> Option<u64> {
-    match field {
-        [0x80, rest @ ..] => digits(rest.iter().copied(), 256),
-        _ => digits(until_nul(field).trim_ascii().iter().map(|digit| digit.wrapping_sub(b'0')), 8),
-    }
-}
-
-pub(super) fn decimal(text: &[u8]) -> Option<u64> {
-    digits(text.iter().map(|digit| digit.wrapping_sub(b'0')), 10)
-}
-
-fn digits(digits: impl Iterator<Item = u8>, base: u64) -> Option<u64> {
-    digits.map(u64::from).try_fold(
-        0_u64,
-        |value, digit| {
-            if digit < base { value.checked_mul(base)?.checked_add(digit) } else { None }
-        },
-    )
-}
-
-pub(super) fn until_nul(bytes: &[u8]) -> &[u8] {
-    &bytes[..memchr(0, bytes).unwrap_or(bytes.len())]
 }
 
 /// The attributes that extended headers set for the next entry.

@@ -10,7 +10,9 @@ use std::{
     mem,
 };
 
-pub(crate) use self::header::BLOCK_BYTES;
+use sniff::tar::until_nul;
+pub(crate) use sniff::tar::{BLOCK_BYTES, detect};
+
 use self::header::{Extensions, Header};
 use crate::{
     error::{Error, Fault, Result},
@@ -26,11 +28,6 @@ const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 /// Maximum number of zeros that end a complete archive: the end marker, and a record with a blocking factor of 8,192.
 /// More zeros are the unwritten part of a preallocated file.
 const MAX_END_BYTES: u64 = (2 + 8192) * BLOCK_BYTES as u64;
-
-pub(crate) fn detect(head: &[u8]) -> bool {
-    // The V7 format has no signature, only a checksum.
-    head.first_chunk().is_some_and(|block| header::has_signature(block) || Header::parse(block).is_some())
-}
 
 pub(crate) fn unpack_slice(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     walker.reach(&bytes[..0]);
@@ -150,7 +147,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
         self.walker.count(bytes.len() as u64)?;
         skip(data, self.walker)?;
         match header.kind() {
-            b'L' => self.extensions.name = Some(names::unix(header::until_nul(&bytes))),
+            b'L' => self.extensions.name = Some(names::unix(until_nul(&bytes))),
             b'x' | b'X' => self.extensions.apply(&bytes).unwrap_or_else(|fault| self.walker.problem(fault)),
             _ => {}
         }

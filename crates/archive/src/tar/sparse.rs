@@ -2,7 +2,8 @@
 
 use std::io::{self, BufRead, Read};
 
-use super::header::{BLOCK_BYTES, Block, decimal, number};
+use sniff::tar::{BLOCK_BYTES, Block, decimal, number};
+
 use crate::{
     error::{Fault, Result},
     source::to_usize,

@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::LazyLock};
 
 use memchr::memmem::Finder;
+use sniff::zip::END_SIGNATURE;
 
 use super::entry::{CENTRAL_SIGNATURE, Entry};
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
     source::{clamp, le16, le32, le64, to_usize},
 };
 
-pub(super) const END_SIGNATURE: &[u8] = b"PK\x05\x06";
 const END_BYTES: usize = 22;
 const LOCATOR_BYTES: usize = 20;
 const END64_BYTES: usize = 56;

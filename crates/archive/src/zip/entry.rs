@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use sniff::zip::LOCAL_SIGNATURE;
 use types::Timestamp;
 
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
     time,
 };
 
-pub(super) const LOCAL_SIGNATURE: &[u8] = b"PK\x03\x04";
 pub(super) const CENTRAL_SIGNATURE: &[u8] = b"PK\x01\x02";
 const DESCRIPTOR_SIGNATURE: &[u8] = b"PK\x07\x08";
 

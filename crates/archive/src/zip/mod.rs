@@ -11,28 +11,17 @@ mod extract;
 
 use std::ops::Range;
 
+pub(crate) use sniff::zip::detect;
+use sniff::zip::{LOCAL_SIGNATURE, is_empty_archive};
+
 pub(crate) use self::directory::{appended, ending_at, has_directory};
-use self::{
-    directory::{Directory, END_SIGNATURE},
-    entry::{Entry, LOCAL_SIGNATURE},
-    extract::Extractor,
-};
+use self::{directory::Directory, entry::Entry, extract::Extractor};
 use crate::{
     error::{Fault, Result},
     long_pass,
-    source::{clamp, is_zero},
+    source::clamp,
     walker::Walker,
 };
-
-pub(crate) fn detect(head: &[u8]) -> bool {
-    // The first part of a split archive starts with a marker.
-    let first = head.strip_prefix(b"PK\x07\x08").or_else(|| head.strip_prefix(b"PK00")).unwrap_or(head);
-    first.starts_with(LOCAL_SIGNATURE) || is_empty_archive(head)
-}
-
-fn is_empty_archive(bytes: &[u8]) -> bool {
-    bytes.starts_with(END_SIGNATURE) && bytes.get(4..20).is_some_and(is_zero)
-}
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let size = bytes.len() as u64;

@@ -90,7 +90,7 @@ impl Request {
     }
 
     fn is_oversized(&self, content: &[u8]) -> bool {
-        self.archives.is_some_and(|limits| archive::is_oversized(content.len() as u64, &limits, self.max_member_bytes))
+        self.archives.is_some_and(|limits| sniff::is_oversized(content.len() as u64, &limits, self.max_member_bytes))
     }
 }
 

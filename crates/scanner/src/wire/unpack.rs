@@ -52,7 +52,7 @@ impl Unpack {
 
     /// Returns whether a file of `size` bytes is only opened as a container, and not scanned itself.
     pub fn is_oversized(&self, size: u64) -> bool {
-        archive::is_oversized(size, &self.limits, self.max_member_bytes)
+        sniff::is_oversized(size, &self.limits, self.max_member_bytes)
     }
 
     pub(crate) fn has_containers(&self) -> bool {
@@ -70,9 +70,9 @@ impl Unpack {
             .then(|| timeout.saturating_mul(u16::try_from(size.div_ceil(BYTES_PER_TIMEOUT)).unwrap_or(u16::MAX).into()))
     }
 
-    /// See [`archive::is_format_hint`].
+    /// Returns whether `name` can make a file an archive that is none under other names.
     pub fn depends_on_name(name: &[u8]) -> bool {
-        archive::is_format_hint(&String::from_utf8_lossy(name))
+        sniff::name::Hint::of(&String::from_utf8_lossy(name)).is_some()
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::iter;
 
+use sniff::disk::{BOOT_SIGNATURE, BOOT_SIGNATURE_OFFSET};
+
 use super::directory::ENTRY_BYTES;
 use crate::{
-    disk::{
-        device::{Disk, Span},
-        partitions::{BOOT_SIGNATURE, BOOT_SIGNATURE_OFFSET},
-    },
+    disk::device::{Disk, Span},
     error::{Fault, Result},
     source::{array, le16, le32},
 };

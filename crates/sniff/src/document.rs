@@ -1,4 +1,4 @@
-//! Identifies containers by their first bytes. This module runs outside the sandbox, so it parses nothing.
+//! Identifies the files that `documents` must open, by their first bytes.
 
 use memchr::memmem;
 
@@ -20,10 +20,12 @@ const ARCHIVE_SIGNATURES: [&[u8]; 11] = [
     b"\x78\x9f\x3e\x22",
     OLE_SIGNATURE,
 ];
-pub(crate) const OLE_SIGNATURE: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
+/// The signature of Office 97-2003 files and Outlook messages.
+pub const OLE_SIGNATURE: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
 
+/// A kind of file that is not plain text.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Container {
+pub enum Container {
     Pdf,
     /// A compressed file, an archive, or an Office document.
     Archive,
@@ -31,7 +33,23 @@ pub(crate) enum Container {
     Mail,
 }
 
-pub(crate) fn container(name: &str, bytes: &[u8]) -> Option<Container> {
+/// Returns whether a file must be opened in the sandbox. Looks only at its name and its first 64 KiB.
+pub fn is_container(name: &str, bytes: &[u8]) -> bool {
+    container(name, bytes).is_some()
+}
+
+/// Returns whether a file that is loaded as rules or as a hash list must be opened in the sandbox.
+///
+/// A web page that is named like a rule file is not opened. It is usually a login page or a repository's view of the
+/// rules, whose hashes must not replace them.
+pub fn is_list_container(name: &str, bytes: &[u8]) -> bool {
+    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+    let expects_rules = is_rule_file(name) && !has_html_extension(stem);
+    container(name, bytes).is_some_and(|kind| kind != Container::Html || !expects_rules)
+}
+
+/// Returns the kind of a file, or `None` for plain text.
+pub fn container(name: &str, bytes: &[u8]) -> Option<Container> {
     if is_archive(bytes) {
         return Some(Container::Archive);
     }
@@ -48,11 +66,17 @@ pub(crate) fn container(name: &str, bytes: &[u8]) -> Option<Container> {
     }
 }
 
-pub(crate) fn has_extension(name: &str, extensions: &[&str]) -> bool {
+/// Returns whether `name` has one of `extensions`, in any case.
+pub fn has_extension(name: &str, extensions: &[&str]) -> bool {
     name.rsplit_once('.').is_some_and(|(_, found)| extensions.iter().any(|known| found.eq_ignore_ascii_case(known)))
 }
 
-pub(crate) fn has_html_extension(name: &str) -> bool {
+/// Returns whether `name` is that of a YARA rule file.
+pub fn is_rule_file(name: &str) -> bool {
+    has_extension(name, &["yar", "yara"])
+}
+
+fn has_html_extension(name: &str) -> bool {
     has_extension(name, &["html", "htm", "xhtml"])
 }
 

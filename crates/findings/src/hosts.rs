@@ -22,6 +22,11 @@ impl HostPatterns {
         self.0.get(corpus)
     }
 
+    /// Returns each corpus that has a pattern, sorted by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &HostPattern)> {
+        self.0.iter().map(|(corpus, pattern)| (corpus.as_str(), pattern))
+    }
+
     /// Returns the host of the file `key` in `corpus`, escaped for display.
     pub fn of_key(&self, corpus: &str, key: &[u8]) -> Option<String> {
         self.get(corpus)?.host_of(key).map(corpus::display_key)

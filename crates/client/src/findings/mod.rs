@@ -24,7 +24,7 @@ pub use listing::Listing;
 pub use objects::ObjectReader;
 pub use outline::{Interest, Outlines};
 pub use pass::{Batch, Pass, list_objects};
-pub use read::{Condition, Filter, ReadSummary, RuleNames, presence_of, read, read_indexed, read_pass};
+pub use read::{Condition, Filter, ReadSummary, RuleNames, presence_of, quote, read, read_indexed, read_pass};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
 pub use superseded::remove_found_in_history;
 pub use unknown_ids::{unknown_ids, unknown_ids_warning};

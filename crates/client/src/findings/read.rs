@@ -65,8 +65,22 @@ pub trait Condition: fmt::Debug + Send + Sync {
     /// Returns whether a finding meets the condition under the policy `matcher`.
     fn matches(&self, finding: &Finding, matcher: &Matcher) -> bool;
 
-    /// Returns a digest that changes whenever other findings may match.
+    /// Returns a digest that changes whenever other findings may match. Cursor files depend on it, so it should be the
+    /// same in every release.
     fn fingerprint(&self, matcher: &Matcher) -> Digest;
+}
+
+/// Quotes and escapes text for a [fingerprint](Condition::fingerprint).
+pub fn quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for character in text.chars() {
+        match character {
+            '\'' => quoted.push(character),
+            _ => quoted.extend(character.escape_debug()),
+        }
+    }
+    quoted.push('"');
+    quoted
 }
 
 impl Filter {

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use protocol::v1;
 use types::{Digest, Lock as _, Timestamp};
 
-use super::{Cursor, Filter, Listing, ObjectId, ObjectReader, Pass, ReadSummary, pass::request, read::sort};
+use super::{Cursor, Filter, Listing, ObjectId, ObjectReader, Pass, ReadSummary, pass::request, quote, read::sort};
 use crate::{Cluster, Result, decisions::ids_of};
 
 /// Minimum number of changes after which the objects are listed in full. Only a full listing shows which objects a
@@ -123,8 +123,7 @@ impl<'a> UnseenReader<'a> {
         'a: 'b,
     {
         Box::pin(async move {
-            let condition = filter.condition.as_ref().map(|condition| condition.fingerprint(&filter.matcher));
-            let selection = format!("{:?} {} {condition:?} {:?}", filter.rule, filter.gone, filter.host_patterns);
+            let selection = encode_selection(filter);
             let (cluster, tenant) = (reader.cluster(), reader.cluster().tenant().to_string());
             let continues = last.selection == selection && last.remaining_changes > 0;
             let cursor = if continues { last.listing_cursor.clone() } else { String::new() };
@@ -186,6 +185,25 @@ impl<'a> UnseenReader<'a> {
     }
 }
 
+/// Encodes the parts of a filter that select findings within an object.
+///
+/// Cursor files store digests of this text. If it changes, they make a client read every object again.
+fn encode_selection(filter: &Filter) -> String {
+    let rule = match &filter.rule {
+        Some(glob) => format!("Some(Glob({}))", quote(glob.as_str())),
+        None => "None".to_owned(),
+    };
+    let condition = match &filter.condition {
+        Some(condition) => format!("Some(Digest({}))", condition.fingerprint(&filter.matcher).short()),
+        None => "None".to_owned(),
+    };
+    let mut hosts = Vec::new();
+    for (corpus, pattern) in filter.host_patterns.iter() {
+        hosts.push(format!("{}: HostPattern({})", quote(corpus), quote(pattern.as_str())));
+    }
+    format!("{rule} {} {condition} HostPatterns({{{}}})", filter.gone, hosts.join(", "))
+}
+
 fn object_id(key: &str, selection: &str) -> ObjectId {
     ObjectId::new(Digest::of_parts([key.as_bytes(), selection.as_bytes()]))
 }
@@ -195,6 +213,39 @@ mod tests {
     use types::lifecycle::{Chain, Link, Transition};
 
     use super::*;
+
+    #[derive(Debug)]
+    struct Everything;
+
+    impl crate::findings::Condition for Everything {
+        fn matches(&self, _: &Finding, _: &findings::Matcher) -> bool {
+            true
+        }
+
+        fn fingerprint(&self, _: &findings::Matcher) -> Digest {
+            Digest::from_bytes([0xab; 32])
+        }
+    }
+
+    #[test]
+    fn selection_keeps_its_encoding() {
+        assert_eq!(encode_selection(&Filter::default()), "None false None HostPatterns({})");
+
+        let patterns = [("a", "{host}/\n{host}.zip"), ("b", "{host}/")];
+        let patterns = patterns.map(|(corpus, pattern)| (corpus.to_owned(), pattern.parse().unwrap()));
+        let filter = Filter {
+            rule: Some("php_*".parse().unwrap()),
+            gone: true,
+            condition: Some(Arc::new(Everything)),
+            host_patterns: Arc::new(findings::HostPatterns::from_iter(patterns)),
+            ..Filter::default()
+        };
+        let hosts = r#"HostPatterns({"a": HostPattern("{host}/\n{host}.zip"), "b": HostPattern("{host}/")})"#;
+        assert_eq!(
+            encode_selection(&filter),
+            format!(r#"Some(Glob("php_*")) true Some(Digest(abababababab)) {hosts}"#)
+        );
+    }
 
     #[test]
     fn members_that_were_printed_under_a_shared_id_are_not_repeated() {

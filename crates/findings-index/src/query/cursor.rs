@@ -46,8 +46,21 @@ impl Cursor {
     pub(super) fn sorted(self, by: SortBy, severity: Option<Severity>) -> Self {
         match by {
             SortBy::Time => self,
-            SortBy::Severity => Self { rank: severity.map_or(1, |level| level as u8 + 2), ..self },
+            SortBy::Severity => Self { rank: rank_of(severity), ..self },
         }
+    }
+}
+
+/// Returns the rank in the order by severity. Clients hold cursors across an upgrade, so the numbers must not change.
+#[inline]
+fn rank_of(severity: Option<Severity>) -> u8 {
+    match severity {
+        None => 1,
+        Some(Severity::Informational) => 2,
+        Some(Severity::Low) => 3,
+        Some(Severity::Medium) => 4,
+        Some(Severity::High) => 5,
+        Some(Severity::Critical) => 6,
     }
 }
 
@@ -72,5 +85,17 @@ impl FromStr for Cursor {
         let rank = rank.parse().map_err(|_| InvalidCursor)?;
         let parts = &mut text.splitn(4, '-');
         Ok(Self { rank, time: next(parts)?, id: next(parts)?, segment: next(parts)?, occurrence: next(parts)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn severities_keep_their_ranks() {
+        let cursor: Cursor = "3e8-ab-1-0".parse().unwrap();
+        assert_eq!(cursor.sorted(SortBy::Severity, None).to_string(), "s1.3e8-ab-1-0");
+        assert_eq!(Severity::ALL.map(|level| cursor.sorted(SortBy::Severity, Some(level)).rank), [2, 3, 4, 5, 6]);
     }
 }

@@ -84,8 +84,8 @@ impl Filter {
 /// The first 4 to 64 hex digits of a SHA-256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashPrefix {
-    first: [u8; 32],
-    last: [u8; 32],
+    pub(super) first: [u8; 32],
+    pub(super) last: [u8; 32],
 }
 
 /// The error for text that is not a [`HashPrefix`].

@@ -5,6 +5,7 @@ mod cursor;
 mod duplicates;
 mod facets;
 mod filter;
+mod fingerprint;
 mod groups;
 mod histogram;
 mod indicators;

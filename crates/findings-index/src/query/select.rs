@@ -12,6 +12,7 @@ use types::{Digest, RuleOverride, Severity};
 use super::{
     Filter,
     filter::{RuleMatch, allows},
+    fingerprint,
 };
 use crate::{Rule, Triage};
 
@@ -96,7 +97,7 @@ impl Condition for Filter {
     }
 
     fn fingerprint(&self, matcher: &Matcher) -> Digest {
-        let mut parts = vec![format!("{self:?}")];
+        let mut parts = vec![fingerprint::encode(self)];
         parts.extend(self.suppressed.map(|_| matcher.key().to_string()));
         if self.min_severity.is_some() || !self.severities.is_empty() {
             for (ruleset, rules) in &matcher.policy().overrides {

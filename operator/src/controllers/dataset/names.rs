@@ -110,8 +110,13 @@ pub(crate) fn next_build_id(dataset: &BatchDataset, input: &str) -> String {
         // Use the generation, so that removing `spec.source` and adding it again gives a new ID.
         None => dataset.metadata.generation.unwrap_or_default().to_string(),
     };
-    let seed = (dataset.uid(), input, since);
-    Digest::of(format!("{seed:?}").as_bytes()).to_string()[..10].to_owned()
+    // The ID names the build's Jobs. With another encoding, an upgraded operator could start the same build twice.
+    let uid = match dataset.uid() {
+        Some(uid) => format!(r#"Some("{uid}")"#),
+        None => "None".to_owned(),
+    };
+    let seed = format!(r#"({uid}, "{input}", "{since}")"#);
+    Digest::of(seed.as_bytes()).to_string()[..10].to_owned()
 }
 
 pub(crate) fn build_job(dataset: &str, id: &str) -> String {
@@ -120,4 +125,20 @@ pub(crate) fn build_job(dataset: &str, id: &str) -> String {
 
 pub(crate) fn finish_job(dataset: &str, id: &str) -> String {
     format!("{dataset}-finish-{id}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn build_ids_keep_their_values() {
+        let spec = serde_json::json!({"versions": {"url": "s3://facts/packages"}, "shards": 3});
+        let mut dataset = BatchDataset::new("packages", serde_json::from_value(spec).unwrap());
+        assert_eq!(next_build_id(&dataset, "0123456789"), "077163ce80");
+
+        dataset.metadata.uid = Some("6f1c2a9e-0b7d-4c58-9e31-5a2f8d4b7c10".to_owned());
+        dataset.metadata.generation = Some(4);
+        assert_eq!(next_build_id(&dataset, "0123456789"), "c02eb5172d");
+    }
 }

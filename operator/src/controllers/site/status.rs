@@ -82,9 +82,25 @@ fn tenant_status(placed: &v1::PlacedTenant, pins: &Pins) -> SiteTenantStatus {
         pinned_by_spec: !placed.pinned_to.is_empty() && pins.by_spec.contains(&placed.tenant),
         open_move: open.map(|open| MoveStatus {
             to: open.to.clone(),
-            stage: format!("{:?}", open.stage()),
+            stage: stage_name(open.stage()).to_owned(),
             error: non_empty(&open.error).filter(|_| open.stage() != MoveStage::Aborting),
         }),
+    }
+}
+
+/// Returns the value of [`MoveStatus::stage`].
+fn stage_name(stage: MoveStage) -> &'static str {
+    match stage {
+        MoveStage::Unspecified => "Unspecified",
+        MoveStage::Waiting => "Waiting",
+        MoveStage::Copying => "Copying",
+        MoveStage::Verifying => "Verifying",
+        MoveStage::Held => "Held",
+        MoveStage::Draining => "Draining",
+        MoveStage::CuttingOver => "CuttingOver",
+        MoveStage::Aborting => "Aborting",
+        MoveStage::Completed => "Completed",
+        MoveStage::Aborted => "Aborted",
     }
 }
 
@@ -177,4 +193,16 @@ fn unreachable_message(SiteCellStatus { name, error, .. }: &SiteCellStatus) -> S
 
 fn open_moves(status: &SiteStatus) -> impl Iterator<Item = (&SiteTenantStatus, &MoveStatus)> {
     status.tenants.iter().filter_map(|tenant| Some((tenant, tenant.open_move.as_ref()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stages_keep_their_names() {
+        let names: Vec<_> = (0..10).map(|number| stage_name(MoveStage::try_from(number).unwrap())).collect();
+        let expected = "Unspecified Waiting Copying Verifying Held Draining CuttingOver Aborting Completed Aborted";
+        assert_eq!(names.join(" "), expected);
+    }
 }

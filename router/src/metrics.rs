@@ -17,7 +17,7 @@ use tonic::Code;
 type MethodLabel = [(&'static str, &'static str); 1];
 
 pub(crate) struct Metrics {
-    requests: Family<[(&'static str, String); 2], Counter>,
+    requests: Family<[(&'static str, &'static str); 2], Counter>,
     durations: Family<MethodLabel, Histogram, fn() -> Histogram>,
     pub(crate) redirects: Counter,
 }
@@ -36,7 +36,7 @@ impl Default for Metrics {
 
 impl Metrics {
     pub(crate) fn record_request(&self, method: &'static str, code: Code, duration: Duration) {
-        self.requests.get_or_create(&[("method", method.to_owned()), ("code", format!("{code:?}"))]).inc();
+        self.requests.get_or_create(&[("method", method), ("code", code_label(code))]).inc();
         self.durations.get_or_create(&[("method", method)]).observe(duration.as_secs_f64());
     }
 
@@ -66,6 +66,29 @@ impl Metrics {
     }
 }
 
+/// Returns the value of the label `code`.
+fn code_label(code: Code) -> &'static str {
+    match code {
+        Code::Ok => "Ok",
+        Code::Cancelled => "Cancelled",
+        Code::Unknown => "Unknown",
+        Code::InvalidArgument => "InvalidArgument",
+        Code::DeadlineExceeded => "DeadlineExceeded",
+        Code::NotFound => "NotFound",
+        Code::AlreadyExists => "AlreadyExists",
+        Code::PermissionDenied => "PermissionDenied",
+        Code::ResourceExhausted => "ResourceExhausted",
+        Code::FailedPrecondition => "FailedPrecondition",
+        Code::Aborted => "Aborted",
+        Code::OutOfRange => "OutOfRange",
+        Code::Unimplemented => "Unimplemented",
+        Code::Internal => "Internal",
+        Code::Unavailable => "Unavailable",
+        Code::DataLoss => "DataLoss",
+        Code::Unauthenticated => "Unauthenticated",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,5 +99,16 @@ mod tests {
         metrics.record_request("Scan/ListHunts", Code::Ok, Duration::ZERO);
         metrics.encode(&mut text, [("a".to_owned(), true)].into_iter(), Some(Duration::ZERO)).unwrap();
         testkit::metrics::assert_documented("router", &text);
+    }
+
+    #[test]
+    fn status_codes_keep_their_labels() {
+        let labels: Vec<_> = (0..=16).map(|number| code_label(Code::from_i32(number))).collect();
+        assert_eq!(
+            labels.join(" "),
+            "Ok Cancelled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists \
+             PermissionDenied ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented \
+             Internal Unavailable DataLoss Unauthenticated"
+        );
     }
 }

@@ -180,11 +180,15 @@ fn describe_push(
                 CorpusSelection::All => "all".to_owned(),
                 CorpusSelection::Named(names) => list(names),
             };
-            let priority = format!("{priority:?}").to_lowercase();
+            let priority = match priority {
+                Priority::Urgent => "urgent",
+                Priority::Sweep => "sweep",
+                Priority::Background => "background",
+            };
             vec![
                 ("version", version.to_string()),
                 ("state", state.to_string()),
-                ("priority", priority),
+                ("priority", priority.to_owned()),
                 ("corpora", corpora),
                 ("engine", engine.to_string()),
             ]
@@ -286,6 +290,7 @@ mod tests {
             |digest, priority| describe_push(Some(ruleset), digest, &CorpusSelection::All, priority, Engine::Libyara);
         assert_eq!(pushed(Digest::of(b"new"), Priority::Sweep), "version 1 -> 2");
         assert_eq!(pushed(ruleset.current().digest, Priority::Urgent), "priority sweep -> urgent");
+        assert_eq!(pushed(ruleset.current().digest, Priority::Background), "priority sweep -> background");
         let with =
             |before, engine| describe_push(before, Digest::of(b"new"), &CorpusSelection::All, Priority::Sweep, engine);
         let new = "created; version 1; state active; priority sweep; corpora all";

@@ -10,6 +10,7 @@ use protocol::{
     },
 };
 use rustix::process::Signal;
+use testkit::workspace_program;
 use tonic::Code;
 
 use crate::{
@@ -57,7 +58,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
             assert_eq!(result[4..], [false; 2], "the old members cannot read suppressions and assignees");
         }
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
-        cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
+        cluster.set_program(workspace_program("orchestrator").as_os_str());
         cluster.restart(next);
         cluster.wait_for_voters(3).await;
     }
@@ -69,17 +70,20 @@ async fn members_of_two_releases_keep_the_location_of_a_tagger() {
     let previous = env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
     for has_corpus in [true, false] {
         let mut tagger = Tagger::start(&previous).await;
-        if tagger.cluster.wait_for_status(0).await.log_format < scheduling::VERDICTS_FORMAT {
+        let log_format = tagger.cluster.wait_for_status(0).await.log_format;
+        if log_format < scheduling::VERDICTS_FORMAT {
             return;
         }
         tagger.replace_corpus("s3://mail").await;
         let is_bound = tagger.save("id:one", None).await.is_some();
+        // Release 0.5 records no location, so the upgrade must take it from the corpus. Later releases record it.
+        assert_eq!(is_bound, log_format >= scheduling::GATES_FORMAT);
         if !has_corpus {
             tagger.remove_corpus().await;
         }
         // The earlier release leads again in between, and must keep the location.
-        let current = std::ffi::OsStr::new(env!("CARGO_BIN_EXE_orchestrator"));
-        for program in [current, &previous, current] {
+        let current = workspace_program("orchestrator").into_os_string();
+        for program in [&current, &previous, &current] {
             assert!(tagger.cluster.stop(0).await.success());
             tagger.cluster.set_program(program);
             tagger.cluster.restart(0);

@@ -1,20 +1,26 @@
-//! Tests findings that the last release reported, after an upgrade.
+//! Tests findings that an earlier release reported, after an upgrade.
+//!
+//! Release 0.5 has no life cycle, so an upgrade from it starts without endings or chains. Later releases have both.
 
-use std::env;
+use std::{env, process::Command};
 
 use serde_json::{Value, json};
 use testkit::free_ports;
 
-use super::{file_name, hunt, text};
+use super::{Fixture, expect_alerts, file_name, hunt, text};
 use crate::cluster::Cluster;
 
-/// Environment variable with the path of the last release's `dragnet`.
-const LAST_RELEASE_ENV: &str = "DRAGNET_FORMER_PROGRAM";
+/// Environment variable with the path of the earlier release's `dragnet`.
+const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_PROGRAM";
+
+fn previous_program() -> String {
+    env::var(PREVIOUS_RELEASE_ENV).unwrap_or_else(|_| panic!("{PREVIOUS_RELEASE_ENV} is not set"))
+}
 
 #[test]
 #[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
 fn upgrade_reopens_and_alerts_only_when_a_resolved_file_returns() {
-    let previous = env::var(LAST_RELEASE_ENV).unwrap_or_else(|_| panic!("{LAST_RELEASE_ENV} is not set"));
+    let previous = previous_program();
     let mut cluster = Cluster::unstarted(free_ports(3));
     let port = cluster.port.to_string();
     let flags = ["--port", &port, "--scanners", "1", "--orchestrators", "1", "--no-web"];
@@ -55,4 +61,41 @@ fn upgrade_reopens_and_alerts_only_when_a_resolved_file_returns() {
     let summary = alerts.iter().map(|alert| json!([file_name(&alert["data"]["path"]), alert["data"]["transition"]]));
     assert_eq!(summary.collect::<Value>(), json!([["deleted-after", "reopened"], ["deleted-before", "reopened"]]));
     assert!(alerts.iter().all(|alert| !first_alerts.contains(&text(&alert["id"]))), "{alerts:#?}");
+}
+
+#[test]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
+fn upgrade_extends_the_chains_of_the_earlier_release() {
+    let previous = previous_program();
+    let version = Command::new(&previous).arg("--version").output().unwrap().stdout;
+    if version.starts_with(b"dragnet 0.5.") {
+        testkit::skip("release 0.5 has no chains");
+        return;
+    }
+    let mut cluster = Cluster::unstarted(free_ports(3));
+    let port = cluster.port.to_string();
+    let flags = ["--port", &port, "--scanners", "1", "--orchestrators", "1", "--no-web"];
+    cluster.up_with_program(&previous, &flags);
+    let (mut fixture, receiver) = hunt(cluster, &[("shell", "needle")]);
+    let [id] = fixture.current_ids();
+    let resolve_and_return = |fixture: &Fixture| {
+        fixture.ok(&format!("triage set resolved {id}"));
+        fixture.delete("shell");
+        fixture.settle();
+        fixture.put("shell", "needle");
+        fixture.settle();
+    };
+    resolve_and_return(&fixture);
+    let before = expect_alerts(&receiver, "shell", &["opened", "reopened"]);
+
+    assert!(fixture.cluster.stop().success());
+    fixture.cluster.up(&flags);
+    fixture.settle();
+    assert_eq!(fixture.table("--open", &["/id", "/alert_id"]), json!([[id, before[1]]]));
+    assert_eq!(fixture.table(&format!("--id {}", before[1]), &["/id"]), json!([[id]]));
+
+    // A receiver would drop an alert that repeats either ID.
+    resolve_and_return(&fixture);
+    let after = expect_alerts(&receiver, "shell", &["opened", "reopened", "reopened"]);
+    assert_eq!(fixture.table("--open", &["/id", "/alert_id"]), json!([[id, after[2]]]));
 }

@@ -10,8 +10,8 @@ use crate::seed::Seed;
 use crate::summary::Test;
 use crate::workspace::{Package, Workspace, tool};
 
-/// Packages whose tests start `dragnet` or `orchestrator`, which Cargo does not build for them.
-const START_OTHER_PROGRAMS: &[&str] = &["e2e", "kv-server", "operator", "scan-worker"];
+/// Packages whose tests start programs of other packages, which Cargo does not build for them.
+const START_OTHER_PROGRAMS: &[&str] = &["e2e", "kv-server", "operator", "orchestrator", "scan-worker"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -35,8 +35,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let package = workspace.members().find(|package| package.name == name);
     let package = package.with_context(|| format!("there is no package {name}; ARCHITECTURE.md lists them"))?;
     if START_OTHER_PROGRAMS.contains(&name) {
-        let only_two = ["--bin", "dragnet", "--bin", "orchestrator"];
-        let programs = if name == "e2e" { &["--bins"][..] } else { &only_two };
+        let programs: &[&str] = match name {
+            "e2e" => &["--bins"],
+            "orchestrator" => &["--bin", "orchestrator"],
+            "scan-worker" => &["--bin", "dragnet", "--bin", "scan-worker"],
+            _ => &["--bin", "dragnet", "--bin", "orchestrator"],
+        };
         cargo(&[&["build", "--locked"], &crate::test_steps::PACKAGES[..], programs].concat()).run()?;
     }
     let mut arguments =

@@ -14,7 +14,7 @@ use protocol::{
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
 use tempfile::TempDir;
-use testkit::{Process, Signal, free_address, http};
+use testkit::{Process, Signal, free_address, http, workspace_program};
 pub(crate) use testkit::{TIMEOUT, asynchronous::eventually};
 
 pub(crate) struct Cluster {
@@ -76,7 +76,7 @@ impl Cluster {
             processes: (0..size).map(|_| Vec::new()).collect(),
             flags: flags.iter().map(ToString::to_string).collect(),
             hosts: None,
-            program: env!("CARGO_BIN_EXE_orchestrator").into(),
+            program: workspace_program("orchestrator"),
             dialer: Dialer::default(),
         }
     }

@@ -14,7 +14,7 @@ use protocol::{
     v1,
     v1::scan_client::ScanClient,
 };
-use testkit::{Process, can_mount_or_skip, free_address};
+use testkit::{Process, can_mount_or_skip, free_address, workspace_program};
 use tokio::time::Duration;
 
 use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, key, status_of};
@@ -49,7 +49,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
         .args(["-Urm", "--kill-child", "sh", "-c", SCRIPT])
         .env("DISK", &disk)
         .env("LOGS", &logs)
-        .env("ORCHESTRATOR", env!("CARGO_BIN_EXE_orchestrator"))
+        .env("ORCHESTRATOR", workspace_program("orchestrator"))
         .env("LISTEN", &address)
         .env("STORAGE", format!("file://{}/objects", dir.path().display()))
         .process_group(0);

@@ -4,7 +4,7 @@ use protocol::{
     client::{channel, leader_hint},
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
-use testkit::free_address;
+use testkit::{free_address, workspace_program};
 use tonic::Code;
 
 use crate::cluster::{Cluster, eventually};
@@ -132,7 +132,7 @@ async fn leadership_is_transferred_on_request() {
 #[tokio::test]
 async fn empty_directory_without_bootstrap_or_join_fails_with_a_hint() {
     let cluster = Cluster::start(1).await;
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
+    let output = std::process::Command::new(workspace_program("orchestrator"))
         .arg("--dir")
         .arg(cluster.dir.path().join("fresh"))
         .args(["--listen", &free_address(), "--storage", &cluster.storage_url()])
@@ -147,7 +147,7 @@ async fn empty_directory_without_bootstrap_or_join_fails_with_a_hint() {
 #[tokio::test]
 async fn a_second_process_in_one_directory_is_refused() {
     let cluster = Cluster::start(1).await;
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
+    let output = std::process::Command::new(workspace_program("orchestrator"))
         .arg("--dir")
         .arg(cluster.member_dir(0))
         .args(["--listen", &free_address(), "--storage", &cluster.storage_url()])
@@ -162,7 +162,7 @@ async fn a_second_process_in_one_directory_is_refused() {
 #[tokio::test]
 async fn error_names_a_port_that_is_in_use() {
     let cluster = Cluster::start(1).await;
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_orchestrator"))
+    let output = std::process::Command::new(workspace_program("orchestrator"))
         .arg("--dir")
         .arg(cluster.dir.path().join("other"))
         .args(["--listen", cluster.address(0), "--storage", &cluster.storage_url(), "--bootstrap"])

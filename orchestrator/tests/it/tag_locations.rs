@@ -6,6 +6,7 @@ use std::{ffi::OsStr, fs};
 use outbound::{CURRENT_KEY_FILE, Keyring};
 use protocol::v1::{self, alerts_client::AlertsClient, scan_client::ScanClient};
 use tempfile::TempDir;
+use testkit::workspace_program;
 use tokio::{net::TcpListener, task::JoinSet};
 use types::{Name, Tenant};
 
@@ -84,7 +85,7 @@ impl Tagger {
 }
 
 async fn approved_for(url: &str) -> Tagger {
-    let tagger = Tagger::start(env!("CARGO_BIN_EXE_orchestrator").as_ref()).await;
+    let tagger = Tagger::start(workspace_program("orchestrator").as_os_str()).await;
     tagger.replace_corpus(url).await;
     assert_eq!(tagger.save("id:one", None).await.unwrap(), url);
     tagger

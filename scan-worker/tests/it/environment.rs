@@ -2,11 +2,13 @@
 
 use std::process::Command;
 
+use testkit::workspace_program;
+
 const DRAIN: [&str; 2] = ["DRAGNET_DRAIN_TIMEOUT", "DRAGNET_DRAIN_S"];
 
 /// Runs a worker with an invalid address, so that it exits after parsing. Returns all its output.
 fn run(variables: &[(&str, &str)], flags: &[&str]) -> String {
-    let mut worker = Command::new(env!("CARGO_BIN_EXE_scan-worker"));
+    let mut worker = Command::new(workspace_program("scan-worker"));
     worker.args(["--orchestrators", "no-port"]).args(flags).envs(variables.iter().copied());
     let output = worker.output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()

@@ -12,7 +12,7 @@ use findings::{Finding, RuleFailureRecord};
 use protocol::v1::{self, ruleset_result::Verdict};
 use store::{Store, keys};
 use tempfile::TempDir;
-use testkit::{Process, asynchronous::eventually};
+use testkit::{Process, asynchronous::eventually, workspace_program};
 use types::{CorpusKey, Digest, RulesetArtifact, RulesetKey, RulesetSource, RulesetVersion, SegmentOrdinal, Tenant};
 
 use crate::fake_leader::FakeLeader;
@@ -67,7 +67,7 @@ impl Fixture {
         let url = format!("file://{}", storage.display());
         let store = Store::open(&url).unwrap();
         let leader = FakeLeader::start(url).await;
-        let mut command = worker_command(&leader, Path::new(env!("CARGO_BIN_EXE_scan-worker")), &[]);
+        let mut command = worker_command(&leader, &workspace_program("scan-worker"), &[]);
         let worker = Process::spawn(command.envs(environment));
         Self { dir, store, leader, worker, corpus_url: Some(corpus_url.to_owned()) }
     }
@@ -211,7 +211,7 @@ impl Fixture {
 }
 
 pub(crate) fn start_worker(leader: &FakeLeader, dir: &Path, flags: &[&str], user: Option<u32>) -> Process {
-    let mut program = PathBuf::from(env!("CARGO_BIN_EXE_scan-worker"));
+    let mut program = workspace_program("scan-worker");
     if user.is_some() {
         // The build directory may be inaccessible to other users.
         let copy = dir.join("scan-worker");

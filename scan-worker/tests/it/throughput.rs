@@ -1,5 +1,6 @@
 //! Throughput benchmark with a CPU time breakdown. Run it alone on an idle machine:
 //!
+//! `cargo build --release --workspace --bin scan-worker`, and then
 //! `cargo test --release -p scan-worker --test it throughput -- --ignored --nocapture`
 //!
 //! `CORPUS` is a directory (default: 20,000 slices of executables, 4 KiB each). `RULES` is a rule file or directory.

@@ -34,9 +34,11 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
 /// Dependencies that only one crate may use, even in tests.
 const EXCLUSIVE: &[(&str, &str)] = &[("rocksdb", "shard")];
 
-/// The multi-call binary, which only dispatches to the other programs' entry points. No other program may depend on a
-/// program crate.
+/// The multi-call binary, which only dispatches to the other programs' entry points.
 const MULTI_CALL_BINARY: &str = "dragnet";
+
+/// The packages that have the executables of other programs. No other package may depend on a program crate.
+const ENTRY_POINTS: [&str; 2] = [MULTI_CALL_BINARY, "standalone"];
 
 /// Kubernetes client crates. Only the operator needs them, so they must stay out of the multi-call binary.
 const KUBERNETES_CLIENTS: &[&str] = &["kube", "kube-client", "kube-runtime"];
@@ -92,7 +94,7 @@ fn exclusive_dependencies(package: &Package) -> Vec<String> {
 fn program_dependencies(package: &Package, programs: &[&str]) -> Vec<String> {
     let found = package.dependencies.iter().filter(|dependency| programs.contains(&dependency.name.as_str()));
     found
-        .filter(|_| package.name != MULTI_CALL_BINARY)
+        .filter(|_| !ENTRY_POINTS.contains(&package.name.as_str()))
         .map(|dependency| {
             format!("{} depends on {}: programs communicate only over the network", package.name, dependency.name)
         })
@@ -182,9 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_bundle_may_depend_on_programs() {
-        let kept = problems([package("orchestrator", &[]), package("dragnet", &["orchestrator"])]);
-        assert_eq!(kept, [""; 0]);
+    fn only_entry_points_may_depend_on_programs() {
+        for name in ENTRY_POINTS {
+            assert_eq!(problems([package("orchestrator", &[]), package(name, &["orchestrator"])]), [""; 0]);
+        }
         let problems = problems([package("dragnet", &[]), package("orchestrator", &["dragnet"])]);
         assert_eq!(problems, ["orchestrator depends on dragnet: programs communicate only over the network"]);
     }

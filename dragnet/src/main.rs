@@ -43,7 +43,7 @@ const PROGRAMS: [(&str, EntryPoint); 7] = [
 
 fn main() -> ExitCode {
     scanner::reset_sigchld();
-    let _fork_server = match scanner::ForkServer::start_if(needs_fork_server) {
+    let _fork_server = match scanner::ForkServer::start_if(needs_fork_server, sandboxed::serve) {
         ControlFlow::Continue(server) => server,
         ControlFlow::Break(code) => return code,
     };
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     if let Some(name) = args.first() {
         set_process_name(name);
     }
-    if let Some(code) = authoring::submission::run_if_child().or_else(scanner::run_if_child) {
+    if let Some(code) = authoring::submission::run_if_child().or_else(|| scanner::run_if_child(sandboxed::serve)) {
         return code;
     }
     // A child of `up` sets its parent-death signal here and then executes its real program.

@@ -3,24 +3,18 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
-mod json;
 mod memo;
 
 use std::{ops::Range, thread, time::Duration};
 
 use rules::{Disabled, Program, Units};
-use types::{Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
+use types::{Engine, RulesetArtifact, RulesetKey, UnitSource};
 
-use crate::compiler::{self, Error, Limits, Process};
-use json::JsonArtifact;
-use memo::Memo;
-pub use memo::SplitCache;
-
-pub(crate) const SPLIT: &str = "split";
-pub(crate) const RECOMPUTE: &str = "recompute";
-pub(crate) const PROGRAM: &str = "program";
-pub(crate) const UNITS: &str = "units";
-pub(crate) const CHECK_UNITS: &str = "check-units";
+use crate::{
+    compiler::{self, Error, Limits, Process},
+    wire::operation::{CHECK_UNITS, PROGRAM, RECOMPUTE, SPLIT, UNITS},
+};
+pub use memo::{Memo, SplitCache};
 
 /// Sizes of the rule text that is checked in advance. Less is not worth a process.
 const CHECKED_BYTES: Range<usize> = (256 << 10)..engine::MAX_DEFERRED_BYTES;
@@ -28,10 +22,6 @@ const CHECKED_BYTES: Range<usize> = (256 << 10)..engine::MAX_DEFERRED_BYTES;
 const MIN_BYTES_FOR_MEMO: usize = 256 << 10;
 /// Time after which the check is left to the scanners.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Maximum number of units in a ruleset. Their digests must fit into one Raft log entry, and take 20 MB at this limit.
-/// Splitting yields at most 500,000 units of single rules, so only a huge number of sources can exceed it.
-const MAX_UNITS: usize = 600_000;
 
 /// Decodes an artifact from JSON, and recomputes its units with [`rules::recompute_units`].
 ///
@@ -41,7 +31,7 @@ pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, Stri
 }
 
 /// A result with the memo for the next version, or the reason why the artifact cannot be used.
-type Split<T> = Result<(T, Memo), String>;
+pub type Split<T> = Result<(T, Memo), String>;
 
 fn split_with(process: Process, json: &[u8], memo: &Memo) -> Result<Split<RulesetArtifact>, Error> {
     match str::from_utf8(json) {
@@ -154,39 +144,7 @@ fn checked_units(
     })
 }
 
-pub(crate) fn serve_split((JsonArtifact(artifact), memo): (JsonArtifact, Memo)) -> Split<RulesetArtifact> {
-    recompute(artifact.map_err(|error| unparsable(&error))?, &memo)
-}
-
-pub(crate) fn serve_recompute((artifact, memo): (RulesetArtifact, Memo)) -> Split<Vec<UnitSource>> {
-    recompute(artifact, &memo).map(|(artifact, memo)| (artifact.units, memo))
-}
-
-fn recompute(artifact: RulesetArtifact, memo: &Memo) -> Split<RulesetArtifact> {
-    artifact.validate().map_err(|error| error.to_string())?;
-    let (artifact, memo) = memo.run(|analyzer| rules::recompute_units_with(analyzer, artifact));
-    artifact.validate().map_err(|error| error.to_string())?;
-    if artifact.units.len() > MAX_UNITS {
-        return Err(format!("the ruleset has more than {MAX_UNITS} units; divide it into several rulesets"));
-    }
-    Ok((artifact, memo))
-}
-
-pub(crate) fn serve_units((artifact, memo): (RulesetArtifact, Memo)) -> Units {
-    memo.run(|analyzer| Units::with_uncached_preconditions(analyzer, &artifact)).0
-}
-
-pub(crate) fn serve_check_units(artifact: RulesetArtifact) -> bool {
-    engine::check_units(&Units::unanalyzed(artifact))
-}
-
-type OldVersion = (Engine, Vec<RulesetSource>, Vec<UnitSource>);
-
-pub(crate) fn serve_program((to, from, disabled): (RulesetArtifact, Option<OldVersion>, Disabled)) -> Program {
-    let from = from.map(|(engine, sources, units)| RulesetArtifact::new(engine, sources, units));
-    engine::with_search_method(&to, from, |from| rules::program_without(&to, from, &disabled))
-}
-
-fn unparsable(error: &dyn std::error::Error) -> String {
+/// Returns the reason for rejecting an artifact that cannot be decoded.
+pub fn unparsable(error: &dyn std::error::Error) -> String {
     format!("failed to parse the ruleset artifact: {error}")
 }

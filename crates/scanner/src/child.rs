@@ -16,7 +16,7 @@ use rustix::{
     process::{Pid, Signal, WaitOptions, kill_process, waitpid},
 };
 
-use crate::{compiler, fork_server, inspector, namespaces, notices, sandbox::Sandbox, scanner};
+use crate::{compiler, fork_server, inspector, namespaces, notices, sandbox::Sandbox};
 
 /// A path to this program that stays valid if its file is replaced.
 pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
@@ -90,8 +90,13 @@ impl Child {
     }
 }
 
+/// The function that runs in a child process, which is `sandboxed::serve`. It enters the sandbox, does the work and
+/// returns the exit code.
+pub type Serve = fn(Role<'_>) -> ExitCode;
+
 /// The task of a child process.
-pub(crate) enum Role<'a> {
+#[derive(Debug)]
+pub enum Role<'a> {
     Compiler { operation: &'a str, memory_limit: Option<&'a str> },
     Scanner { sandbox: Sandbox, yara_x: bool, may_spill: bool },
     Inspector(Sandbox),
@@ -116,24 +121,19 @@ impl<'a> Role<'a> {
         !matches!(self, Self::Compiler { .. })
     }
 
-    /// Enters the sandbox, does the work and returns the exit code. `is_isolated` tells whether the process has its own
-    /// namespaces.
-    pub(crate) fn serve(self, is_isolated: bool) -> ExitCode {
+    /// Calls `serve`. `is_isolated` tells whether the process has its own namespaces.
+    pub(crate) fn run(self, serve: Serve, is_isolated: bool) -> ExitCode {
         if self.needs_namespaces() && !is_isolated {
             eprintln!("{}", notices::NO_NAMESPACES);
         }
-        match self {
-            Self::Compiler { operation, memory_limit } => compiler::serve(operation, memory_limit),
-            Self::Scanner { sandbox, yara_x, may_spill } => scanner::serve(&sandbox, yara_x, may_spill),
-            Self::Inspector(sandbox) => inspector::serve(&sandbox),
-        }
+        serve(self)
     }
 }
 
 /// Runs this process as a scanner, inspector or compiler if it was started as one. Otherwise returns `None`.
 ///
 /// Call this before parsing arguments, opening a file or starting a thread.
-pub fn run_if_child() -> Option<ExitCode> {
+pub fn run_if_child(serve: Serve) -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).take(4).collect();
     let role = Role::parse(arguments.iter().map_while(|argument| argument.to_str()))?;
     if role.needs_namespaces() {
@@ -141,8 +141,8 @@ pub fn run_if_child() -> Option<ExitCode> {
     }
     Some(match role.needs_namespaces().then(namespaces::enter) {
         Some(Ok(Some(child))) => namespaces::exit_like(child),
-        Some(Ok(None)) => role.serve(true),
-        Some(Err(_)) | None => role.serve(false),
+        Some(Ok(None)) => role.run(serve, true),
+        Some(Err(_)) | None => role.run(serve, false),
     })
 }
 

@@ -26,10 +26,9 @@ use types::Engine;
 use self::process::{BUFFER_BYTES, Response, send};
 pub(crate) use self::{process::Process, spare::Spare};
 use crate::{
-    analysis,
     bundle::{self, Bundle},
-    document,
     sandbox::{self, Mode, Sandbox},
+    wire::operation::{BUNDLE, CHECK, MESSAGES, SKIP, STATISTICS},
 };
 
 /// The first command-line argument of a compiler process, chosen not to look like the name of a rule file. The second
@@ -37,11 +36,6 @@ use crate::{
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 /// Stands for an operation and a memory limit that arrive as the first line of the input.
 const SPARE: &str = "spare";
-const CHECK: &str = "check";
-const BUNDLE: &str = "bundle";
-const SKIP: &str = "skip";
-const MESSAGES: &str = "messages";
-const STATISTICS: &str = "statistics";
 /// Default memory limit of a compiler process that a server starts.
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 
@@ -161,7 +155,7 @@ impl Input {
     }
 
     /// Sets the maximum number of patterns per rule. Then calls `compile` with the source texts and variables.
-    fn compile<T>(
+    pub fn compile<T>(
         self,
         compile: impl FnOnce(&[String], &[(String, Variable)]) -> Result<T, String>,
     ) -> Result<T, String> {
@@ -185,7 +179,7 @@ pub fn statistics(input: &Input) -> Result<String, Error> {
 }
 
 /// Wire form of [`engine::Message`].
-type WireMessage = (bool, usize, Option<String>, String);
+pub type WireMessage = (bool, usize, Option<String>, String);
 
 /// Wire form of [`engine::Variable`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -232,8 +226,9 @@ pub fn call_limited<Q: Serialize, A: DeserializeOwned>(
     Process::start(operation, Some(limits))?.call(request)
 }
 
-/// Runs this process as a compiler and returns its exit code.
-pub(crate) fn serve(operation: &str, memory_limit: Option<&str>) -> ExitCode {
+/// Runs this process as a compiler and returns its exit code. In the sandbox, it calls `dispatch` with the name of the
+/// [operation](crate::wire::operation).
+pub fn serve(operation: &str, memory_limit: Option<&str>, dispatch: fn(&str) -> ExitCode) -> ExitCode {
     if operation != SPARE {
         return sandboxed(memory_limit, || dispatch(operation));
     }
@@ -241,25 +236,6 @@ pub(crate) fn serve(operation: &str, memory_limit: Option<&str>) -> ExitCode {
     let line = stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     let Some((operation, memory_limit)) = line.split_once(' ') else { return ExitCode::FAILURE };
     sandboxed(Some(memory_limit), || dispatch(operation))
-}
-
-fn dispatch(operation: &str) -> ExitCode {
-    type Sources = (Engine, Vec<LoadedSource>, Vec<Definition>);
-    match operation {
-        CHECK => respond(|(engine, sources, definitions): Sources| engine::check_each(engine, &sources, &definitions)),
-        SKIP => respond(|(engine, sources, definitions): Sources| engine::skip_invalid(engine, &sources, &definitions)),
-        BUNDLE => respond(Bundle::compile),
-        MESSAGES => respond(compile_messages),
-        STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
-        analysis::SPLIT => respond(analysis::serve_split),
-        analysis::RECOMPUTE => respond(analysis::serve_recompute),
-        analysis::PROGRAM => respond(analysis::serve_program),
-        analysis::UNITS => respond(analysis::serve_units),
-        analysis::CHECK_UNITS => respond(analysis::serve_check_units),
-        document::READ => respond(document::serve_read),
-        document::OPEN_LIST => respond(document::serve_open_list),
-        _ => ExitCode::FAILURE,
-    }
 }
 
 /// Runs `handler` in the sandbox if [`call_limited`] started this process for `operation`. Otherwise returns `None`.
@@ -283,8 +259,8 @@ fn sandboxed(memory_limit: Option<&str>, serve: impl FnOnce() -> ExitCode) -> Ex
     serve()
 }
 
-/// Reads the request, and writes the result of `handler`.
-fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
+/// Reads the request, and writes the result of `handler`. Call this only from the function that [`serve`] calls.
+pub fn respond<Q: DeserializeOwned, A: Serialize>(handler: impl FnOnce(Q) -> A) -> ExitCode {
     let request = rmp_serde::from_read(BufReader::with_capacity(BUFFER_BYTES, stdin().lock()));
     request.map_or(ExitCode::FAILURE, |request| write_response(Ok(handler(request))))
 }
@@ -293,12 +269,6 @@ fn write_response<A: Serialize>(response: Response<A>) -> ExitCode {
     // The caller ends this process, which frees the memory sooner.
     let response = ManuallyDrop::new(response);
     if send(stdout().lock(), &*response).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn compile_messages((input, strict_escape): (Input, bool)) -> Result<Vec<Vec<WireMessage>>, String> {
-    let wire = |Message { is_error, line, rule, text }| (is_error, line, rule, text);
-    let each = input.compile(|texts, variables| engine::messages_of_each(texts, variables, strict_escape))?;
-    Ok(each.into_iter().map(|messages| messages.into_iter().map(wire).collect()).collect())
 }
 
 #[cfg(test)]

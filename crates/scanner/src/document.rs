@@ -14,10 +14,11 @@ use indicators::Limits;
 use rules::Opened;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::compiler;
+use crate::{
+    compiler,
+    wire::operation::{OPEN_LIST, READ},
+};
 
-pub(crate) const READ: &str = "read-document";
-pub(crate) const OPEN_LIST: &str = "open-list";
 const SANDBOX_LIMITS: compiler::Limits = compiler::Limits { time: Duration::from_secs(60), memory_bytes: 2 << 30 };
 
 #[derive(Debug, thiserror::Error)]
@@ -30,11 +31,12 @@ pub enum Error {
     Sandbox { name: String, source: compiler::Error },
 }
 
+/// The file in a request to the sandboxed process.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct File {
-    name: String,
+pub struct File {
+    pub name: String,
     #[serde(with = "rules::as_bytes")]
-    bytes: Vec<u8>,
+    pub bytes: Vec<u8>,
 }
 
 /// Reads the indicators in a file of any format. `name` appears in errors, and is a hint for the format.
@@ -87,12 +89,4 @@ fn call<A: DeserializeOwned>(operation: &str, name: &str, bytes: Vec<u8>, option
 
 fn refused(name: &str, reason: document_types::Error) -> Error {
     Error::Refused { name: name.to_owned(), reason }
-}
-
-pub(crate) fn serve_read((file, limits): (File, Limits)) -> Result<Document, document_types::Error> {
-    documents::read(&file.name, &file.bytes, limits)
-}
-
-pub(crate) fn serve_open_list((file, ()): (File, ())) -> Result<Option<Opened>, document_types::Error> {
-    documents::open_list(&file.name, &file.bytes)
 }

@@ -37,7 +37,7 @@ use rustix::{
 };
 
 use crate::{
-    child::{Child, Role},
+    child::{Child, Role, Serve},
     namespaces,
 };
 
@@ -71,11 +71,11 @@ pub struct ForkServer(Child);
 
 impl ForkServer {
     /// Starts a server if `is_wanted` accepts the command line, which it must not copy. Call this in `main`, before
-    /// anything reads the arguments or the environment.
+    /// anything reads the arguments or the environment. The server's children run `serve`.
     ///
     /// The call also returns in the server and its children once they have finished, with `Break` and the code to exit
     /// with. If no server runs, children are started by executing the program.
-    pub fn start_if(is_wanted: impl FnOnce(&[&OsStr]) -> bool) -> ControlFlow<ExitCode, Option<Self>> {
+    pub fn start_if(is_wanted: impl FnOnce(&[&OsStr]) -> bool, serve: Serve) -> ControlFlow<ExitCode, Option<Self>> {
         // SAFETY: the arguments are C strings, which change only after `is_wanted` has returned.
         let arguments: Vec<_> = unsafe {
             strings(ARGV.load(Ordering::Relaxed)).map(|it| OsStr::from_bytes(CStr::from_ptr(it).to_bytes())).collect()
@@ -93,7 +93,7 @@ impl ForkServer {
             Ok(None) => {
                 drop(client);
                 erase_arguments_and_environment();
-                ControlFlow::Break(serve(server).unwrap_or(ExitCode::FAILURE))
+                ControlFlow::Break(answer_requests(server, serve).unwrap_or(ExitCode::FAILURE))
             }
             Ok(Some(pid)) => {
                 *SERVER.lock().expect("no other thread has held the lock") = Some(client);
@@ -126,7 +126,7 @@ pub(crate) fn fork(arguments: &[String], stdio: &[OwnedFd; 3]) -> Option<Pid> {
 
 /// Answers each request with the ID of a new process. Returns `None` when the client has gone or a request fails. In a
 /// new process, returns its exit code.
-fn serve(socket: OwnedFd) -> Option<ExitCode> {
+fn answer_requests(socket: OwnedFd, serve: Serve) -> Option<ExitCode> {
     let _ = rustix::thread::set_name(c"dragnet"); // the name is cosmetic
     ignore_termination_signals();
     loop {
@@ -145,7 +145,7 @@ fn serve(socket: OwnedFd) -> Option<ExitCode> {
                 (unsafe { libc::dup2(stream.as_raw_fd(), number) } == number).then_some(())?;
             }
             engine::reserve_heap();
-            return Some(role.serve(isolated.is_some()));
+            return Some(role.run(serve, isolated.is_some()));
         };
         if !is_sibling(pid) {
             drop(start_writer);

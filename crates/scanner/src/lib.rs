@@ -1,4 +1,4 @@
-//! Sandboxed processes that handle untrusted files and rules: their launcher, wire protocol and main loops.
+//! Starts the sandboxed processes that handle untrusted files and rules, and defines their sandbox and wire protocol.
 //!
 //! ```text
 //!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara or YARA-X
@@ -9,6 +9,8 @@
 //! ```
 //!
 //! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
+//!
+//! The crate `sandboxed` has the main loops of these processes, and only executables depend on it.
 
 pub mod analysis;
 mod budget;
@@ -22,18 +24,16 @@ mod fork_server;
 pub mod inspector;
 mod namespaces;
 mod notices;
-mod one_pass;
+pub mod one_pass;
 mod passwords;
 mod process;
 mod sandbox;
-mod scanner;
-mod spill;
 pub mod wire;
 
 pub use budget::SharedBudget;
-pub use child::{reset_sigchld, run_if_child};
+pub use child::{Role, Serve, reset_sigchld, run_if_child};
 pub use fork_server::ForkServer;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout};
-pub use sandbox::{Error as SandboxError, Sandbox};
+pub use sandbox::{Error as SandboxError, Sandbox, die_with_parent};
 pub use sniff::{CONTAINER_HEAD_BYTES, may_be_container};

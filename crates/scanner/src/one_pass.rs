@@ -6,10 +6,10 @@ use md5::{Digest as _, Md5};
 use types::{ContentHashes, Digest};
 
 /// Number of bytes that are hashed at a time. They fit in the CPU cache.
-pub(crate) const CHUNK_BYTES: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 /// The state of SHA-256, and optionally of MD5 and SHA-1.
-pub(crate) struct OnePass {
+pub struct OnePass {
     sha256: Context,
     others: Option<(Md5, Context)>,
 }
@@ -23,7 +23,7 @@ impl OnePass {
     }
 
     /// Hashes `content`, and calls `heartbeat` for each chunk.
-    pub(crate) fn hash(content: &[u8], all: bool, heartbeat: &dyn Fn()) -> ContentHashes {
+    pub fn hash(content: &[u8], all: bool, heartbeat: &dyn Fn()) -> ContentHashes {
         let is_cancelled = || {
             heartbeat();
             false
@@ -54,6 +54,7 @@ impl OnePass {
     }
 }
 
-pub(crate) fn finish<const BYTES: usize>(context: Context) -> [u8; BYTES] {
+/// Returns the hash as an array, whose length must be that of the algorithm's output.
+pub fn finish<const BYTES: usize>(context: Context) -> [u8; BYTES] {
     context.finish().as_ref().try_into().expect("the array has the algorithm's output length")
 }

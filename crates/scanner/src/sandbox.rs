@@ -66,7 +66,7 @@ impl Sandbox {
     }
 
     /// Like [`Self::enter_as_scanner`]. With `may_spill`, the process can write to the writable files that it receives.
-    pub(crate) fn enter_to_scan(&self, yara_x: bool, may_spill: bool) -> Result<(), Error> {
+    pub fn enter_to_scan(&self, yara_x: bool, may_spill: bool) -> Result<(), Error> {
         self.restrict(if yara_x { Mode::ScanWithYaraX } else { Mode::Scan }, may_spill)
     }
 
@@ -109,7 +109,7 @@ impl Sandbox {
 }
 
 /// Makes the kernel kill this process when the thread that spawned it exits.
-pub(crate) fn die_with_parent() -> Result<(), Error> {
+pub fn die_with_parent() -> Result<(), Error> {
     let failed = |source| Error::Limit { what: "the parent-death signal", source };
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)
 }

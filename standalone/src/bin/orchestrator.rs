@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    scanner::run_if_child().unwrap_or_else(|| orchestrator::program::run(std::env::args_os().collect()))
+    scanner::run_if_child(sandboxed::serve).unwrap_or_else(|| orchestrator::program::run(std::env::args_os().collect()))
 }

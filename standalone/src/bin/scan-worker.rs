@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    match scanner::run_if_child() {
+    match scanner::run_if_child(sandboxed::serve) {
         Some(code) => code,
         None => scan_worker::program::run(std::env::args_os().collect()),
     }

@@ -24,11 +24,11 @@ const LENGTH_BYTES: usize = 4;
 
 /// Entries of a [`rules::Cache`]. Each has a key, the length of its value in little endian, and the value.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Memo(#[serde(with = "rules::as_bytes")] Vec<u8>);
+pub struct Memo(#[serde(with = "rules::as_bytes")] Vec<u8>);
 
 impl Memo {
     /// Runs `work` with these entries. Also returns the entries that it used or added.
-    pub(super) fn run<T>(&self, work: impl FnOnce(&Analyzer<'_>) -> T) -> (T, Self) {
+    pub fn run<T>(&self, work: impl FnOnce(&Analyzer<'_>) -> T) -> (T, Self) {
         let cache =
             Cache { known: self.entries().collect(), used: Mutex::new(Self(Vec::with_capacity(self.0.len() * 2))) };
         let result = work(&Analyzer::with_cache(&cache));

@@ -9,6 +9,7 @@
 //! frame's first byte, one per file and in order. Both ends are the same binary, so the protocol is not versioned.
 
 mod content_cache;
+pub mod operation;
 mod position;
 mod progress;
 mod socket;
@@ -17,10 +18,9 @@ mod unpack;
 
 pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, KnownContent, KnownContents};
 pub use engine::{Hit, MetadataValue, PatternMatch};
-pub(crate) use position::Position;
+pub use position::Position;
 pub use progress::Progress;
-pub use socket::{BlockingConnection, Connection, Error, Received};
-pub(crate) use socket::{receive_file, send_file};
+pub use socket::{BlockingConnection, Connection, Error, Received, receive_file, send_file};
 pub use trace::{ModuleData, Trace};
 pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
@@ -58,7 +58,7 @@ const MAX_CONTAINER_REPLY_BYTES: usize = 512 << 20;
 
 /// Size threshold for partial replies. Once a scanner's results exceed this size, it sends them without waiting for the
 /// rest of the batch.
-pub(crate) const EARLY_REPLY_BYTES: usize = 4 << 20;
+pub const EARLY_REPLY_BYTES: usize = 4 << 20;
 
 /// Identifies a program within a scanner. Assigned by the supervisor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -116,7 +116,7 @@ pub struct Settings {
 
 impl Settings {
     /// Returns the reply size limit, which is higher when every match or a trace is requested.
-    pub(crate) fn max_reply_bytes(&self) -> usize {
+    pub fn max_reply_bytes(&self) -> usize {
         if self.every_match || self.trace.is_some() { MAX_FRAME_BYTES } else { MAX_REPLY_BYTES }
     }
 }

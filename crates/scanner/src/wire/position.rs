@@ -13,7 +13,7 @@ const SEQUENCES: u64 = 1 << 16;
 
 /// A shared `eventfd` that holds the scanner's latest report.
 #[derive(Debug)]
-pub(crate) struct Position(pub(crate) Arc<File>);
+pub struct Position(pub Arc<File>);
 
 impl Position {
     pub(crate) fn new() -> Result<Self, Errno> {
@@ -21,7 +21,7 @@ impl Position {
     }
 
     /// Reports an offset in the file with this sequence number. Replaces any unread report.
-    pub(crate) fn report(&self, sequence: u64, offset: u64) {
+    pub fn report(&self, sequence: u64, offset: u64) {
         self.take();
         let report = 1 + offset.min(OFFSETS - 1) + OFFSETS * (sequence % SEQUENCES);
         let _ = write(&*self.0, &report.to_ne_bytes()); // without it, the scanner counts as hung

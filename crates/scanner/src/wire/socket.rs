@@ -146,7 +146,7 @@ impl BlockingConnection {
     }
 
     /// Raises the maximum reply size to fit the result of a large container.
-    pub(crate) fn allow_container_replies(&mut self) {
+    pub fn allow_container_replies(&mut self) {
         self.max_reply_bytes = self.max_reply_bytes.max(MAX_CONTAINER_REPLY_BYTES);
     }
 
@@ -278,13 +278,13 @@ impl AsFd for Connection {
 }
 
 /// Sends one byte on an unused socket, together with `file` if there is one.
-pub(crate) fn send_file(socket: BorrowedFd<'_>, file: Option<File>) -> Result<(), Errno> {
+pub fn send_file(socket: BorrowedFd<'_>, file: Option<File>) -> Result<(), Errno> {
     let descriptors = file.into_iter().map(Arc::new).collect();
     send_some(socket, &Outgoing { bytes: Arc::new(vec![0]), sent: 0, descriptors }).map(drop)
 }
 
 /// Receives the byte and the file that [`send_file`] has sent.
-pub(crate) fn receive_file(socket: BorrowedFd<'_>) -> Result<Option<File>, Errno> {
+pub fn receive_file(socket: BorrowedFd<'_>) -> Result<Option<File>, Errno> {
     let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     recvmsg(socket, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;

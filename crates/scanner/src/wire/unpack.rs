@@ -55,7 +55,8 @@ impl Unpack {
         sniff::is_oversized(size, &self.limits, self.max_member_bytes)
     }
 
-    pub(crate) fn has_containers(&self) -> bool {
+    /// Returns whether containers are opened even if they are too large to scan.
+    pub fn has_containers(&self) -> bool {
         self.limits.max_container_bytes > 0
     }
 
@@ -65,7 +66,7 @@ impl Unpack {
     }
 
     /// Returns the time that an archive of `size` bytes gets in addition to `timeout`, or `None` if it is not large.
-    pub(crate) fn extra_time(&self, size: u64, timeout: Duration) -> Option<Duration> {
+    pub fn extra_time(&self, size: u64, timeout: Duration) -> Option<Duration> {
         self.is_large(size)
             .then(|| timeout.saturating_mul(u16::try_from(size.div_ceil(BYTES_PER_TIMEOUT)).unwrap_or(u16::MAX).into()))
     }

@@ -31,7 +31,7 @@ fn zip(files: &[(&str, &str)], options: &[&str]) -> Vec<u8> {
 fn compile(files: Files, definitions: &[&str], skip_invalid: bool) -> Result<RulesetArtifact, String> {
     let definitions = definitions.iter().map(ToString::to_string).collect();
     let bundle = Bundle { files, definitions, skip_invalid, engine: Engine::Libyara, running: String::new() };
-    bundle.compile().map(|it| serde_json::from_str(&it.artifact).unwrap())
+    super::compile(bundle).map(|it| serde_json::from_str(&it.artifact).unwrap())
 }
 
 fn rule_names(artifact: &RulesetArtifact) -> Vec<String> {
@@ -54,10 +54,9 @@ fn report_counts_what_was_read_and_names_what_was_skipped() {
     let list = format!("{}\n{}\n{}\n", "ab".repeat(32), "cd".repeat(32), "ef".repeat(31));
     let rules = format!("{RULE}\nrule broken {{ condition: unknown }}");
     let files = plain(&[("iocs.yar", &list), ("main.yar", &rules)], &[("more.txt", &list), ("README", "text")]);
-    let Compiled { report, .. } =
-        Bundle { files, definitions: Vec::new(), skip_invalid: true, engine: Engine::Libyara, running: String::new() }
-            .compile()
-            .unwrap();
+    let bundle =
+        Bundle { files, definitions: Vec::new(), skip_invalid: true, engine: Engine::Libyara, running: String::new() };
+    let Compiled { report, .. } = super::compile(bundle).unwrap();
     assert_eq!((report.files, report.hashes, report.rules), (2, 2, 1));
     let [of_list, of_rule, unloaded] = report.skipped.try_into().unwrap();
     assert!(of_list.contains("iocs.yar") && of_list.contains("line 3"), "{of_list}");

@@ -11,6 +11,11 @@ use std::{
 use archive::{Extras, Spill, Visited};
 use corpus::MemberBudget;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
+use scanner::{
+    Passwords, SharedBudget,
+    one_pass::OnePass,
+    wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
+};
 use tokio::time::Instant;
 use types::{
     ArchiveProblem, ArchiveReport, Digest, FileHash, InnerArchive, MEMBER_SEPARATOR, Member, Unopened, member_path,
@@ -22,12 +27,7 @@ use super::{
     hashes::{self, Hasher, MemberList},
     signature::Indexer,
 };
-use crate::{
-    Passwords, SharedBudget,
-    one_pass::OnePass,
-    spill::SpillFile,
-    wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
-};
+use crate::spill::SpillFile;
 
 /// Budget for the hits that one archive may report in full. A hit that does not fit keeps only its first pattern match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;

@@ -3,12 +3,12 @@
 use std::{fs::File, time::Duration};
 
 use engine::{CompileFailure, Compiled, Part, Reporting, ScanError, TraceOptions};
-
-use super::file::failed;
-use crate::{
+use scanner::{
     content,
     wire::{ScanOutcome, Trace},
 };
+
+use super::file::failed;
 
 pub(super) struct Tracer {
     rules: Compiled,

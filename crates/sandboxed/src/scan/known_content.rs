@@ -1,8 +1,7 @@
 //! Compares a file with the contents that the supervisor has cached.
 
+use scanner::wire::{Fingerprint, KnownContent, KnownContents};
 use types::FileHash;
-
-use crate::wire::{Fingerprint, KnownContent, KnownContents};
 
 /// A file's content, with its fingerprint from before the scan.
 pub(super) struct Fingerprinted<'a> {
@@ -38,10 +37,10 @@ impl<'a> Fingerprinted<'a> {
 mod tests {
     use std::os::unix::fs::FileExt as _;
 
+    use scanner::wire::FingerprintKey;
     use types::{CorpusId, Digest};
 
     use super::*;
-    use crate::wire::FingerprintKey;
 
     fn knowing(content: &[u8]) -> KnownContents {
         let key = FingerprintKey::of(CorpusId(1));

@@ -7,11 +7,15 @@ use std::ops::{
 };
 
 use archive::{Extras, Spill, Visited};
+use scanner::{
+    inspector::{Details, Outcome, Report, Request},
+    one_pass::OnePass,
+};
 use tokio::time::Instant;
 use types::{ArchiveProblem, ArchiveReport, ContentEncoding, ContentHashes, Digest, FileFormat, Member};
 
-use super::{Details, Outcome, Report, Request, strings};
-use crate::{one_pass::OnePass, spill::SpillFile};
+use super::strings;
+use crate::spill::SpillFile;
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;

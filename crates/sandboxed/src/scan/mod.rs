@@ -21,25 +21,24 @@ use std::{
 };
 
 use engine::{ModuleData, PrefilterMode, Preload, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit};
-use tokio::time::Instant;
-use types::Engine;
-
-use self::{file::FileScan, tracer::Tracer, users::UserNames};
-use crate::{
-    Passwords,
-    sandbox::{self, Sandbox},
+use scanner::{
+    Passwords, Sandbox, SandboxError,
     wire::{
         self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, Position, ProgramId,
         Progress, Reply, Request, ScanOutcome, Settings,
     },
 };
+use tokio::time::Instant;
+use types::Engine;
+
+use self::{file::FileScan, tracer::Tracer, users::UserNames};
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("the scanner needs the supervisor's socket as its standard input; do not start it manually")]
     NoSocket(#[source] rustix::io::Errno),
     #[error("failed to sandbox the scanner")]
-    Sandbox(#[from] sandbox::Error),
+    Sandbox(#[from] SandboxError),
     #[error("failed to communicate with the supervisor")]
     Wire(#[from] wire::Error),
     #[error("failed to record progress")]
@@ -70,7 +69,7 @@ fn run(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> Result<(), Error> {
     let socket = rustix::io::fcntl_dupfd_cloexec(std::io::stdin(), 3).map_err(Error::NoSocket)?;
     rustix::net::sockopt::socket_type(&socket).map_err(Error::NoSocket)?;
     let users = UserNames::read();
-    sandbox::die_with_parent()?;
+    scanner::die_with_parent()?;
     sandbox.enter_to_scan(yara_x, may_spill)?;
     let mut socket = BlockingConnection::new(socket);
     let Some(request) = socket.receive()? else { return Ok(()) };

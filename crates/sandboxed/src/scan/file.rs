@@ -5,6 +5,10 @@ use std::{fs::File, rc::Rc};
 
 use content_index::Builder;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
+use scanner::{
+    Passwords, content,
+    wire::{Cacheable, FileToScan, Fingerprint, Hit, RuleFailure, ScanOutcome, Unpacked},
+};
 use tokio::time::Instant;
 use types::{ContentHashes, FileHash};
 
@@ -14,10 +18,6 @@ use super::{
     known_content::Fingerprinted,
     members::{Container, Results},
     signature::Indexer,
-};
-use crate::{
-    Passwords, content,
-    wire::{Cacheable, FileToScan, Fingerprint, Hit, RuleFailure, ScanOutcome, Unpacked},
 };
 
 /// Largest file that is read instead of mapped. Up to this size, one `read` into a warm buffer is faster.

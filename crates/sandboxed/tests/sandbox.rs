@@ -52,7 +52,7 @@ rule slow { condition: filesize == 4 and for all i in (0..0x7fffffffffff) : (i +
 
 fn main() -> ExitCode {
     // Every program that starts scanners does this first.
-    if let Some(code) = scanner::run_if_child() {
+    if let Some(code) = scanner::run_if_child(sandboxed::serve) {
         return code;
     }
     let arguments: Vec<_> = std::env::args().collect();

@@ -7,19 +7,15 @@
 //!
 //! Each request starts a new process, so that one file cannot affect the result for another.
 
-mod examine;
-mod strings;
-
 use std::{
     fs::File,
-    io::{self, Read as _, Write as _},
+    io,
     ops::Range,
     os::{
         fd::{AsFd as _, OwnedFd},
         unix::net::UnixStream,
     },
-    process::{ExitCode, Stdio},
-    rc::Rc,
+    process::Stdio,
     sync::Arc,
     time::Duration,
 };
@@ -32,14 +28,7 @@ use tokio::{
 };
 use types::{ArchiveLimits, ArchiveReport, ContentEncoding, ContentHashes, Digest, FileFormat, FileStrings, Member};
 
-use crate::{
-    Launcher, Passwords,
-    child::MEMORY_FLAG,
-    content,
-    sandbox::{self, Sandbox},
-    spill::SpillFile,
-    wire,
-};
+use crate::{Launcher, Passwords, child::MEMORY_FLAG, wire};
 
 /// First argument that selects inspector mode.
 pub(crate) const SUBCOMMAND: &str = "--inspect-file";
@@ -89,7 +78,8 @@ impl Request {
         self.archives.is_some_and(|limits| limits.max_container_bytes > 0)
     }
 
-    fn is_oversized(&self, content: &[u8]) -> bool {
+    /// Returns whether `content` is only opened as a container.
+    pub fn is_oversized(&self, content: &[u8]) -> bool {
         self.archives.is_some_and(|limits| sniff::is_oversized(content.len() as u64, &limits, self.max_member_bytes))
     }
 }
@@ -187,34 +177,4 @@ async fn run(launcher: &Launcher, file: &File, request: &Request) -> Result<Outc
         rmp_serde::from_slice::<Result<Outcome, String>>(&response)?.map_err(|reason| Error::Failed { reason })
     };
     timeout(request.time_limit + GRACE_PERIOD, exchange).await.map_err(|_| Error::TimedOut)?
-}
-
-/// Runs this process as an inspector and returns its exit code.
-pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
-    // The sandbox does not allow duplicating descriptors.
-    let (Ok(file), Ok(socket)) = (io::stdin().as_fd().try_clone_to_owned(), io::stdout().as_fd().try_clone_to_owned())
-    else {
-        return ExitCode::FAILURE;
-    };
-    let mut socket = UnixStream::from(socket);
-    let response = respond(sandbox, &File::from(file), &mut socket).map_err(|error| error.to_string());
-    match rmp_serde::to_vec(&response).map(|encoded| socket.write_all(&encoded)) {
-        Ok(Ok(())) => ExitCode::SUCCESS,
-        Ok(Err(_)) | Err(_) => ExitCode::FAILURE,
-    }
-}
-
-fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Outcome, Box<dyn std::error::Error>> {
-    sandbox::die_with_parent()?;
-    let spill = wire::receive_file(socket.as_fd())?;
-    sandbox.enter_to_scan(false, spill.is_some())?;
-    let mut encoded = Vec::new();
-    socket.read_to_end(&mut encoded)?;
-    let request: Request = rmp_serde::from_slice(&encoded)?;
-    let spill = spill.map(|file| SpillFile::new(Rc::new(file), request.min_free_bytes));
-    let (size, mut buffer) = (u64::try_from(rustix::fs::fstat(file)?.st_size)?, Vec::new());
-    if content::has_wrong_size(file, size)? {
-        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request, spill));
-    }
-    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request, spill))?)
 }

@@ -26,7 +26,7 @@ impl UserNames {
     }
 
     /// Returns the user name for the UID `owner`, or the UID as text if the name is unknown. Returns an empty string if
-    /// the file has no owner: see [`crate::wire::owner_of`].
+    /// the file has no owner: see [`scanner::wire::owner_of`].
     pub(super) fn name_of(&self, owner: Option<u32>) -> String {
         let Some(owner) = owner else { return String::new() };
         self.0.get(&owner).cloned().unwrap_or_else(|| owner.to_string())
@@ -37,8 +37,9 @@ impl UserNames {
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
+    use scanner::wire::owner_of;
+
     use super::*;
-    use crate::wire::owner_of;
 
     #[test]
     fn owner_is_name_or_uid_and_empty_for_unlinked_file() {

@@ -11,13 +11,12 @@ use corpus::{MemberBudget, MemberIdentity};
 use engine::TimeLimit;
 use hashing::Stitched;
 use md5::{Digest as _, Md5};
-use tokio::time::Instant;
-use types::{ContentHashes, Digest, FileHash};
-
-use crate::{
+use scanner::{
     one_pass::{CHUNK_BYTES, finish},
     wire::HashPolicy,
 };
+use tokio::time::Instant;
+use types::{ContentHashes, Digest, FileHash};
 
 /// Returns the SHA-256 of `content`. It is computed only if it is not among the `known` hashes of that content.
 pub(super) fn sha256(content: &[u8], known: &[FileHash]) -> Digest {

@@ -1,0 +1,116 @@
+//! Turns downloaded rule files into a ruleset artifact, as `dragnet rules push` does with a directory.
+//!
+//! Workers request this with [`scanner::compiler::compile_bundle`].
+
+mod damage;
+mod last_valid;
+mod report;
+#[cfg(test)]
+mod tests;
+mod zip;
+
+use rules::{Definition, LoadError, LoadedSource, Opened, Problem, RuleLoader, Severity};
+use scanner::bundle::{Bundle, Compiled, Contents, Files};
+use types::{Engine, RulesetArtifact};
+
+use self::damage::Damage;
+
+/// Maximum number of compile errors listed in a failure message.
+const LISTED_ERRORS: usize = 3;
+/// Maximum number of broken rules named in a message.
+const LISTED_RULES: usize = 10;
+const NO_RULES: &str = "there are no rules; rule files must end in .yar or .yara";
+
+/// Returns the rules, or the reason why they cannot be used.
+pub(crate) fn compile(bundle: Bundle) -> Result<Compiled, String> {
+    let definitions = parse_definitions(&bundle.definitions)?;
+    let (rules, includes) = match bundle.files {
+        Files::Plain { rules, includes } => (rules, includes),
+        Files::Zip(bytes) => zip::unpack(&bytes)?,
+    };
+    if let Some((path, _)) = rules.iter().find(|(_, content)| content.starts_with(b"version https://git-lfs.")) {
+        return Err(format!("{} is a Git LFS pointer, which feeds do not follow", path.display()));
+    }
+    let unloaded = report::unloaded_lists(&includes);
+    let mut damage = Damage::default();
+    damage.other_files = includes.keys().map(|path| path.display().to_string()).collect();
+    let mut loader = RuleLoader::from_memory(rules).with_includes(includes).with_opener(open_list);
+    let sources = match bundle.skip_invalid {
+        true => check_skipping_invalid(bundle.engine, &mut loader, &definitions, &mut damage)?,
+        false => check_all(bundle.engine, &mut loader, &definitions)?,
+    };
+    damage.hashes = loader.hash_fragments();
+    let (mut artifact, _unused) = rules::split_loaded(bundle.engine, &sources, &definitions);
+    let (mut report, mut lost_rules) = (report::of(&loader, &artifact, unloaded), None);
+    drop((loader, sources));
+    if let Some(running) =
+        serde_json::from_str::<RulesetArtifact>(&bundle.running).ok().filter(|it| it.validate().is_ok())
+    {
+        let broken;
+        (artifact, broken) = last_valid::restore(artifact, running, &damage);
+        if !broken.kept.is_empty() {
+            report.set_last_valid(broken.kept.len(), &list(broken.kept.into_iter(), LISTED_RULES, ", "));
+        }
+        lost_rules = Some(list(broken.lost.into_iter(), LISTED_RULES, ", "));
+    }
+    artifact.validate().map_err(|error| error.to_string())?;
+    let artifact = serde_json::to_string(&artifact).map_err(|error| error.to_string())?;
+    Ok(Compiled { artifact, report: report.bounded(), lost_rules })
+}
+
+/// Opens a compressed file or a document in this process, which is sandboxed.
+fn open_list(name: &str, bytes: &[u8]) -> Result<Option<Opened>, String> {
+    documents::open_list(name, bytes).map_err(|error| error.to_string())
+}
+
+fn parse_definitions(texts: &[String]) -> Result<Vec<Definition>, String> {
+    let definitions = texts.iter().map(|text| text.parse::<Definition>()).collect::<Result<Vec<_>, _>>();
+    let definitions = definitions.map_err(|error| format!("invalid variable: {error}"))?;
+    engine::check_definitions(&definitions).map_err(|error| format!("invalid variable: {error}"))?;
+    Ok(definitions)
+}
+
+fn check_all(engine: Engine, loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
+    let sources = loader.sources().map_err(describe_load_error)?;
+    let problems = engine::check_each(engine, &sources, definitions).into_iter().flatten();
+    let errors: Vec<_> = problems.filter(|problem| problem.severity == Severity::Error).collect();
+    if errors.is_empty() { Ok(sources) } else { Err(describe_errors(&errors)) }
+}
+
+fn check_skipping_invalid(
+    engine: Engine,
+    loader: &mut RuleLoader,
+    definitions: &[Definition],
+    damage: &mut Damage,
+) -> Result<Vec<LoadedSource>, String> {
+    let (loaded, mut errors) = loader.valid_sources().map_err(describe_load_error)?;
+    let mut sources = Vec::new();
+    for (source, skipped) in loaded.iter().zip(engine::skip_invalid(engine, &loaded, definitions)) {
+        sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
+        skipped.dropped.iter().for_each(|dropped| damage.add(source, dropped));
+        errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
+    }
+    let is_empty = sources.iter().all(|source| source.rules().next().is_none());
+    if is_empty && !errors.is_empty() { Err(describe_errors(&errors)) } else { Ok(sources) }
+}
+
+fn describe_load_error(error: LoadError) -> String {
+    match error {
+        LoadError::Empty { .. } => NO_RULES.to_owned(),
+        LoadError::TooLarge { .. } => {
+            format!("the rules and their includes exceed the size limit of {} MiB", types::MAX_RULESET_BYTES >> 20)
+        }
+        error => error.to_string(),
+    }
+}
+
+fn describe_errors(errors: &[Problem]) -> String {
+    let describe = |Problem { file, line, column, message, .. }: &Problem| format!("{file}:{line}:{column}: {message}");
+    format!("the rules do not compile: {}", list(errors.iter().map(describe), LISTED_ERRORS, "; "))
+}
+
+/// Joins the first `limit` items, and counts the others.
+fn list(items: impl ExactSizeIterator<Item = String>, limit: usize, separator: &str) -> String {
+    let more = (items.len() > limit).then(|| format!("and {} more", items.len() - limit));
+    items.take(limit).chain(more).collect::<Vec<_>>().join(separator)
+}

@@ -55,9 +55,15 @@ install_to() {
 
 # Under which terms it may be used, and what is in it.
 write_papers() {
+    local linked listed
     install -d "$work/papers"
-    cp "$root/LICENSE" "$root/NOTICE" "$work/papers/"
     "$here/components.sh" dragnet >"$work/components"
+    linked=$("$program" yara -v)
+    listed=$(awk -F '|' '$2 == "libyara" { print $3 }' "$work/components")
+    [[ $linked == "$listed" ]] ||
+        fail "the program links libyara $linked, but its SBOM would name $listed; see docs/operations/system-libyara.md"
+    cp "$root/LICENSE" "$work/papers/"
+    sed "s/^  libyara [0-9.]*,/  libyara $linked,/" "$root/NOTICE" >"$work/papers/NOTICE"
     "$here/licences.sh" <"$work/components" | gzip -9n >"$work/papers/licences-of-others.txt.gz"
     "$here/sbom.sh" <"$work/components" >"$work/papers/sbom.cdx.json"
 }

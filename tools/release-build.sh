@@ -2,15 +2,32 @@
 # Builds a release for this machine's architecture. The packages and the image share one compilation.
 #
 #   release-build.sh DIR    writes the packages to DIR/packages, and the image's files to DIR/image
+#
+# The programs link the libyara that tools/release-libyara.sh pins. Its source archive is downloaded, unless LIBYARA
+# names a copy.
 set -euo pipefail
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 out=$(realpath --canonicalize-missing "$1")
 [[ ! -e $out ]] || { echo "release-build: $out already exists; remove it first" >&2; exit 1; }
+[[ -z ${LIBYARA:-} ]] || LIBYARA=$(realpath --canonicalize-missing "$LIBYARA")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+if [[ -n ${LIBYARA:-} ]]; then
+    tools/release-libyara.sh verify "$LIBYARA"
+else
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    LIBYARA=$work/yara.tar.gz
+    tools/release-libyara.sh download "$LIBYARA"
+fi
+export LIBYARA
 
 tools/setup.sh package
 CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(tools/resources.sh jobs)} ROCKSDB_LIB_DIR=$(tools/rocksdb.sh --where) ROCKSDB_STATIC=1 \
-    cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter
+    tools/libyara.sh cargo build --locked --profile dist --package dragnet --package operator --package statsd-filter \
+    --no-default-features --features dragnet/system-libyara
 programs=${CARGO_TARGET_DIR:-target}/dist
-tools/package.sh dist "$programs/dragnet" "$out/packages"
-tools/image-root.sh "$programs" "$out/image"
+tools/libyara.sh tools/package.sh dist "$programs/dragnet" "$out/packages"
+tools/libyara.sh tools/image-root.sh "$programs" "$out/image"
+# The repository's NOTICE names the bundled libyara.
+sed -i "s/^  libyara [0-9.]*,/  libyara $(tools/release-libyara.sh version),/" "$out/image/usr/share/doc/dragnet/NOTICE"

@@ -31,6 +31,7 @@ jobs:
           [[ $(grep -m 1 '^## ' CHANGELOG.md) == "## $version" ]] || fail "the top section of CHANGELOG.md must be '## $version'"
           [[ -n $REGISTRY ]] || fail "set the repository variable REGISTRY; see docs/releasing.md"
 
+  # No job of a release restores a cache. test.yml skips its own on a tag.
   test:
     needs: preflight
     uses: ./.github/workflows/test.yml
@@ -55,11 +56,11 @@ jobs:
         run: |
           docker run --rm --volume "$PWD:/dragnet" --workdir /dragnet --env DRAGNET_REVISION="${GITHUB_SHA:0:12}" \
             rust:1.95-bookworm sh -c 'rustup component add clippy rustfmt && tools/release-build.sh target/out'
-      - name: Build and check the image
+      - name: Build the image, and check it and the packages
         run: |
           docker buildx build --load --provenance=false --file Containerfile --build-context build=target/out \
             --build-arg REVISION="${GITHUB_SHA:0:12}" --tag "dragnet:$ARCHITECTURE" .
-          tools/release-check.sh "dragnet:$ARCHITECTURE"
+          tools/release-check.sh "dragnet:$ARCHITECTURE" target/out/packages
           docker save --output "$RUNNER_TEMP/$ARCHITECTURE.tar" "dragnet:$ARCHITECTURE"
       - uses: actions/upload-artifact@v4
         with:

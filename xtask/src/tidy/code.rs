@@ -45,6 +45,21 @@ pub(super) fn tokens(code: &str) -> Vec<&str> {
     tokens
 }
 
+/// Skips one item, statement, field or member of a group, up to and including its `,`, `;` or closing brace.
+pub(super) fn after_item<'c, 'a>(code: &'c [&'a str]) -> &'c [&'a str] {
+    let mut nesting = 0;
+    for (at, token) in code.iter().enumerate() {
+        match (*token, nesting) {
+            (")" | "]" | "}", 0) => return &code[at..],
+            ("," | ";", 0) | ("}", 1) => return &code[at + 1..],
+            ("(" | "[" | "{", _) => nesting += 1,
+            (")" | "]" | "}", _) => nesting -= 1,
+            _inside => {}
+        }
+    }
+    &[]
+}
+
 fn skip_line(rest: &mut Peekable<Chars>) {
     while rest.next_if(|c| *c != '\n').is_some() {}
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::tidy::code::{tokens, without_comments_and_literals};
+use crate::tidy::code::{after_item, tokens, without_comments_and_literals};
 use crate::workspace::Workspace;
 
 const SOURCES: &str = "orchestrator/src";
@@ -98,21 +98,6 @@ fn resolve<'a>(path: &[&'a str], depth: usize) -> Vec<&'a str> {
         [name, ..] if depth == 0 && *name != "," => vec![*name],
         _other => Vec::new(),
     }
-}
-
-/// Skips one item, statement, field or member of a group, up to and including its `,`, `;` or closing brace.
-fn after_item<'c, 'a>(code: &'c [&'a str]) -> &'c [&'a str] {
-    let mut nesting = 0;
-    for (at, token) in code.iter().enumerate() {
-        match (*token, nesting) {
-            (")" | "]" | "}", 0) => return &code[at..],
-            ("," | ";", 0) | ("}", 1) => return &code[at + 1..],
-            ("(" | "[" | "{", _) => nesting += 1,
-            (")" | "]" | "}", _) => nesting -= 1,
-            _inside => {}
-        }
-    }
-    &[]
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ fn subjects(step: Step) -> &'static [&'static str] {
         Step::Simulations => {
             &["crates/scheduling/", "crates/site/", "orchestrator/src/leader/", "orchestrator/src/raft/"]
         }
-        Step::Fuzz => &["fuzz/", "crates/archive/", "crates/corpus/", "crates/resp/", "crates/rules/"],
+        Step::Fuzz => &["fuzz/", "crates/archive/", "crates/corpus/", "crates/resp/", "crates/rules/", "crates/sniff/"],
         _others => &[],
     }
 }

@@ -51,4 +51,4 @@ components=$("$here/components.sh" dragnet,operator,statsd-filter "${libraries[@
 "$here/sbom.sh" <<<"$components" >"$root/usr/share/doc/dragnet/sbom.cdx.json"
 "$here/licences.sh" <<<"$components" | gzip -9n >"$root/usr/share/doc/dragnet/licences-of-others.txt.gz"
 put "$here/../LICENSE" /usr/share/doc/dragnet/LICENSE 0644
-put "$here/../NOTICE" /usr/share/doc/dragnet/NOTICE 0644
+"$here/notice.sh" <<<"$components" >"$root/usr/share/doc/dragnet/NOTICE"

@@ -63,7 +63,7 @@ write_papers() {
     [[ $linked == "$listed" ]] ||
         fail "the program links libyara $linked, but its SBOM would name $listed; see docs/operations/system-libyara.md"
     cp "$root/LICENSE" "$work/papers/"
-    sed "s/^  libyara [0-9.]*,/  libyara $linked,/" "$root/NOTICE" >"$work/papers/NOTICE"
+    "$here/notice.sh" <"$work/components" >"$work/papers/NOTICE"
     "$here/licences.sh" <"$work/components" | gzip -9n >"$work/papers/licences-of-others.txt.gz"
     "$here/sbom.sh" <"$work/components" >"$work/papers/sbom.cdx.json"
 }

@@ -29,5 +29,3 @@ CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(tools/resources.sh jobs)} ROCKSDB_LIB_DIR
 programs=${CARGO_TARGET_DIR:-target}/dist
 tools/libyara.sh tools/package.sh dist "$programs/dragnet" "$out/packages"
 tools/libyara.sh tools/image-root.sh "$programs" "$out/image"
-# The repository's NOTICE names the bundled libyara.
-sed -i "s/^  libyara [0-9.]*,/  libyara $(tools/release-libyara.sh version),/" "$out/image/usr/share/doc/dragnet/NOTICE"

@@ -116,6 +116,7 @@ find_missing() {
     have promtool || missing+=(prometheus) # tests the alerts
     have clamdscan || missing+=(clamdscan) # clients of `dragnet clamd`
     /usr/bin/python3 -c 'import pyclamd' 2>/dev/null || missing+=(python3-pyclamd)
+    have skopeo || missing+=(skopeo) # copies the container image that a test scans
     have chromium || missing+=(chromium) # for the tests of the web UI
     # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is from conda-forge.
     have containerd || missing+=(containerd)
@@ -397,6 +398,7 @@ install_with_pip() {
     install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis
     install_python_tools validators crates/formats/tests/validators/requirements.txt "the validators of output formats"
     install_python_tools moto dragnet/tests/moto/requirements.txt "moto, a mock of S3 and SQS"
+    install_python_tools openapi-client dragnet/tests/openapi-client/requirements.txt openapi-python-client
 }
 install_servers() {
     install_conda "${nextest[@]}"

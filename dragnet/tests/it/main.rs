@@ -13,6 +13,7 @@ mod certificates;
 mod clamd;
 mod cluster;
 mod collections;
+mod container_images;
 mod content_index;
 mod copies;
 mod corpus_fixture;

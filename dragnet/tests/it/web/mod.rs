@@ -4,6 +4,7 @@ mod client;
 mod documents;
 mod files;
 mod findings;
+mod generated_client;
 mod guards;
 mod guide;
 mod hosts;

@@ -3,7 +3,7 @@
 # objects of each kind. Every later release has to open them; see `orchestrator/src/testing/compat.rs` and
 # `scan-worker/tests/it/released.rs`.
 #
-#   record.sh COMMIT    builds the release unless it is cached; it must be 0.5 or later
+#   record.sh COMMIT    builds the release unless it is cached; it must be 0.6 or later
 set -euo pipefail
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -132,11 +132,15 @@ other caught_up
 gated() { DRAGNET_TENANT=gated "$@"; }
 shows() { gated dragnet "${@:2}" --json 2>/dev/null | jq -es "any($1)" >/dev/null; }
 verdict() { [[ $(gated dragnet verdict hosts "$1" --json 2>/dev/null) == *"\"verdict\":\"$2\""* ]]; }
-mkdir -p "$dir/hosts/web"
+pack() { tar --format ustar --owner 0 --group 0 --numeric-owner --mtime @1700000000 -C "$dir/members" "$@"; }
+mkdir -p "$dir/hosts/web" "$dir/members"
+echo 'a member' >"$dir/members/dated" && pack -cf "$dir/hosts/web/09.tar" dated
+echo 'file 10' >"$dir/hosts/web/10.txt"
 gated dragnet alerts add hook --url "http://127.0.0.1:$http_port/hook" --verdicts --triage --paused >/dev/null
 gated rules gate "file 10"
 gated dragnet corpus add hosts "$dir/hosts" --host-pattern '{host}/' --gating-ruleset gate --no-compaction --list-every 200ms
-for number in {10..41}; do # a hash index needs 32 segments
+eventually shows '.segments == 1' corpus show hosts
+for number in {11..41}; do # a hash index needs 32 segments
     echo "file $number" >"$dir/staged" && mv "$dir/staged" "$dir/hosts/web/$number.txt"
     eventually shows ".segments == $number - 9" corpus show hosts
 done
@@ -154,12 +158,67 @@ gated rules costly "file 13"
 gated caught_up
 gated dragnet corpus set hosts --read-budget 0
 gated rules costly "file 14"
-eventually shows '.held_rules.files == 32' receipt costly
+eventually shows '.held_rules.files == 33' receipt costly
 gated dragnet rules approve costly
 gated caught_up
 gated rules costly "file 15"
 gated caught_up || true # it fails once only held rules remain
 eventually shows '.hash_index.segments == 32 and .hash_index.caught_up' corpus show hosts
+# Findings that continue and reopen, a version that needs no scan, and files that were released.
+tracked() { DRAGNET_TENANT=tracked "$@"; }
+prints() { dragnet "${@:2}" --json 2>/dev/null | jq -es "$1" >/dev/null; }
+put() { echo "$2" >"$dir/staged" && mv "$dir/staged" "$dir/$1"; }
+id_of() { tracked dragnet findings --path "$1" --json | jq -r '.rules[0].id'; }
+mkdir "$dir/uploads"
+for name in changed returned; do put "uploads/$name" "needle of $name"; done
+for name in released withdrawn; do seq 1000 | sed "s/^/$name /" | gzip | head -c 100 >"$dir/uploads/$name.gz" || true; done
+tracked dragnet alerts add hook --url "http://127.0.0.1:$http_port/hook" --triage --paused >/dev/null
+tracked rules life needle
+tracked dragnet corpus add uploads "$dir/uploads" --gating-ruleset life --no-compaction --list-every 200ms
+tracked caught_up
+changed=$(id_of changed) returned=$(id_of returned)
+tracked dragnet triage set in_progress "$changed" --note 'follows the file'
+tracked dragnet triage set resolved "$returned"
+put uploads/changed 'another needle'
+rm "$dir/uploads/returned"
+eventually tracked prints "map(.rules[].id) | length == 1 and . != [\"$changed\"]" findings
+put uploads/returned 'needle of returned'
+eventually tracked prints 'length == 2' findings --open
+tracked dragnet corpus set uploads --list-every 1h
+tracked dragnet triage set resolved "$returned"
+tracked dragnet triage assign ada "$returned"
+echo '// a comment' >>"$dir/life/life.yar"
+tracked dragnet rules push "$dir/life"
+tracked caught_up
+for name in released withdrawn; do
+    sha256=$(sha256sum <"$dir/uploads/$name.gz" | cut -d ' ' -f 1)
+    eventually tracked dragnet corpus release uploads "$name.gz" --sha256 "$sha256" --reason 'known sender'
+done
+tracked dragnet corpus release uploads --withdraw --sha256 "$sha256"
+# Containers of several hosts: one has two members of the same name, one is cut off, and one is deleted unopened. A file
+# is too large. A report's record has all of them.
+triaged() { DRAGNET_TENANT=triaged "$@"; }
+mkdir -p "$dir/collections/ws4"
+for number in 1 2; do
+    echo "needle at moth$number.example.com" >"$dir/members/loader.exe"
+    pack -rf "$dir/collections/ws1.tar" loader.exe
+done
+seq 1000 >"$dir/members/numbers" && pack -cf "$dir/whole.tar" dated numbers
+head -c 3000 "$dir/whole.tar" | tee "$dir/collections/ws2.tar" >"$dir/collections/ws3.tar"
+seq 1000 >"$dir/collections/ws4/memory.raw"
+triaged dragnet corpus add collections "$dir/collections" --max-file-size 2KiB --max-container-size 1MiB \
+    --host-pattern '{host}.tar' --host-pattern '{host}/' --no-compaction --list-every 200ms
+triaged rules twins needle
+triaged caught_up
+{ echo loader.exe && sha256sum <"$dir/members/loader.exe" | cut -d ' ' -f 1 && echo 'moth2[.]example.com'; } >"$dir/report.txt"
+triaged dragnet report add "$dir/report.txt" --title loader || true
+rm "$dir/collections/ws3.tar"
+eventually triaged prints '.[0].gone_files == 1' corpus show collections
+triaged dragnet corpus set collections --list-every 1h
+triaged dragnet report show "$(triaged dragnet report list --json | jq -r .name)" || true
+newest() { find "$1" -type f -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2; }
+has_deleted_file() { tail -c +2 "$(newest "$dir/objects/reports/triaged")" | zstd -d | grep -a deleted_at >/dev/null; }
+eventually has_deleted_file
 # The access ledger has removed and restored users, a revoked token and a revoked location.
 dragnet user remove --force ada bo
 dragnet user restore bo
@@ -181,19 +240,20 @@ eventually is_dropped
 dragnet cluster backup --to "file://$dir/backups"
 mkdir -p "$to"
 rm -rf "${to:?}"/*
-for tenant in default other large gated; do DRAGNET_TENANT=$tenant dragnet receipt --json; done >"$to/receipts.ndjson"
+for tenant in default other large gated tracked triaged; do DRAGNET_TENANT=$tenant dragnet receipt --json; done >"$to/receipts.ndjson"
 large dragnet findings --json | jq -r '.rules[].id' | LC_ALL=C sort >"$to/finding-ids.txt"
 dragnet audit --json >"$to/audit.ndjson"
 dragnet status --json | sed -n 's/.*"applied_index":\([0-9]*\).*"state_digest":"\([0-9a-f]*\)".*/\1 \2/p' >"$to/digest.txt"
 kill "$member"
 wait "$member" || { cat "$dir/orchestrator.log" >&2; exit 1; }
 cp "$dir"/one/raft-log/*.wal "$dir"/backups/*.backup "$to"
-cp -r "$dir/profiles.yaml" "$dir/credentials" "$to"
+cp -R "$dir/profiles.yaml" "$dir/credentials" "$to"
 cd "$dir/objects"
 keep() { install -D -m 644 "$1" "$to/objects/$1"; }
 merged=$(basename "$(largest identities/large)")
 find manifests hashes ctimes index identities -name "$merged" | while read -r key; do keep "$key"; done
 find markers access revocations "$(dirname "$(largest hash-index)")" -type f | while read -r key; do keep "$key"; done
+find "$(newest reports/triaged)" identities/triaged findings/triaged/twins -type f | while read -r key; do keep "$key"; done
 keep "$catalog"
 keep "$(largest findings/large/words/v2)"
 ls -l "$to"

@@ -5,11 +5,15 @@ use std::{fs, path::Path};
 
 use scheduling::{
     AttemptResult, AuditRecord, Command, CompactionCommand, CompactionResult, Event, FactKind, Grant, ListingResult,
-    MergedResult, ScanDone, Stamp, State, Target, Work, model::Model,
+    MergedResult, ScanDone, Stamp, State, Target, TriageState, Work, model::Model,
 };
 use serde_json::{Value, json};
 use store::Store;
-use types::{Digest, LeaseId, SegmentDescriptor, Severity, SuppressionTarget, Tenant};
+use types::{
+    ArchiveProblem, Digest, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal, Severity, SuppressionTarget,
+    Tenant,
+    lifecycle::{EndReason, Transition},
+};
 
 use crate::{
     backup::{self, RestoreOptions},
@@ -31,7 +35,10 @@ fn receipts(state: &State) -> Vec<Value> {
             "scanned_bytes": hunt.scanned_bytes, "started_at_ms": hunt.started_at.0,
         })
     };
-    state.hunts().filter(|hunt| hunt.state != scheduling::HuntState::Superseded).map(receipt).collect()
+    let has_receipt = |hunt: &scheduling::HuntView| {
+        hunt.state != scheduling::HuntState::Superseded && !state.ruleset(hunt.ruleset_id).unwrap().is_inactive_report()
+    };
+    state.hunts().filter(has_receipt).map(receipt).collect()
 }
 
 /// Asserts that the state's receipts are exactly the recorded ones.
@@ -123,7 +130,7 @@ fn logs_of_all_releases_replay_to_the_recorded_receipts() {
 }
 
 /// Restores a release's backup. The restore reads the release's stored objects, if the fixture has any.
-async fn restore(release: &Path) -> State {
+pub(crate) async fn restore(release: &Path) -> State {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("file://{}", file_with_extension(release, "backup").display());
     let objects = release.join("objects");
@@ -192,6 +199,65 @@ async fn backup_of_25a7afcf_keeps_verdicts_held_rules_reports_and_pins() {
 }
 
 #[tokio::test]
+async fn backup_of_7114a51d_keeps_the_life_cycle_of_findings() {
+    let state = restore(&testkit::package_path("testdata/7114a51d")).await;
+    let (_, corpus) = state.corpora().find(|(_, it)| it.key.name.as_str() == "uploads").unwrap();
+    let tenant = &corpus.key.tenant;
+    assert_eq!((state.format(), state.has_lifecycle()), (14, true));
+
+    // The first segment has the files `changed`, `released.gz`, `returned` and `withdrawn.gz`.
+    let reasons = [0, 1, 2, 3].map(|file| corpus.end_reason(SegmentOrdinal(0), FileOrdinal(file)));
+    assert_eq!(reasons, [Some(EndReason::Replaced), None, Some(EndReason::Deleted), None]);
+
+    let chains = state.chains_after(tenant, 0);
+    let [changed, returned] = chains[..] else { panic!("{chains:?}") };
+    let transitions = [changed, returned].map(|it| it.links.iter().map(|link| link.transition).collect::<Vec<_>>());
+    assert_eq!(transitions, [[Transition::Opened, Transition::Continued], [Transition::Opened, Transition::Reopened]]);
+
+    let triage = state.triage(tenant).unwrap();
+    assert_ne!(changed.head(), changed.item());
+    assert_eq!(state.triage_owner(tenant, changed.item()), changed.head());
+    let moved = triage.get(changed.head()).unwrap();
+    assert_eq!((moved.state, moved.note.as_str(), moved.is_exact), (TriageState::InProgress, "follows the file", true));
+
+    assert_ne!(returned.alert(), returned.item());
+    assert_eq!(state.chain(tenant, returned.alert()), Some(returned));
+    let assigned = triage.get(returned.item()).unwrap();
+    assert_eq!(assigned.assignee, "ada");
+    assert!(assigned.resolved_at().unwrap() < assigned.at, "the assignment followed the resolution");
+
+    let (_, ruleset) = state.rulesets().find(|(_, it)| it.key.name.as_str() == "life").unwrap();
+    assert_eq!(ruleset.id_namespaces("life"), ["life"]);
+}
+
+#[tokio::test]
+async fn backup_of_7114a51d_keeps_releases_of_files() {
+    let state = restore(&testkit::package_path("testdata/7114a51d")).await;
+    let (_, corpus) = state.corpora().find(|(_, it)| it.key.name.as_str() == "uploads").unwrap();
+    let reasons: Vec<_> = corpus.verdicts.releases().values().map(|release| release.reason.as_str()).collect();
+    assert_eq!(reasons, ["known sender"]);
+
+    // The release of file 3 was withdrawn.
+    let verdicts = corpus.verdicts_of(SegmentOrdinal(0));
+    assert_eq!([Vec::from_iter(&verdicts.released), Vec::from_iter(&verdicts.incomplete)], [[1], [3]]);
+}
+
+#[tokio::test]
+async fn backup_of_7114a51d_keeps_containers_and_host_patterns() {
+    let state = restore(&testkit::package_path("testdata/7114a51d")).await;
+    let (corpus_id, corpus) = state.corpora().find(|(_, it)| it.key.name.as_str() == "collections").unwrap();
+    assert_eq!(corpus.spec.archives.unwrap().max_container_bytes, 1 << 20);
+    assert_eq!(corpus.spec.host_pattern.as_ref().unwrap().as_str(), "{host}.tar\n{host}/");
+
+    let (id, _) = state.rulesets().find(|(_, it)| it.key.name.as_str() == "twins").unwrap();
+    let archives = state.coverage(corpus_id, id).unwrap().archives_of(SegmentOrdinal(0)).unwrap();
+    let problems: Vec<Vec<_>> =
+        archives.incomplete().map(|(_, archive)| archive.problems.iter().copied().collect()).collect();
+    let cut_off = vec![ArchiveProblem::Damaged, ArchiveProblem::Truncated, ArchiveProblem::ContainerBytes];
+    assert_eq!(problems, [vec![ArchiveProblem::ContainerBytes], cut_off.clone(), cut_off]);
+}
+
+#[tokio::test]
 async fn backups_of_all_releases_restore_and_compact() {
     for release in releases() {
         let state = restore(&release).await;
@@ -201,8 +267,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     }
 }
 
-/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that has no merges,
-/// expired files or read budget, and then runs every possible merge.
+/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus that allows
+/// compaction and has no merges, expired files or read budget, and then runs every possible merge.
 fn assert_compacts(mut state: State) {
     let (mut index, stored) = (1_000, state.clone());
     let mut commit = |state: &mut State, command| {
@@ -218,7 +284,10 @@ fn assert_compacts(mut state: State) {
     };
     let mut merged = 0;
     let is_plain = |it: &scheduling::Corpus| {
-        it.compaction.merges == 0 && it.spec.read_budget.is_none() && it.unexpired_gone_files() == it.gone_files
+        !it.spec.no_compaction
+            && it.compaction.merges == 0
+            && it.spec.read_budget.is_none()
+            && it.unexpired_gone_files() == it.gone_files
     };
     for (corpus, old) in stored.corpora().filter(|(_, corpus)| is_plain(corpus)) {
         run(&mut state, Work::List { corpus }, &|_, lease| {

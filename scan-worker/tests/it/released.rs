@@ -6,22 +6,25 @@ use std::{fs, path::PathBuf};
 use bytes::Bytes;
 use corpus::{
     CatalogHeader, Contents, Ctimes, Hashes, Identities, Manifest, Summary,
-    hash_index::{Block, Run, key_of},
+    hash_index::{Block, Place, Run, key_of},
 };
 use store::{
     Store, keys,
     profiles::{Denied, Profiles},
 };
-use types::{Digest, FileHash, FileOrdinal, Tenant};
+use types::{Digest, FileHash, FileOrdinal, Tenant, Timestamp};
+
+/// The modification time of the members in the fixtures' tar files.
+const MEMBER_TIME: Option<Timestamp> = Some(Timestamp(1_700_000_000_000));
 
 fn fixture(release: &str) -> PathBuf {
     fs::canonicalize(testkit::package_path("../orchestrator/testdata").join(release)).unwrap()
 }
 
-/// Returns the content and the key of the release's only object of this kind.
-async fn read(release: &str, kind: &str) -> (Bytes, String) {
+/// Returns the content and the key of the release's first object in `dir`.
+async fn read(release: &str, dir: &str) -> (Bytes, String) {
     let store = Store::open_existing(&format!("file://{}", fixture(release).join("objects").display())).unwrap();
-    let key = store.list(kind).await.unwrap().remove(0).key;
+    let key = store.list(dir).await.unwrap().remove(0).key;
     (store.get(&key).await.unwrap(), key)
 }
 
@@ -41,20 +44,39 @@ async fn objects_of_25a7afcf_are_readable() {
 }
 
 #[tokio::test]
+async fn objects_of_7114a51d_are_readable() {
+    assert_segment_is_readable("7114a51d").await;
+}
+
+#[tokio::test]
 async fn hash_index_of_25a7afcf_leads_from_a_hash_to_its_file() {
-    let (part, key) = read("25a7afcf", keys::HASH_INDEX).await;
+    let hash = FileHash::Sha256(Digest::of(b"file 10\n"));
+    let places = indexed_places("25a7afcf", hash).await;
+    let places: Vec<_> = places.iter().map(|it| (&it.key[..], it.hashes.get(hash.kind()))).collect();
+    assert_eq!(places, [(&b"web/10.txt"[..], Some(hash))]);
+}
+
+#[tokio::test]
+async fn hash_index_of_7114a51d_has_the_times_of_members() {
+    let hash = FileHash::Sha256(Digest::of(b"a member\n"));
+    let places = indexed_places("7114a51d", hash).await;
+    let archive = places.iter().find(|place| place.key == b"web/09.tar").unwrap();
+    let members: Vec<_> = archive.members.iter().map(|it| (it.hashes.get(hash.kind()), it.modified_at)).collect();
+    assert_eq!(members, [(Some(hash), MEMBER_TIME)]);
+}
+
+/// Returns the block of places to which the hash index leads from a hash in the first segment.
+async fn indexed_places(release: &str, hash: FileHash) -> Vec<Place> {
+    let (part, key) = read(release, keys::HASH_INDEX).await;
     let (_, id) = keys::parse_hash_index(&key).unwrap();
     let bucket = Run::locate(&part, 0, 0).unwrap();
     let [start, end] = [bucket.start, bucket.end].map(|offset| usize::try_from(offset).unwrap());
-    let hash = FileHash::Sha256(Digest::of(b"file 10\n"));
     let mut rows = Run { id, buckets: 1 }.decode_bucket(0, &part[start..end]).unwrap();
     let row = rows.find(|row| row.key == key_of(&hash)).unwrap();
 
-    // The file is in the first segment, with which the pack starts.
-    let pack = fs::read(fixture("25a7afcf").join("objects").join(key).with_file_name("places")).unwrap();
-    let places = Block { pack: id, segment: row.segment, number: row.block }.decode(&pack).unwrap();
-    let places: Vec<_> = places.iter().map(|it| (&it.key[..], it.hashes.get(hash.kind()))).collect();
-    assert_eq!(places, [(&b"web/10.txt"[..], Some(hash))]);
+    // The pack starts with the first segment.
+    let pack = fs::read(fixture(release).join("objects").join(key).with_file_name("places")).unwrap();
+    Block { pack: id, segment: row.segment, number: row.block }.decode(&pack).unwrap()
 }
 
 async fn assert_segment_is_readable(release: &str) {
@@ -75,7 +97,7 @@ async fn assert_segment_is_readable(release: &str) {
     let entries = header.decode_all(&bytes).unwrap();
     assert!(!entries.is_empty() && entries.iter().all(|entry| files.contains(&entry.to_file_entry())));
 
-    let rows = findings::decode(read(release, "findings").await.0).unwrap();
+    let rows = findings::decode(read(release, "findings/large").await.0).unwrap();
     let members: Vec<_> = rows.iter().filter_map(|row| Some((&row.key[..], row.member.as_ref()?.sha256))).collect();
     assert_eq!(members, [(&b"needle.gz"[..], needle)]);
 }
@@ -84,10 +106,11 @@ async fn assert_segment_is_readable(release: &str) {
 async fn identities_have_all_hashes_and_members() {
     assert_identities("3dca61ec").await;
     assert_identities("25a7afcf").await;
+    assert_identities("7114a51d").await;
 }
 
 async fn assert_identities(release: &str) {
-    let (bytes, key) = read(release, "identities").await;
+    let (bytes, key) = read(release, "identities/large").await;
     let (_, digest) = keys::parse_identities(&key).unwrap();
     let files = Manifest::decode(&digest, &read(release, "manifests").await.0).unwrap().files;
     let identities: Vec<_> = Identities::decode(&digest, &bytes).unwrap().files.into_iter().flatten().collect();
@@ -110,14 +133,33 @@ async fn assert_identities(release: &str) {
 
 #[tokio::test]
 async fn findings_keep_their_ids_after_a_rule_moved() {
-    for release in ["3dca61ec", "25a7afcf"] {
-        let rows = findings::decode(read(release, "findings").await.0).unwrap();
+    for release in ["3dca61ec", "25a7afcf", "7114a51d"] {
+        let rows = findings::decode(read(release, "findings/large").await.0).unwrap();
         assert!(rows.iter().any(|row| row.namespace == "moved" && row.id_namespace.as_deref() == Some("words")));
         let mut ids: Vec<_> = rows.iter().map(|row| row.id().to_string()).collect();
         ids.sort();
         let recorded = fs::read_to_string(fixture(release).join("finding-ids.txt")).unwrap();
         assert_eq!(ids, recorded.lines().collect::<Vec<_>>());
     }
+}
+
+#[tokio::test]
+async fn container_of_7114a51d_has_dated_members_whose_findings_have_separate_ids() {
+    let hashes = [1, 2].map(|number| Digest::of(format!("needle at moth{number}.example.com\n").as_bytes()));
+    let (bytes, key) = read("7114a51d", "identities/triaged").await;
+    let (_, digest) = keys::parse_identities(&key).unwrap();
+    let container = Identities::decode(&digest, &bytes).unwrap().files.remove(0).unwrap();
+    let members: Vec<_> = container.contents.members().iter().map(|it| (it.path.join("/"), it.modified_at)).collect();
+    assert_eq!(members, vec![("loader.exe".to_owned(), MEMBER_TIME); 2]);
+
+    let mut rows = findings::decode(read("7114a51d", "findings/triaged").await.0).unwrap();
+    rows.sort_by_key(|row| row.member.clone());
+    let found: Vec<_> = rows.iter().map(|row| row.member.as_ref().unwrap().sha256).collect();
+    assert_eq!(found, hashes);
+    let shared = rows[0].id();
+    assert_ne!(rows[1].id(), shared);
+    assert_eq!(rows[1].shared_id(), shared);
+    assert_eq!(rows[1].id_namespace, Some(format!("twins\0{}", hashes[1])));
 }
 
 #[test]

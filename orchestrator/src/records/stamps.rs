@@ -2,6 +2,9 @@
 //!
 //! Workers rewrite a segment's identities in place, so their changes are inferred from the results of jobs. Another
 //! hunt with the same results changes no stamp.
+//!
+//! Stamps are stored in records, so their encoding must not change. A leader repeats every look-up whose stamp differs,
+//! and leaders of two releases can alternate during an upgrade. Encode a new field only if it is not at its default.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +13,10 @@ use std::{
 
 use scheduling::{Corpus, Coverage, State};
 use serde::{Deserialize, Serialize};
-use types::{CorpusId, Digest, Lock as _, SegmentOrdinal};
+use types::{
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusSpec, Digest, Exception, FileOrdinal, ListedArchive, Lock as _,
+    SegmentOrdinal,
+};
 
 /// Number of consecutive ordinals that are looked up together, and share a stamp.
 pub(super) const BLOCK_SEGMENTS: u32 = 64;
@@ -78,9 +84,7 @@ fn compute(corpus: &Corpus, hunts: &[&Coverage]) -> Stamps {
             causes.extend(Digest::of_parts(distinct.iter().map(String::as_bytes)).as_bytes());
         }
     }
-    let spec = &corpus.spec;
-    let settings =
-        format!("{:?}", (spec.max_file_bytes, spec.archives, spec.identity_level().0, corpus.archive_formats));
+    let settings = encode_settings(&corpus.spec, corpus.archive_formats);
     let stamps = blocks.into_iter().map(|(block, (contents, causes))| {
         let contents = Digest::of_parts([settings.as_bytes(), contents.as_slice()]);
         (block, Stamp { contents, causes: Digest::of(&causes) })
@@ -91,6 +95,112 @@ fn compute(corpus: &Corpus, hunts: &[&Coverage]) -> Stamps {
 /// Describes the files of a segment that a hunt could not read in full.
 fn problems(hunt: &Coverage, segment: SegmentOrdinal) -> String {
     let archives = hunt.archives_of(segment).into_iter().flat_map(|archives| archives.incomplete());
-    let archives: Vec<_> = archives.map(|(file, archive)| (file, archive.members, &archive.problems)).collect();
-    format!("{:?} {archives:?}", hunt.excepted_of(segment).collect::<Vec<_>>())
+    encode_problems(hunt.excepted_of(segment), archives)
+}
+
+/// Encodes the settings that decide which files and members a look-up can find.
+fn encode_settings(spec: &CorpusSpec, archive_formats: u32) -> String {
+    let archives = match spec.archives {
+        Some(ArchiveLimits {
+            max_depth: depth,
+            max_members: members,
+            max_total_bytes: total,
+            max_container_bytes: container,
+        }) => format!(
+            "Some(ArchiveLimits {{ max_depth: {depth}, max_members: {members}, max_total_bytes: {total}, \
+             max_container_bytes: {container} }})"
+        ),
+        None => "None".to_owned(),
+    };
+    format!("({}, {archives}, {}, {archive_formats})", spec.max_file_bytes, spec.identity_level().0)
+}
+
+/// Encodes the exceptions and the incomplete archives of one segment.
+fn encode_problems<'a>(
+    exceptions: impl Iterator<Item = (FileOrdinal, Exception)>,
+    archives: impl Iterator<Item = (FileOrdinal, &'a ListedArchive)>,
+) -> String {
+    let exceptions: Vec<_> = exceptions
+        .map(|(file, exception)| format!("(FileOrdinal({}), {})", file.0, exception_tag(exception)))
+        .collect();
+    let mut incomplete = Vec::new();
+    for (file, archive) in archives {
+        let problems: Vec<_> = archive.problems.iter().copied().map(problem_tag).collect();
+        incomplete.push(format!("(FileOrdinal({}), {}, {{{}}})", file.0, archive.members, problems.join(", ")));
+    }
+    format!("[{}] [{}]", exceptions.join(", "), incomplete.join(", "))
+}
+
+fn exception_tag(exception: Exception) -> &'static str {
+    match exception {
+        Exception::TimedOut => "TimedOut",
+        Exception::Crashed => "Crashed",
+        Exception::TooLarge => "TooLarge",
+        Exception::Unreadable => "Unreadable",
+        Exception::Gone => "Gone",
+        Exception::Abandoned => "Abandoned",
+    }
+}
+
+fn problem_tag(problem: ArchiveProblem) -> &'static str {
+    match problem {
+        ArchiveProblem::Encrypted => "Encrypted",
+        ArchiveProblem::Unsupported => "Unsupported",
+        ArchiveProblem::Damaged => "Damaged",
+        ArchiveProblem::DepthLimit => "DepthLimit",
+        ArchiveProblem::MemberLimit => "MemberLimit",
+        ArchiveProblem::TotalSizeLimit => "TotalSizeLimit",
+        ArchiveProblem::MemberSizeLimit => "MemberSizeLimit",
+        ArchiveProblem::MemoryLimit => "MemoryLimit",
+        ArchiveProblem::TimeLimit => "TimeLimit",
+        ArchiveProblem::FindingsLimit => "FindingsLimit",
+        ArchiveProblem::ScanFailed => "ScanFailed",
+        ArchiveProblem::TemporarySpace => "TemporarySpace",
+        ArchiveProblem::Truncated => "Truncated",
+        ArchiveProblem::ContainerBytes => "ContainerBytes",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{UnpackSettings, Unpacker};
+
+    use super::*;
+    use crate::testing::fixtures::state_with;
+
+    #[test]
+    fn settings_keep_their_encoding() {
+        let mut spec = state_with(&[("red", 1)]).corpus(CorpusId(1)).unwrap().spec.clone();
+        spec.max_file_bytes = 100;
+        spec.archives = None;
+        assert_eq!(encode_settings(&spec, 0), "(100, None, 1, 0)");
+
+        spec.archives =
+            Some(ArchiveLimits { max_depth: 4, max_members: 5, max_total_bytes: 6, max_container_bytes: 7 });
+        let limits = "ArchiveLimits { max_depth: 4, max_members: 5, max_total_bytes: 6, max_container_bytes: 7 }";
+        assert_eq!(encode_settings(&spec, 2), format!("(100, Some({limits}), 3, 2)"));
+    }
+
+    #[test]
+    fn problems_keep_their_encoding() {
+        assert_eq!(encode_problems([].into_iter(), [].into_iter()), "[] []");
+
+        let unpacker = Unpacker { formats_version: 2, passwords_id: 0 };
+        let archive = ListedArchive {
+            members: 3,
+            expanded_bytes: 10,
+            problems: ArchiveProblem::ALL.into(),
+            detail: "not encoded".to_owned(),
+            settings: UnpackSettings { limits: ArchiveLimits::DEFAULT, max_member_bytes: 100, unpacker },
+        };
+        let exceptions = (0..).map(FileOrdinal).zip(Exception::ALL);
+        assert_eq!(
+            encode_problems(exceptions, [(FileOrdinal(9), &archive)].into_iter()),
+            "[(FileOrdinal(0), TimedOut), (FileOrdinal(1), Crashed), (FileOrdinal(2), TooLarge), \
+             (FileOrdinal(3), Unreadable), (FileOrdinal(4), Gone), (FileOrdinal(5), Abandoned)] \
+             [(FileOrdinal(9), 3, {Encrypted, Unsupported, Damaged, DepthLimit, MemberLimit, TotalSizeLimit, \
+             MemberSizeLimit, MemoryLimit, TimeLimit, FindingsLimit, ScanFailed, TemporarySpace, Truncated, \
+             ContainerBytes})]"
+        );
+    }
 }

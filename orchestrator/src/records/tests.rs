@@ -1,12 +1,16 @@
 //! Tests what a record keeps, and when it stops covering a segment.
 
+use std::fs;
+
 use protocol::v1;
 use scheduling::{
     Command, CompactionCommand, CompactionResult, Grant, ReportChange, ReportCommand, ReportRules, State, Work,
 };
+use store::keys;
 use types::{
     ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, IdentityLevel, LeaseId, RulesetId, RulesetKey,
-    SegmentDescriptor, SegmentOrdinal, report::StoredIndicator,
+    SegmentDescriptor, SegmentOrdinal,
+    report::{HitKind, StoredIndicator},
 };
 
 use super::{
@@ -15,7 +19,10 @@ use super::{
     record::{Header, LookedUp},
     stamps::StampCache,
 };
-use crate::testing::fixtures::{SESSION, commit, scan_segment, state_with};
+use crate::testing::{
+    compat,
+    fixtures::{SESSION, commit, scan_segment, state_with},
+};
 
 const CORPUS: CorpusId = CorpusId(1);
 pub(super) const REPORT: RulesetId = RulesetId(3);
@@ -149,4 +156,34 @@ fn look_ups_in_a_corpus_with_containers_need_a_worker_that_opens_them() {
     assert_eq!(order_kind(&corpus), v1::OrderKind::LookUpNames);
     corpus.spec.archives = Some(ArchiveLimits { max_container_bytes: 1 << 35, ..ArchiveLimits::DEFAULT });
     assert_eq!(order_kind(&corpus), v1::OrderKind::Preview);
+}
+
+#[tokio::test]
+async fn record_of_7114a51d_keeps_its_hits_and_is_still_current() {
+    let release = testkit::package_path("testdata/7114a51d");
+    let state = compat::restore(&release).await;
+    let (id, _) = state.rulesets().find(|(_, it)| it.key.name.as_str().starts_with("report-loader-")).unwrap();
+    let subject = Subject::new(&state, id).unwrap();
+    let digest = subject.report.record.unwrap().digest;
+    let key = keys::report_record(&subject.ruleset.key.tenant, &digest);
+    let record = Record::decode(digest, &fs::read(release.join("objects").join(key)).unwrap()).unwrap();
+
+    let (corpus_id, corpus) = subject.corpora()[0];
+    let part = record.part(corpus).unwrap();
+    let [first, second] = [1, 2].map(|it| Some(Digest::of(format!("needle at moth{it}.example.com\n").as_bytes())));
+    let hits: Vec<_> = part.hits.iter().map(|((place, _), hit)| (place.sha256, hit.kind)).collect();
+    let expected = [
+        (first, HitKind::FileName),
+        (second, HitKind::FileName),
+        (second, HitKind::FileHash),
+        (second, HitKind::Token),
+    ];
+    assert_eq!(hits, expected);
+    assert!(part.hits.values().all(|hit| hit.modified_at_ms == Some(1_700_000_000_000)));
+    assert_eq!(part.unopened.files[b"ws3.tar".as_slice()].causes, ["damaged"]);
+
+    // The corpus has container limits, a gone file, exceptions and incomplete archives, which all enter its stamp.
+    let stamps = StampCache::default();
+    assert_eq!(stamps.get(&state, corpus_id)[&0], part.look_ups[&0].stamp);
+    assert!(Backlog::new(subject, &record, &stamps).is_done());
 }

@@ -41,8 +41,21 @@ pub(crate) struct Target {
     pub(crate) kind: Vec<String>,
     /// Whether `cargo test` builds the target.
     pub(crate) test: bool,
+    /// Whether the examples in the target's documentation are run.
+    pub(crate) doctest: bool,
     /// The root file of a library, binary, test or build script.
     pub(crate) src_path: PathBuf,
+}
+
+impl Package {
+    pub(crate) fn library(&self) -> Option<&Target> {
+        self.targets.iter().find(|target| target.kind == ["lib"])
+    }
+
+    /// Returns whether the package has a library without `doctest = false`.
+    pub(crate) fn has_doc_tests(&self) -> bool {
+        self.library().is_some_and(|library| library.doctest)
+    }
 }
 
 impl Workspace {

@@ -4,12 +4,14 @@ mod architecture;
 mod checkout_path;
 mod code;
 mod crate_table;
+mod doc_tests;
 mod features;
 mod layers;
 mod lints;
 mod log_fields;
 mod orphans;
 mod outside_inputs;
+mod parsers;
 mod scripts;
 mod version;
 
@@ -25,9 +27,11 @@ type Check = fn(&Workspace) -> Result<Vec<String>>;
 const CHECKS: &[(&str, Check)] = &[
     ("every .rs file is part of a build", orphans::check),
     ("crates have only allowed dependencies", crate_table::check),
+    ("parsers of untrusted input are used only in the sandbox", parsers::check),
     ("imports between the orchestrator's modules go one way", layers::check),
     ("the demo and the tests use the same dependency features", features::check),
     ("every crate inherits the workspace's lints", lints::check),
+    ("every example in the documentation is run", doc_tests::check),
     ("ARCHITECTURE.md lists every crate", architecture::check),
     ("no log field has a reserved name", log_fields::check),
     ("no program or test contains the checkout's path", checkout_path::check),

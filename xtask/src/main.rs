@@ -6,6 +6,7 @@
 //!              └───► tidy (repository rules that the compiler cannot check)
 //! ```
 
+mod budgets;
 mod charts;
 mod fix;
 mod fuzz;

@@ -1,18 +1,18 @@
-//! `cargo xtask sim`: runs the simulations and the scheduler's model check with more seeds than the test suite does.
+//! `cargo xtask sim` and the `simulations` step, which run simulations and models with more seeds than `make test` does.
 
 use anyhow::Result;
 
 use crate::process::cargo;
 use crate::steps::Run;
-use crate::{summary, test_package, test_steps};
+use crate::workspace::Workspace;
+use crate::{budgets, summary, test_package, test_steps};
 
 /// The part of their names that the simulations with any number of seeds share.
 const SIMULATIONS: &str = "faults_never_lose";
 const MODEL: &str = "state_matches_the_reference_model";
 
-/// The number of seeds in the `simulations` step. The site simulation runs half of them, which interrupts each of the 13
-/// calls of a move in each of 4 ways.
-const STEP_SEEDS: u64 = 104;
+/// The variable that `testkit` reads.
+const BUDGET: &str = "DRAGNET_TEST_BUDGET";
 
 /// Simulates `seeds` seeds from `first` on. A single seed reuses the unoptimized build of the tests.
 pub(crate) fn run(first: u64, seeds: u64) -> Result<()> {
@@ -26,10 +26,10 @@ pub(crate) fn run(first: u64, seeds: u64) -> Result<()> {
     process.with_env("DRAGNET_SIM_SEEDS", &seeds).with_env("PROPTEST_CASES", &seeds).run()
 }
 
-/// Simulates more seeds than the test suite, with its build.
+/// Runs the models and simulations with their full budget. Uses the build of the tests.
 pub(crate) fn step(run: &mut Run) -> Result<()> {
-    let tests = test_steps::nextest(&["--filterset", &format!("package(orchestrator) & test({SIMULATIONS})")])?;
-    let repeat =
-        |seed, test: &summary::Test| format!("DRAGNET_SIM_SEEDS={STEP_SEEDS} {}", test_package::command(seed, test));
-    summary::run(vec![tests.with_env("DRAGNET_SIM_SEEDS", &STEP_SEEDS.to_string()).into()], 1, repeat, run)
+    let filter = budgets::filter(&Workspace::load()?)?;
+    let tests = test_steps::nextest(&["--filterset", &filter])?.with_env(BUDGET, "full");
+    let repeat = |seed, test: &summary::Test| format!("{BUDGET}=full {}", test_package::command(seed, test));
+    summary::run(vec![tests.into()], 1, repeat, run)
 }

@@ -100,7 +100,7 @@ pub(crate) enum Step {
     /// Test users' workflows on Kubernetes
     #[value(alias = "stories")]
     Kubernetes,
-    /// Simulate clusters with more seeds than the tests do
+    /// Run the models and simulations with their full budget
     Simulations,
     /// Inject faults on Kubernetes
     Faults,

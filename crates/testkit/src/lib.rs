@@ -1,7 +1,8 @@
-//! Support code for tests and benchmarks: waits, child processes, paths, ports, HTTP, a proxy and skipped tests.
+//! Support code for tests and benchmarks: waits, child processes, paths, ports, HTTP, a proxy, seeds and skipped tests.
 //!
 //! Only the feature `tokio` adds an async runtime, so the pure crates can use it too.
 
+mod budget;
 pub mod http;
 pub mod metrics;
 mod paths;
@@ -14,6 +15,7 @@ mod skip;
 mod tinyproxy;
 mod wait;
 
+pub use budget::{budget, seed};
 pub use paths::package_path;
 pub use ports::{free_address, free_port, free_ports};
 pub use process::{Process, workspace_program};

@@ -276,7 +276,7 @@ const CONDITIONS: [&str; 12] = [
 
 #[tokio::test]
 async fn reuse_changes_no_result() {
-    let seed = std::env::var("DRAGNET_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testkit::seed();
     let (mut rng, kv) = (Rng::new(seed), Kv::start().await);
     let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
     let scripts = ["cat text", "printf 'find me'", "printf 'var a;;'", "gzip < text", "brotli < text"];

@@ -116,12 +116,12 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
 }
 
 /// Returns the configuration for properties of histories. `PROPTEST_*` variables override it.
-pub(super) fn config() -> ProptestConfig {
-    ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() }
+pub(super) fn config(cases: u32) -> ProptestConfig {
+    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 5_000, ..config() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 5_000, ..config(testkit::budget(8, 300)) })]
 
     #[test]
     fn state_matches_the_reference_model(steps in steps_with_raises()) {
@@ -162,7 +162,7 @@ fn rare_cases(state: &State, event: &Event) -> Vec<&'static str> {
 #[test]
 fn histories_with_containers_match_the_reference_model() {
     let (mut runner, mut log) = (TestRunner::deterministic(), Vec::new());
-    for _ in 0..20 {
+    for _ in 0..testkit::budget(4, 20) {
         let mut steps = steps_with_format_12().new_tree(&mut runner).unwrap().current();
         steps.iter_mut().skip(6).step_by(25).for_each(|(kind, _)| *kind = Kind::Containers);
         run(&steps, &mut log);

@@ -24,7 +24,7 @@ fn times(state: &State) -> Vec<(String, u64)> {
 #[test]
 fn rewind_leaves_no_time_in_the_future_and_matches_the_model() {
     let mut runner = TestRunner::deterministic();
-    for _ in 0..60 {
+    for _ in 0..testkit::budget(20, 60) {
         let (mut state, mut leader, mut to) = (State::default(), Leader::new(), Timestamp(0));
         for (step, (kind, seed)) in
             steps_with_format_12().new_tree(&mut runner).unwrap().current().into_iter().enumerate()

@@ -70,7 +70,7 @@ pub(super) fn assert_slices_agree(log: &[(Stamp, Command)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..config() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..config(testkit::budget(16, 300)) })]
 
     #[test]
     fn correct_state_has_no_differences(steps in steps_with_raises(), skipped in 0..200_usize, count in 1..5_u64) {
@@ -82,9 +82,10 @@ proptest! {
 /// Returns fixed histories that end with at least one result.
 fn histories_with_results() -> Vec<(State, Vec<(Stamp, Command)>)> {
     let mut runner = TestRunner::deterministic();
-    let all = (0..40).map(|_| history(&steps().new_tree(&mut runner).unwrap().current(), 0));
+    let count = testkit::budget(12, 40);
+    let all = (0..count).map(|_| history(&steps().new_tree(&mut runner).unwrap().current(), 0));
     let histories: Vec<_> = all.filter(|(start, log)| has_results(&replay(start, log))).collect();
-    assert!(histories.len() >= 10, "only {} histories", histories.len());
+    assert!(histories.len() >= count / 4, "only {} histories", histories.len());
     histories
 }
 

@@ -133,7 +133,7 @@ async fn lost_objects_release_nothing_and_are_read_again() {
 
 #[tokio::test]
 async fn tracker_agrees_with_a_new_one_after_any_changes() {
-    let seed = std::env::var("DRAGNET_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testkit::seed();
     let (mut rng, mut world) = (Rng::new(seed), World::new(4).await);
     world.add_ruleset().await;
     world.tracker.summaries.free_bytes = 1_500; // only some of the new summaries fit

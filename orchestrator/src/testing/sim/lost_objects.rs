@@ -293,5 +293,5 @@ impl Contents {
 
 #[test]
 fn every_kind_of_lost_object_is_repaired() {
-    tally::assert_all_occur(&[REBUILT, STORED_AGAIN, RESCANNED, REHASHED]);
+    tally::assert_all_occur(&[1], &[REBUILT, STORED_AGAIN, RESCANNED, REHASHED]);
 }

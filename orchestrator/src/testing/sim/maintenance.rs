@@ -74,10 +74,10 @@ fn pick<T: Clone>(rng: &mut Rng, choices: &[T]) -> Option<T> {
 
 #[test]
 fn hunts_are_retired_rescanned_and_deleted() {
-    tally::assert_all_occur(&[STATE_SET, SHARE_SET, RESCANNED, HUNT_DELETED, VERSION_DELETED]);
+    tally::assert_all_occur(&[10, 2], &[STATE_SET, SHARE_SET, RESCANNED, HUNT_DELETED, VERSION_DELETED]);
 }
 
 #[test]
 fn segments_advance_without_jobs() {
-    tally::assert_all_occur(&[ADVANCED]);
+    tally::assert_all_occur(&[20], &[ADVANCED]);
 }

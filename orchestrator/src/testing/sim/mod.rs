@@ -71,7 +71,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn run_part(part: u64) {
-    seeds::run_part(part, 1, |seed| simulate(seed, DURATION, Flaw::None));
+    // Any 4 consecutive seeds include one with the incremental corpus.
+    seeds::run_part(part, testkit::budget(4, 104), 1, |seed| simulate(seed, DURATION, Flaw::None));
 }
 
 split_by_seed!(faults_never_lose_or_duplicate_results, run_part);
@@ -79,7 +80,8 @@ split_by_seed!(faults_never_lose_or_duplicate_results, run_part);
 #[test]
 fn same_seed_gives_the_same_trace() {
     let _repeat = Repeat::Test;
-    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, DURATION / 2, Flaw::None));
+    let duration = testkit::budget(DURATION / 8, DURATION / 2);
+    let [first, repeated, other] = [7, 7, 8].map(|seed| simulate(seed, duration, Flaw::None));
     assert_eq!(first, repeated);
     assert_ne!(first, other);
 }

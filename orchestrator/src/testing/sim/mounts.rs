@@ -124,5 +124,5 @@ impl Mounts {
 
 #[test]
 fn mounts_vanish_and_missed_files_are_scanned_later() {
-    tally::assert_all_occur(&[MISSED, RECOVERED, DELETED, LEFT_UNMOUNTED]);
+    tally::assert_all_occur(&[3], &[MISSED, RECOVERED, DELETED, LEFT_UNMOUNTED]);
 }

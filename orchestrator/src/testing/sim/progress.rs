@@ -110,8 +110,12 @@ fn log_error_ms(cluster: &Cluster) -> u64 {
 }
 
 /// Runs one fault per seed. Seeds 1 to 6 apply each kind of fault to the leader, and later ones may choose a follower.
+///
+/// The small budget runs one of the seeds, which depends on the commit.
 fn assert_scanning_continues(seeds: RangeInclusive<u64>) {
-    for seed in seeds {
+    let seeds: Vec<_> = seeds.collect();
+    let one = Rng::new(testkit::seed()).pick(&seeds);
+    for seed in testkit::budget(vec![one], seeds) {
         simulate(seed, &WORKERS, async |cluster, rng| {
             let skew_ms = if rng.one_in(2) { YEAR_MS } else { -YEAR_MS };
             cluster.hosts[&(1 + rng.below(3))].skew.store(skew_ms, Ordering::Relaxed);

@@ -5,8 +5,6 @@
 
 use std::{env, ops::Range, thread};
 
-/// The default for `DRAGNET_SIM_SEEDS`. Any 4 consecutive seeds include one with the incremental corpus.
-const DEFAULT_COUNT: u64 = 4;
 /// Number of tests that [`split_by_seed`] defines.
 const PARTS: u64 = 4;
 
@@ -39,11 +37,10 @@ macro_rules! split_by_seed {
 }
 pub(super) use split_by_seed;
 
-/// Runs the seeds of one part. The number of seeds is divided by `divisor`, and rounded up.
-pub(super) fn run_part(part: u64, divisor: u64, simulate: fn(u64) -> u64) {
-    let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
-    let count = env_number("DRAGNET_SIM_SEEDS").unwrap_or(DEFAULT_COUNT).div_ceil(divisor);
-    for seed in seeds_of_part(first, count, part) {
+/// Runs one part of `count` seeds. `DRAGNET_SIM_SEEDS`, divided by `divisor` and rounded up, overrides that number.
+pub(super) fn run_part(part: u64, count: u64, divisor: u64, simulate: fn(u64) -> u64) {
+    let count = env_number("DRAGNET_SIM_SEEDS").map_or(count, |seeds| seeds.div_ceil(divisor));
+    for seed in seeds_of_part(testkit::seed(), count, part) {
         let _repeat = Repeat::Seed(seed);
         simulate(seed);
     }

@@ -101,5 +101,5 @@ impl Faults for FaultyDir {
 
 #[test]
 fn crashes_and_full_disks_interrupt_snapshots() {
-    tally::assert_all_occur(&[FULL, TORN, RENAMED]);
+    tally::assert_all_occur(&[4, 2], &[FULL, TORN, RENAMED]);
 }

@@ -80,5 +80,5 @@ fn count_lost(message: &v1::LeaderMessage) {
 
 #[test]
 fn streams_break_with_unread_grants_and_responses() {
-    tally::assert_all_occur(&[GRANT_LOST, RESPONSE_LOST]);
+    tally::assert_all_occur(&[1], &[GRANT_LOST, RESPONSE_LOST]);
 }

@@ -25,10 +25,14 @@ pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
 
 /// Runs the simulation with successive seeds until every event in `events` has occurred.
 ///
+/// The seeds in `known` have the events, and are tried first to save time. A change of the cluster can move the events
+/// to other seeds. The test then takes longer, and its output shows the new ones.
+///
 /// # Panics
 /// Panics if an event is still missing after `MAX_SEEDS` seeds.
-pub(super) fn assert_all_occur(events: &[&'static str]) {
-    assert_all_occur_in(1..=MAX_SEEDS, events);
+pub(super) fn assert_all_occur(known: &[u64], events: &[&'static str]) {
+    let others = (1..=MAX_SEEDS).filter(|seed| !known.contains(seed));
+    assert_all_occur_in(known.iter().copied().chain(others), events);
 }
 
 /// Like [`assert_all_occur`], but runs the given seeds.

@@ -87,5 +87,5 @@ impl WorkStealing {
 
 #[test]
 fn owners_receive_results_of_their_pieces() {
-    tally::assert_all_occur(&[RESULT_RECEIVED]);
+    tally::assert_all_occur(&[1], &[RESULT_RECEIVED]);
 }

@@ -1,11 +1,18 @@
 //! Tests which rules of the running version survive an update that breaks them.
 
+use std::cell::Cell;
+
 use super::*;
 
 const MARKER: &str = "rule marker { strings: $a = \"moth\" condition: $a }\n";
 const BROKEN: &str = "rule marker { strings: $a = \"moth\" condition: $a and unknown }\n";
 const OTHER: &str = "rule other { condition: filesize == 2 }\n";
 const NEVER: &str = "rule never { condition: unknown }\n";
+
+thread_local! {
+    /// The number of times that the current test has called [`assert_keeps`].
+    static CASES: Cell<u32> = const { Cell::new(0) };
+}
 
 /// A feed that applies every update.
 struct Feed {
@@ -45,7 +52,10 @@ impl Feed {
 /// Asserts that `broken` changes no unit, also when it is repeated, and that a fix and a removal then take effect.
 #[track_caller]
 fn assert_keeps(valid: &[(&str, &str)], broken: &[(&str, &str)], kept: &str) {
-    for engine in Engine::ALL {
+    // YARA-X compiles slowly without optimization, so the small budget gives it only some cases.
+    let stride = testkit::budget(5, 1);
+    let uses_yara_x = CASES.replace(CASES.get() + 1).is_multiple_of(stride);
+    for engine in Engine::ALL.into_iter().filter(|engine| uses_yara_x || *engine == Engine::Libyara) {
         let mut feed = Feed::new(engine, valid);
         let first = feed.artifact();
         assert_eq!(feed.update(broken), [kept, ""], "{engine}: {broken:?}");

@@ -57,6 +57,8 @@ const LEASE_FIELDS: [&str; 7] = [
 #[test]
 fn snapshots_backups_and_moves_keep_all_tenant_state() {
     let mut values = FieldValues::new();
+    let nothing = tenant_state(&State::default(), &mut FieldValues::new());
+    let checks_every_cell = testkit::budget(false, true);
     for (seed, mut source) in (0..HISTORIES)
         .map(random_cell)
         .chain([
@@ -96,7 +98,11 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
 
         let tenants: Vec<_> = source.state.tenants().into_iter().cloned().collect();
         tenants.iter().for_each(|tenant| source.freeze_for(&mut target, tenant, 2));
+        let tested_before = count_tested_values(&values);
         let expected = tenant_state(&source.state, &mut values);
+        if !checks_every_cell && count_tested_values(&values) == tested_before {
+            continue;
+        }
         let assert_kept = |state: &State, what: &str| {
             for (actual, expected) in tenant_state(state, &mut FieldValues::new()).iter().zip(&expected) {
                 assert_eq!(actual, expected, "{what} lost state; seed {seed}");
@@ -106,13 +112,18 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
 
         tenants.iter().for_each(|tenant| source.hand_over(&mut target, tenant, 2));
         assert_kept(&target.state, "a move");
-        let [left, nothing] = [&source.state, &State::default()].map(|it| tenant_state(it, &mut FieldValues::new()));
+        let left = tenant_state(&source.state, &mut FieldValues::new());
         assert_eq!(left, nothing, "a move left state behind; seed {seed}");
     }
     // The target of a move rebuilds the hash index. Its own scenarios test snapshots.
     values.retain(|field, _| field != "Corpus.hash_index" && !field.starts_with("HashIndex."));
     let constant: Vec<_> = values.iter().filter(|(_, values)| values.len() < 2).map(|(field, _)| field).collect();
     assert_eq!(constant, LEASE_FIELDS, "a field is not tested; make the histories change it");
+}
+
+/// Counts up to 2 values of each field. A field that survives with 2 different values is not reset to a default.
+fn count_tested_values(values: &FieldValues) -> usize {
+    values.values().map(|values| values.len().min(2)).sum()
 }
 
 /// Returns the state as a member reads it from a snapshot or a backup.

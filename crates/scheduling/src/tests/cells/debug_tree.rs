@@ -1,6 +1,9 @@
 //! Parses derived `Debug` output. It shows every field, including those that serialization or an export leaves out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 /// The values that each field has had, by `Type.field`.
 pub(super) type FieldValues = BTreeMap<String, BTreeSet<String>>;
@@ -38,23 +41,28 @@ pub(super) fn canonical(text: &str, values: &mut FieldValues) -> String {
 
 /// Returns the brackets and commas outside strings, each with its position and the number of brackets around it.
 fn brackets_and_commas(text: &str) -> impl Iterator<Item = (usize, char, usize)> {
-    let (mut depth, mut is_quoted, mut is_escaped) = (0, false, false);
-    text.char_indices().filter_map(move |(at, symbol)| {
-        match symbol {
-            _ if std::mem::take(&mut is_escaped) => {}
-            '\\' => is_escaped = true,
-            '"' => is_quoted = !is_quoted,
-            _ if is_quoted => {}
-            '(' | '[' | '{' => {
-                depth += 1;
-                return Some((at, symbol, depth - 1));
+    let bytes = text.as_bytes();
+    let (mut next, mut depth, mut is_quoted) = (0, 0, false);
+    // Iterator adapters are slow without optimization, and this loop reads each byte once per level of nesting.
+    iter::from_fn(move || {
+        while next < bytes.len() {
+            let at = next;
+            next += 1;
+            match bytes[at] {
+                b'\\' => next += 1,
+                b'"' => is_quoted = !is_quoted,
+                _ if is_quoted => {}
+                symbol @ (b'(' | b'[' | b'{') => {
+                    depth += 1;
+                    return Some((at, char::from(symbol), depth - 1));
+                }
+                symbol @ (b')' | b']' | b'}') => {
+                    depth -= 1;
+                    return Some((at, char::from(symbol), depth));
+                }
+                b',' => return Some((at, ',', depth)),
+                _ => {}
             }
-            ')' | ']' | '}' => {
-                depth -= 1;
-                return Some((at, symbol, depth));
-            }
-            ',' => return Some((at, symbol, depth)),
-            _ => {}
         }
         None
     })

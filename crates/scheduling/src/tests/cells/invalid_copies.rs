@@ -50,18 +50,19 @@ fn importing(tenant: &Tenant) -> Scenario {
 #[test]
 fn damaged_copy_is_rejected_or_safe_to_serve() {
     let (valid, mut rng, mut inconsistent) = (valid_bytes(), Rng::new(1), 0);
-    for at in 0..valid.len() {
+    let stride = testkit::budget(7, 1);
+    for at in (0..valid.len()).step_by(stride) {
         assert_eq!(assemble(&valid[..at]), Err(ImportError::Undecodable));
         for byte in [0, 0x7f, valid[at].wrapping_add(1), valid[at].wrapping_sub(1), rng.byte()] {
             let mut bytes = valid.clone();
             bytes[at] = byte;
             match assemble(&bytes) {
                 Ok(copy) => serve(&copy),
-                Err(error) => inconsistent += u32::from(matches!(error, ImportError::Inconsistent { .. })),
+                Err(error) => inconsistent += usize::from(matches!(error, ImportError::Inconsistent { .. })),
             }
         }
     }
-    assert!(inconsistent > 100, "{inconsistent}");
+    assert!(inconsistent > 100 / stride, "{inconsistent}");
 }
 
 /// Runs the code that relies on a consistent state.

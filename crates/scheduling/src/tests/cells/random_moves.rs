@@ -13,7 +13,6 @@ use crate::{
     tests::{grantable::grantable, history::Leader, invariants::SerializationInvariants, slices::assert_slices_agree},
 };
 
-const HISTORIES: u64 = 120;
 const COMMANDS: usize = 400;
 const CELLS: [&str; 2] = ["east", "west"];
 
@@ -48,8 +47,9 @@ struct TwoCells {
 
 #[test]
 fn tenants_survive_random_moves() {
+    let histories = testkit::budget(4, 120);
     let (mut activations, mut attempts) = (0, 0);
-    for seed in 0..HISTORIES {
+    for seed in 0..histories {
         println!("seed {seed}");
         let mut site = TwoCells::new(seed);
         (0..COMMANDS).for_each(|_| site.random_step());
@@ -63,7 +63,7 @@ fn tenants_survive_random_moves() {
         }
         activations += u64::from(site.activations);
     }
-    assert!(activations > 2 * HISTORIES && attempts > activations + HISTORIES, "{activations} of {attempts}");
+    assert!(activations > 2 * histories && attempts > activations + histories, "{activations} of {attempts}");
 }
 
 impl TwoCells {

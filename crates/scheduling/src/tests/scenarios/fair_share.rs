@@ -85,11 +85,12 @@ fn jain_index(values: &[f64]) -> f64 {
 #[test]
 fn tenants_with_unequal_jobs_get_equal_time() {
     // Jobs take from 0.2 s to 20 s.
-    let job_ms: Vec<_> = (0..50).map(|number| 200 + 8 * number * number).collect();
-    let mut fleet = Fleet::new(64, &job_ms, 4_000);
+    let (stride, slots) = testkit::budget((7, 10), (1, 64));
+    let job_ms: Vec<_> = (0..50).step_by(stride).map(|number| 200 + 8 * number * number).collect();
+    let mut fleet = Fleet::new(slots, &job_ms, 4_000);
     fleet.run_for(400_000);
     let used = fleet.used();
-    let fair = used.iter().sum::<f64>() / 50.0;
+    let fair = used.iter().sum::<f64>() / used.len() as f64;
     let least = used.iter().copied().fold(f64::MAX, f64::min);
     assert!(jain_index(&used) >= 0.98, "{} of {used:?}", jain_index(&used));
     assert!(least > 0.8 * fair, "{least} of {fair}");

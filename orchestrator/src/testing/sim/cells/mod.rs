@@ -57,7 +57,8 @@ fn simulate_until(seed: u64, traps: &[Trap], is_done: impl Fn() -> bool) -> u64 
 
 /// Runs half as many seeds as the single cluster does.
 fn run_part(part: u64) {
-    seeds::run_part(part, 2, |seed| simulate(seed, &Trap::for_seed(seed)));
+    // 52 seeds interrupt each of the 13 calls of a move in each of 4 ways.
+    seeds::run_part(part, testkit::budget(2, 52), 2, |seed| simulate(seed, &Trap::for_seed(seed)));
 }
 
 split_by_seed!(faults_never_lose_or_duplicate_a_moving_tenant, run_part);
@@ -71,8 +72,8 @@ fn every_step_of_a_move_is_interrupted_and_every_event_occurs() {
     expected.push(super::verdicts::MOVED);
     expected.extend(names.iter().map(String::as_str));
     tally::reset();
-    // The first 4 seeds trigger the traps. The next 2 have the rarest events; trying them early only saves time.
-    for seed in [1, 2, 3, 4, 7, 17].into_iter().chain(5..=MAX_SEEDS) {
+    // The first 4 seeds trigger the traps, and have all events.
+    for seed in 1..=MAX_SEEDS {
         let missing = tally::missing(&expected);
         if missing.is_empty() {
             break;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use scanner::{Passwords, PasswordsError};
+use sha2::{Digest as _, Sha256, digest::Output};
 use telemetry::chain;
 use tokio::{
     sync::{Mutex, watch},
@@ -92,8 +93,14 @@ fn derive_id(passwords: &Passwords, salt: &str) -> u32 {
     let mut sorted: Vec<_> = passwords.as_slice().iter().map(Vec::as_slice).collect();
     sorted.sort_unstable();
     let seed = Digest::of_parts([b"dragnet archive passwords", salt.as_bytes()].into_iter().chain(sorted));
-    let [a, b, c, d, ..] = *(0..ID_ROUNDS).fold(seed, |digest, _| Digest::of(digest.as_bytes())).as_bytes();
-    u32::from_be_bytes([a, b, c, d]).max(1)
+    // Without optimization, creating a hasher and its output takes longer than hashing, so all rounds share them.
+    let mut hasher = Sha256::new();
+    let mut digest = Output::<Sha256>::from(*seed.as_bytes());
+    for _ in 0..ID_ROUNDS {
+        hasher.update(digest.as_slice());
+        hasher.finalize_into_reset(&mut digest);
+    }
+    u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]).max(1)
 }
 
 /// Reloads the password file and publishes the current passwords. The file may change at any time, because Kubernetes
@@ -157,6 +164,7 @@ mod tests {
         let list = |text| PasswordList::new(passwords(text));
         let first = list("a\nb");
         let id = first.id("one").await;
+        assert_eq!(id, 0x4d9f_2104, "IDs are stored, so the derivation must not change");
         assert_eq!(list("b\ninfected\na\n").id("one").await, id);
         assert_ne!(list("ab").id("one").await, id);
         assert_ne!(first.id("two").await, id);

@@ -29,6 +29,7 @@ fn single_part(headers: &str, body: &str) -> Vec<u8> {
 #[test]
 fn attachments_equal_the_original_files() {
     let sample = Sample::new();
+    let files = sample.files();
     for policy in ["default", "SMTP"] {
         let message = sample.pack(&format!(
             "python3 - <<'END'{PRELUDE}
@@ -36,7 +37,7 @@ m = message(**{{str(path): path.read_bytes() for path in pathlib.Path().rglob('*
 pathlib.Path('../out.eml').write_bytes(m.as_bytes(policy=email.policy.{policy}))\nEND"
         ));
         for preamble in ["", "\u{feff}", "\r\n", "1234      \n", "X-First: 1\nnot a header\n"] {
-            unpack(&[preamble.as_bytes(), &message].concat()).assert_complete(&sample.files());
+            unpack(&[preamble.as_bytes(), &message].concat()).assert_complete(&files);
         }
     }
 }

@@ -13,7 +13,8 @@ fn passwords(list: &[&str]) -> Settings {
 
 #[test]
 fn every_method_gives_the_original_files() {
-    let sample = Sample::new();
+    // PPMd is slow on noise. Both sizes exceed an uncompressed chunk of LZMA2, which has up to 64 KiB.
+    let sample = Sample::with_noise(testkit::budget(70_000, 300_000));
     for options in
         ["", "-ms=off", "-mhc=off", "-m0=Copy", "-m0=LZMA", "-m0=PPMd", "-m0=BZip2", "-m0=Deflate", "-mf=BCJ2"]
     {

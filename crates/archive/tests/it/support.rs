@@ -94,12 +94,18 @@ pub(crate) fn try_unpack_named(bytes: &[u8], name: &str, settings: &Settings) ->
     Some(Unpacked { members, report })
 }
 
+/// Defines `python3` for scripts. The one in `PATH` may be a version manager's shim, which takes 10 times as long to
+/// start. The scripts use only the standard library, so `-IS` skips the search for other packages.
+const DEFINE_PYTHON: &str = r#"python3() {
+    if [ -x /usr/bin/python3 ]; then /usr/bin/python3 -IS "$@"; else command python3 -IS "$@"; fi
+}"#;
+
 /// Runs a Bash script in `dir` and returns its output.
 #[track_caller]
 pub(crate) fn sh(dir: impl AsRef<Path>, script: &str) -> Vec<u8> {
     let mut bash = Command::new("bash");
-    let output =
-        bash.args(["-euc", script]).current_dir(dir.as_ref()).env("LC_ALL", "C.UTF-8").output().expect("bash runs");
+    bash.arg("-euc").arg(format!("{DEFINE_PYTHON}\n{script}"));
+    let output = bash.current_dir(dir.as_ref()).env("LC_ALL", "C.UTF-8").output().expect("bash runs");
     assert!(output.status.success(), "`{script}` failed: {}", String::from_utf8_lossy(&output.stderr));
     output.stdout
 }
@@ -113,7 +119,10 @@ pub(crate) fn build(script: &str) -> Vec<u8> {
 /// Runs a Python program that writes to the in-memory file `out`, and returns that file.
 #[track_caller]
 pub(crate) fn python(program: &str) -> Vec<u8> {
-    let start = "import gzip, io, struct, sys, tarfile, zipfile, zlib\nout = io.BytesIO()";
+    let mut modules = vec!["io", "struct", "sys", "zlib"];
+    // Importing these takes longer than most programs run.
+    modules.extend(["gzip", "tarfile", "zipfile"].into_iter().filter(|&module| program.contains(module)));
+    let start = format!("import {}\nout = io.BytesIO()", modules.join(", "));
     build(&format!("python3 -W ignore - <<'END'\n{start}\n{program}\nsys.stdout.buffer.write(out.getvalue())\nEND"))
 }
 
@@ -146,13 +155,18 @@ pub(crate) struct Sample(TempDir);
 
 impl Sample {
     pub(crate) fn new() -> Self {
+        Self::with_noise(300_000)
+    }
+
+    /// Creates a sample whose incompressible file has `length` bytes.
+    pub(crate) fn with_noise(length: usize) -> Self {
         let dir = TempDir::new().expect("a temporary directory");
         sh(
             &dir,
             "mkdir -p in/dir/sub in/nothing; cd in; echo hello > a.txt; : > empty; seq 90000 > dir/numbers
              echo unicode > 'dir/sub/größe 文件.txt'",
         );
-        fs::write(dir.path().join("in/noise"), noise(300_000)).expect("the directory is writable");
+        fs::write(dir.path().join("in/noise"), noise(length)).expect("the directory is writable");
         Self(dir)
     }
 

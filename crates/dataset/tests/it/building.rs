@@ -45,7 +45,7 @@ async fn digest_covers_all_rows_and_names_the_version() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(ProptestConfig::with_cases(testkit::budget(2, 12)))]
     #[test]
     fn digest_is_independent_of_row_order_and_shard_count(
         pairs in prop::collection::btree_map("[a-z{}]{1,9}", "[a-z ]{0,30}", 1..60),

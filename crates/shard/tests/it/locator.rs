@@ -75,7 +75,7 @@ fn reads_values_of_every_length() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(testkit::budget(6, 24)))]
 
     /// Keys and values full of zeros are the easiest to confuse with block footers.
     #[test]

@@ -38,8 +38,7 @@ impl<R> QuoteValidator<R> {
     }
 
     fn count(&mut self, bytes: &[u8]) {
-        let is_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
-        let end = if self.state == State::Outside { bytes.iter().rposition(is_end) } else { None };
+        let end = if self.state == State::Outside { memchr::memrchr2(b'\r', b'\n', bytes) } else { None };
         self.row_bytes = end.map_or(self.row_bytes + bytes.len(), |end| bytes.len() - end - 1);
     }
 

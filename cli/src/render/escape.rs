@@ -3,7 +3,7 @@
 
 use std::{borrow::Cow, fmt::Write as _};
 
-use corpus::is_deceptive;
+use corpus::{is_deceptive, skip_printable_ascii};
 
 /// Escapes control and deceptive characters as `corpus::display_key` does, for example as `\x1b`. Keeps newlines and
 /// tabs.
@@ -35,7 +35,7 @@ pub fn escape_control_json(text: &str) -> Cow<'_, str> {
 
 fn escape(text: &str, write: impl Fn(&mut String, char) -> std::fmt::Result) -> Cow<'_, str> {
     let needs_escape = |c: char| is_deceptive(c) && !matches!(c, '\n' | '\t');
-    if !text.contains(needs_escape) {
+    if !skip_printable_ascii(text).contains(needs_escape) {
         return Cow::Borrowed(text);
     }
     let mut escaped = String::with_capacity(text.len() + 16);

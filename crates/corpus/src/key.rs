@@ -7,6 +7,12 @@ use std::fmt::Write as _;
 /// Ordinary text is unchanged. Invalid UTF-8, control characters, line separators and characters that reorder or hide
 /// text (common in malware names) become `\xNN` per byte. A backslash becomes `\\`.
 pub fn display_key(key: &[u8]) -> String {
+    if let Ok(text) = str::from_utf8(key)
+        && skip_printable_ascii(text).is_empty()
+        && !text.contains('\\')
+    {
+        return text.to_owned();
+    }
     let mut escaped = String::with_capacity(key.len());
     for chunk in key.utf8_chunks() {
         for c in chunk.valid().chars() {
@@ -60,10 +66,26 @@ pub fn is_deceptive(c: char) -> bool {
             | '\u{061c}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}')
 }
 
+/// Returns `text` from its first character that is not printable ASCII. Most text has no other characters, and this is
+/// faster than calling [`is_deceptive`] for each.
+pub fn skip_printable_ascii(text: &str) -> &str {
+    let mut rest = text.as_bytes();
+    while let [b' '..=b'~', after @ ..] = rest {
+        rest = after;
+    }
+    &text[text.len() - rest.len()..]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn skipping_stops_after_the_printable_ascii() {
+        let texts = ["", " a~", "a\x1fb", "a\x7f", "aéb"];
+        assert_eq!(texts.map(skip_printable_ascii), ["", "", "\x1fb", "\x7f", "éb"]);
+    }
 
     #[test]
     fn escapes_only_unsafe_bytes() {

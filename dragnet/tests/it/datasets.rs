@@ -166,25 +166,26 @@ fn peak(process: u32) -> Option<u64> {
 #[cfg(target_os = "linux")]
 #[test]
 fn build_stays_within_its_memory_limit() {
-    const MEMORY: u64 = 32 << 20;
     /// Memory for static data, thread stacks, RocksDB and the allocator. Most of it is needed even for a single row.
     /// An unoptimized program has 8 MiB of relocated data.
     const OVERHEAD: u64 = 28 << 20;
+    let (memory, rows): (u64, u64) = testkit::budget((16 << 20, 800_000), (32 << 20, 1_600_000));
     let fixture = Fixture::new();
     let source = fixture.dir.path().join("rows.csv");
     let mut out = std::io::BufWriter::new(File::create(&source).unwrap());
     let value = "0123456789abcdef".repeat(12);
     writeln!(out, "key,value").unwrap();
     let mut key = 1_u64;
-    for row in 0..1_600_000 {
+    for row in 0..rows {
         key = key.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         writeln!(out, "{key:016x},{row:07}{value}").unwrap();
     }
     drop(out);
-    assert!(source.metadata().unwrap().len() > 10 * MEMORY);
+    assert!(source.metadata().unwrap().len() > 10 * memory);
     let from = source.to_str().unwrap();
     let arguments = ["dataset", "build", "--from", from, "--key", "key", "--value", "value", "--to", &fixture.url];
-    let mut command = dragnet(&[&arguments[..], &["--memory", "32MiB", "--shards", "2", "--json"]].concat());
+    let limit = format!("{}MiB", memory >> 20);
+    let mut command = dragnet(&[&arguments[..], &["--memory", limit.as_str(), "--shards", "2", "--json"]].concat());
     let mut build = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut max_rss = 0;
     eventually("the build ends", || {
@@ -192,8 +193,8 @@ fn build_stays_within_its_memory_limit() {
         build.try_wait().unwrap().is_some()
     });
     let output = build.wait_with_output().unwrap();
-    assert_eq!(objects(&output)[0]["keys"], 1_600_000);
-    assert!(max_rss > MEMORY / 4 && max_rss < MEMORY + OVERHEAD, "{} MiB", max_rss >> 20);
+    assert_eq!(objects(&output)[0]["keys"], rows);
+    assert!(max_rss > memory / 4 && max_rss < memory + OVERHEAD, "{} MiB", max_rss >> 20);
 }
 
 #[test]

@@ -212,7 +212,7 @@ fn exceptions_list_rules_without_a_result() {
     let cluster = Cluster::start();
     // More matches than libyara keeps of one pattern.
     let files = cluster
-        .write_dir("files", &[("zeros", &"\0".repeat(1_200_000)), ("both", &("x".repeat(1_200_000) + "needle"))]);
+        .write_dir("files", &[("zeros", &"\0".repeat(1_010_000)), ("both", &("x".repeat(1_010_000) + "needle"))]);
     cluster.ok(&["corpus", "add", "files", files.to_str().unwrap()]);
     let rules = "rule zeros { strings: $a = { 00 00 } condition: #a == 7 }
         rule letters { strings: $a = \"xx\" condition: #a == 7 }
@@ -246,7 +246,7 @@ fn exceptions_list_rules_without_a_result() {
     }
     assert_eq!(cluster.objects(&["findings"]).len(), 1);
     // The same holds if every file has findings.
-    let matched = cluster.write_dir("matched", &[("both", &("x".repeat(1_200_000) + "needle"))]);
+    let matched = cluster.write_dir("matched", &[("both", &("x".repeat(1_010_000) + "needle"))]);
     cluster.ok(&["corpus", "add", "matched", matched.to_str().unwrap()]);
     cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let text = cluster.ok(&["hunt", "rescan", "many", "--corpus", "matched", "--exceptions"]);

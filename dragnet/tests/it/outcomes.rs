@@ -14,7 +14,8 @@ use crate::{
 const T: &str = "/tenants/default";
 const PRIVATE: &str = "private rule helper { condition: true }\n";
 
-/// A host's name, the shell command that creates its `file`, and that file's verdict and causes.
+/// A host's name, the shell command that creates its `file`, and that file's verdict and causes. The last two files
+/// just exceed libyara's limit of 1,000,000 matches per pattern.
 const SITUATIONS: [(&str, &str, &str); 9] = [
     ("plain", "echo hay > file", "clean"),
     ("empty", ": > file", "clean"),
@@ -23,8 +24,8 @@ const SITUATIONS: [(&str, &str, &str); 9] = [
     ("half", "echo needle | tee a > b; zip -qmP secret a.zip a; zip -qm a.zip b; mv a.zip file", "matched encrypted"),
     ("cut", "seq 9999 | gzip | head -c 2000 > file", "incomplete damaged"),
     ("deep", "echo hay > file; for _ in $(seq 20); do zip -qm a.zip file; mv a.zip file; done", "incomplete too_large"),
-    ("flood", "head -c 1200000 /dev/zero | tr '\\0' x > file", "incomplete timed_out"),
-    ("both", "{ head -c 1200000 /dev/zero | tr '\\0' x; echo needle; } > file", "matched timed_out"),
+    ("flood", "head -c 1010000 /dev/zero | tr '\\0' x > file", "incomplete timed_out"),
+    ("both", "{ head -c 1010000 /dev/zero | tr '\\0' x; echo needle; } > file", "matched timed_out"),
 ];
 
 /// A gated corpus with one file for each host, and all interfaces to its ruleset.
@@ -132,7 +133,7 @@ fn of_reply(reply: &str) -> String {
 
 #[test]
 fn all_interfaces_agree() {
-    let site = Site::start(&format!("{NEEDLE} rule flood {{ strings: $a = \"xxxx\" condition: #a > 1100000 }}"));
+    let site = Site::start(&format!("{NEEDLE} rule flood {{ strings: $a = \"xxxx\" condition: #a > 1005000 }}"));
     site.add_corpus(&SITUATIONS);
     site.catch_up();
     eventually("the findings are indexed", || site.http.get(&format!("{T}/findings")).ok()["total"] != 0);

@@ -338,7 +338,7 @@ fn file_that_changes_once_is_scanned_again_unless_it_matched() {
 #[test]
 fn file_that_keeps_growing_is_not_clean() {
     let dir = setup(&["log"]);
-    let busy = "rule busy { condition: for any i in (0..20000000) : (i + filesize == 0) }";
+    let busy = "rule busy { condition: for any i in (0..8000000) : (i + filesize == 0) }";
     fs::write(dir.path().join("marker.yar"), busy).unwrap();
     let mut command = dragnet(&["scan", "--rules=marker.yar", "--no-cache", "--fail-on=any", "log"]);
     let mut scan = testkit::Process::spawn(command.current_dir(&dir));

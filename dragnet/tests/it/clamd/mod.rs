@@ -138,12 +138,14 @@ fn every_refusal_ends_in_error_and_is_logged() {
 
 #[test]
 fn incomplete_scan_is_never_ok() {
-    let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=3s"]);
+    let server = Server::with_rules(&[NEEDLE, SLOW].concat(), &["--timeout=2s"]);
     assert_eq!(
         [server.scan("slow"), server.scan("slow needle")],
         ["stream: Not fully scanned (timed_out) ERROR\n", FOUND]
     );
 
+    // The remaining scans must not time out.
+    let server = Server::with_rules(NEEDLE, &[]);
     fs::write(server.path("member"), "needle").unwrap();
     let zipped = |password: &str| {
         let zip = Command::new("zip").args(["-P", password, password, "member"]).current_dir(&server.dir).output();

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::process::cargo;
 
-/// Default numbers of generated test cases. The values are copied from the prefilter's tests.
+/// Default numbers of generated test cases. The values are the full budgets of the prefilter's tests.
 const SEEDS: u64 = 240;
 const FILES: u64 = 4_000;
 const GUIDE_SEEDS: u64 = 40;

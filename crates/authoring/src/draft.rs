@@ -111,7 +111,9 @@ mod tests {
     #[test]
     fn includes_that_multiply_are_refused() {
         let level = |level: usize| (format!("{level}.yar"), format!("include\"{}.yar\"", level + 1).repeat(10));
-        let files: Vec<_> = (0..12).map(level).chain([("12.yar".to_owned(), " ".repeat(100_000))]).collect();
+        // Leading blanks would be searched for a line end at every inclusion.
+        let comment = format!("//{}", " ".repeat(100_000));
+        let files: Vec<_> = (0..12).map(level).chain([("12.yar".to_owned(), comment)]).collect();
         let error = load(files.into_iter()).unwrap().into_loader().sources().unwrap_err();
         assert!(matches!(error, LoadError::TooLarge { .. }), "{error}");
     }

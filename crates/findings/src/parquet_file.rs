@@ -229,7 +229,7 @@ mod tests {
     fn corrupt_file_with_valid_checksum_does_not_panic() {
         let file = write(&[finding(1), finding(2)]).unwrap();
         assert_eq!(decode(checksum::insert(file.clone())).unwrap().len(), 2);
-        for position in 4..file.len() - 8 {
+        for position in (4..file.len() - 8).step_by(testkit::budget(19, 1)) {
             let mut wrong = file.clone();
             wrong[position] ^= 0x55;
             let _ = decode(checksum::insert(wrong));

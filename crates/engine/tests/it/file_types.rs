@@ -195,7 +195,7 @@ fn condition(rng: &mut Rng, earlier: usize, depth: usize) -> String {
 fn prefilter_preserves_results_for_random_conditions() {
     let samples = samples();
     let (mut run, mut pairs, mut found, mut rules, mut rejected) = (0, 0, 0, 0, 0);
-    for seed in 0..60 {
+    for seed in 0..testkit::budget(8, 60) {
         let mut rng = Rng::new(seed);
         let mut text = "import \"pe\"\nimport \"elf\"\n".to_owned();
         let mut count = 0;

@@ -111,7 +111,10 @@ fn prefilter_preserves_results_for_every_rule_form() {
     let (mut all, mut prefiltered) = (all.scanner(), prefiltered.scanner());
     let (mut rng, index) = (Rng::new(4711), IndexCheck::new(&program.units));
     let (mut found, mut skipped): (BTreeMap<String, usize>, usize) = (BTreeMap::new(), 0);
-    let files = std::env::var("DRAGNET_FORM_FILES").ok().and_then(|files| files.parse().ok()).unwrap_or(4_000);
+    let files = std::env::var("DRAGNET_FORM_FILES")
+        .ok()
+        .and_then(|files| files.parse().ok())
+        .unwrap_or(testkit::budget(600, 4_000));
     for number in 0..files {
         let bytes = file(&mut rng);
         let vars = FileVars::new(format!("/x/{}.bin", number % 50).as_bytes(), bytes.len() as u64);

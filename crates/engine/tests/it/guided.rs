@@ -6,9 +6,6 @@ use testkit::Rng;
 
 use crate::{TIMEOUT, loaded, source};
 
-/// `cargo xtask prefilter` multiplies this.
-const SEEDS: u64 = 40;
-
 const LETTERS: &[u8] = b"aabbcAB01_ -";
 
 fn letters(rng: &mut Rng, max: usize) -> String {
@@ -94,7 +91,9 @@ fn scan(program: &Program, bytes: &[u8], first_matches: bool) -> (Vec<Hit>, Vec<
 
 #[test]
 fn generated_patterns_have_the_same_matches() {
-    let seeds = std::env::var("DRAGNET_GUIDE_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    // `cargo xtask prefilter` multiplies the full budget.
+    let seeds: u64 =
+        std::env::var("DRAGNET_GUIDE_SEEDS").map_or(testkit::budget(4, 40), |seeds| seeds.parse().unwrap());
     let mut patterns_that_matched = 0;
     for seed in 0..seeds {
         let mut rng = Rng::new(seed);

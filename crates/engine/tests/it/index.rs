@@ -1,12 +1,17 @@
 //! Checks that a content index never excludes a file that an engine matches. The prefilter's tests supply the rules and
 //! files.
 
-use std::sync::Arc;
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use content_index::{Builder, Fetch, Index, MembersBuilder, Query, Signature};
 use engine::{FileVars, Hit};
 use rules::Units;
 use types::{ArchiveReport, Digest};
+
+thread_local! {
+    /// The encoded index of each file, by the file's digest. Tests check many programs against the same files.
+    static OBJECTS: RefCell<BTreeMap<Digest, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
+}
 
 pub(crate) struct IndexCheck(Arc<Units>);
 
@@ -22,8 +27,8 @@ impl IndexCheck {
             return;
         }
         let (units, digest) = (&self.0, Digest::of(bytes));
-        let signature = Builder::default().build(bytes, &digest, false, 4, &|| false);
-        let object = content_index::encode(&digest, &[signature, Some(archive_of(bytes))]);
+        let object = OBJECTS
+            .with_borrow_mut(|objects| objects.entry(digest).or_insert_with(|| encode_index(bytes, &digest)).clone());
         let index = Index::open(&object, &digest, &[bytes.len() as u64, 0]).unwrap();
         let archive_vars = FileVars::new(b"/unrelated.zip", 0);
         let texts = [vars.texts(), archive_vars.texts()];
@@ -36,6 +41,12 @@ impl IndexCheck {
         }
         assert!(selects(Query::any_unit(Arc::clone(units))), "the index excludes {}", bytes.escape_ascii());
     }
+}
+
+/// Encodes an index of two files: `bytes`, and an archive that has it as a member.
+fn encode_index(bytes: &[u8], digest: &Digest) -> Vec<u8> {
+    let signature = Builder::default().build(bytes, digest, false, 4, &|| false);
+    content_index::encode(digest, &[signature, Some(archive_of(bytes))])
 }
 
 /// Returns the signature of an archive with `member` and a short text. The archive itself counts as empty, so the

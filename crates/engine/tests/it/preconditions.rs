@@ -389,7 +389,7 @@ fn prefilter_preserves_results_for_random_rules() {
 
 /// Returns the number of seeds to test. The test has passed with 30,000.
 fn seeds() -> u64 {
-    std::env::var("DRAGNET_NEED_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(240)
+    std::env::var("DRAGNET_NEED_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(testkit::budget(40, 240))
 }
 
 fn examples() -> Vec<RulesetSource> {
@@ -535,9 +535,11 @@ fn disabled_pattern_fails_only_its_rule() {
 fn isolates_failing_rules_among_many() {
     let fast = |number| format!("rule quick{number:02} {{ condition: filesize > {number} }} ");
     let failing = |name| format!("rule {name} {{ strings: $a = \"a\" condition: #a > 2000000 }} ");
-    let text = (10..50).map(fast).collect::<String>() + &failing("first") + &failing("second");
+    // Each step of the bisection collects a million matches, and fewer rules need fewer steps.
+    let numbers = 10..testkit::budget(14, 50);
+    let text = numbers.clone().map(fast).collect::<String>() + &failing("first") + &failing("second");
     let (found, rule_failures) = scan_both_ways(&text, &[b'a'; 1_000_100], LONG_TIMEOUT_SECS);
-    assert_eq!(found, (10..50).map(|number| format!("quick{number}")).collect::<Vec<_>>());
+    assert_eq!(found, numbers.map(|number| format!("quick{number}")).collect::<Vec<_>>());
     assert_eq!(rule_failures, ["first", "second"].map(|name| (name.to_owned(), engine::ScanError::TooManyMatches)));
 }
 

@@ -116,7 +116,8 @@ fn is_valid(sources: &[RulesetSource]) -> bool {
 #[test]
 fn incremental_rescans_equal_full_scans_after_random_edits() {
     let (mut steps, mut new, mut all) = (0, 0, 0);
-    for seed in 0..10 {
+    let seeds: usize = testkit::budget(2, 10);
+    for seed in 0..seeds as u64 {
         let mut rng = Rng::new(seed);
         let mut sources: Vec<Source> = (0..3).map(|index| (format!("file{index}"), Vec::new())).collect();
         let mut current = split(vec![RulesetSource {
@@ -139,7 +140,7 @@ fn incremental_rescans_equal_full_scans_after_random_edits() {
             (sources, current) = (edited, next);
         }
     }
-    assert!(steps > 60 && all > 300, "too few generated rulesets compile: {steps} steps, {all} units");
+    assert!(steps > 6 * seeds && all > 30 * seeds, "too few generated rulesets compile: {steps} steps, {all} units");
     assert!(new * 2 < all, "edits changed too many units: {new} of {all}");
 }
 
@@ -169,7 +170,8 @@ fn mangled_rules_never_abort_the_process() {
     ];
     let mut rng = Rng::new(7);
     let mut accepted = 0;
-    for _ in 0..3000 {
+    let cases: usize = testkit::budget(210, 3000);
+    for _ in 0..cases {
         let mut letters: Vec<char> =
             seed_text.replace("include \"x\"\n", ["", "include \"x\"\n"][rng.index(2)]).chars().collect();
         for _ in 0..rng.index(4) {
@@ -197,5 +199,9 @@ fn mangled_rules_never_abort_the_process() {
             crate::program_hits(&crate::loaded(&program.units, engine::PrefilterMode::default()), b"alpha x");
         }
     }
-    assert!((100..2900).contains(&accepted), "expected both valid and invalid sources; {accepted} were accepted");
+    let margin = cases / 30;
+    assert!(
+        (margin..cases - margin).contains(&accepted),
+        "expected both valid and invalid sources; {accepted} were accepted"
+    );
 }

@@ -68,8 +68,11 @@ fn rule_name_shadows_a_built_in_variable() {
     );
 }
 
-/// Evaluates a rule with real external variables, as `yara -d` does. Returns `None` if it does not compile.
-fn matches_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
+const FILES: [&[u8]; 3] = [b"abcd ab ab", b"", b"zzzz"];
+
+/// Evaluates a rule on each of [`FILES`] with real external variables, as `yara -d` does. Returns `None` if it
+/// does not compile.
+fn matches_in_yara(text: &str, definitions: &[Definition]) -> Option<[bool; 3]> {
     let mut compiler = yara::Compiler::new().unwrap();
     for definition in definitions {
         match definition.value() {
@@ -81,10 +84,10 @@ fn matches_in_yara(text: &str, definitions: &[Definition], bytes: &[u8]) -> Opti
         .unwrap();
     }
     let rules = compiler.add_rules_str(text).ok()?.compile_rules().unwrap();
-    Some(!rules.scan_mem(bytes, 20).unwrap().is_empty())
+    Some(FILES.map(|bytes| !rules.scan_mem(bytes, 20).unwrap().is_empty()))
 }
 
-fn matches_with_constants(text: &str, definitions: &[Definition], bytes: &[u8]) -> Option<bool> {
+fn matches_with_constants(text: &str, definitions: &[Definition]) -> Option<[bool; 3]> {
     let mut sources = vec![source("n", text)];
     if summarize(check_each(Engine::Libyara, &[LoadedSource::from_source(&sources[0])], definitions)).is_err() {
         return None;
@@ -93,7 +96,8 @@ fn matches_with_constants(text: &str, definitions: &[Definition], bytes: &[u8]) 
     let artifact = rules::split(sources);
     let units = rules::program(&artifact, None).units;
     let cut = units.sources_for(units.iter());
-    Some(!crate::hits(&compiled(&cut), bytes).is_empty())
+    let compiled = compiled(&cut);
+    Some(FILES.map(|bytes| !crate::hits(&compiled, bytes).is_empty()))
 }
 
 #[test]
@@ -174,11 +178,9 @@ fn defined_variables_behave_as_in_yara() {
         );
         for value in values {
             let definitions = [definition(&format!("x={value}"))];
-            for bytes in [&b"abcd ab ab"[..], b"", b"zzzz"] {
-                let expected = matches_in_yara(&text, &definitions, bytes);
-                compiling += usize::from(expected.is_some());
-                assert_eq!(matches_with_constants(&text, &definitions, bytes), expected, "{condition} with x={value}");
-            }
+            let expected = matches_in_yara(&text, &definitions);
+            compiling += expected.map_or(0, |results| results.len());
+            assert_eq!(matches_with_constants(&text, &definitions), expected, "{condition} with x={value}");
         }
     }
     assert!(compiling > 500, "{compiling} comparisons are too few");

@@ -345,7 +345,10 @@ fn filters_keep_the_hits_of_every_rule_form() {
 /// The variable `DRAGNET_YARA_X_SEEDS` sets the number of seeds.
 #[test]
 fn filters_keep_the_hits_of_random_rules() {
-    let seeds: u64 = std::env::var("DRAGNET_YARA_X_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(60);
+    let seeds: u64 = std::env::var("DRAGNET_YARA_X_SEEDS")
+        .ok()
+        .and_then(|seeds| seeds.parse().ok())
+        .unwrap_or(testkit::budget(20, 60));
     let (mut validator, mut sources, mut files) = (reference_compiler(), Vec::new(), Vec::new());
     for seed in 0..seeds {
         let (mut rng, namespace) = (Rng::new(seed), format!("n{seed}"));

@@ -50,7 +50,7 @@ fn damage_to_any_byte_is_detected_and_repaired() {
     let path = run_files(root.path()).remove(0);
     let intact = fs::read(&path).unwrap();
 
-    for position in 0..intact.len() {
+    for position in (0..intact.len()).step_by(testkit::budget(7, 1)) {
         let mut damaged = intact.clone();
         damaged[position] ^= 0x10;
         fs::write(&path, damaged).unwrap();

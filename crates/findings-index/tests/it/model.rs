@@ -351,7 +351,7 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 64,
+        cases: testkit::budget(8, 64),
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()

@@ -68,7 +68,7 @@ fn every_truncation_and_every_bit_flip_is_an_error() {
         let error = decode(bytes.slice(..len)).unwrap_err();
         assert!(matches!(error, Error::Corrupt { .. }), "cut to {len} bytes: {error:?}");
     }
-    for bit in 0..bytes.len() * 8 {
+    for bit in (0..bytes.len() * 8).step_by(testkit::budget(13, 1)) {
         let mut flipped = bytes.to_vec();
         flipped[bit / 8] ^= 1 << (bit % 8);
         let error = decode(Bytes::from(flipped)).unwrap_err();

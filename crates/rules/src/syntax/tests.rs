@@ -36,7 +36,8 @@ fn both_parsers_agree_on_mutated_statements() {
     let vocabulary: Vec<&str> = COMMON.iter().flat_map(|it| it.split(' ')).chain(UNUSUAL.iter().copied()).collect();
     let mut rng = Rng::new(30);
     let mut accepted = 0;
-    for _ in 0..200_000 {
+    let cases = testkit::budget(20_000, 200_000);
+    for _ in 0..cases {
         let mut tokens: Vec<&str> = rng.pick(COMMON).split(' ').collect();
         for _ in 0..=rng.index(2) {
             let at = rng.index(tokens.len());
@@ -50,7 +51,7 @@ fn both_parsers_agree_on_mutated_statements() {
             assert_eq!(Some(item), general::parse(&text), "{text}");
         }
     }
-    assert!(accepted > 5_000, "only {accepted} statements were compared");
+    assert!(accepted > cases / 40, "only {accepted} statements were compared");
 }
 
 #[test]

@@ -63,11 +63,13 @@ fn redis_cli_works_standalone_and_in_a_cluster() {
 #[test]
 fn redis_benchmark_works_standalone_and_in_a_cluster() {
     let Some(benchmark) = program("redis-benchmark") else { return skip_without("redis-benchmark") };
+    // The 20 clients need 320 requests to fill their pipelines once.
+    let requests = testkit::budget("640", "5000");
     in_all_scenarios(|scenario| {
         let Scenario { nodes, cluster, resp, password, .. } = scenario;
         let measure = |extra: &[&str]| {
             let mut command = Command::new(&benchmark);
-            command.args(["-p", &nodes[0].port.to_string(), "-n", "5000", "-c", "20", "-q"]);
+            command.args(["-p", &nodes[0].port.to_string(), "-n", requests, "-c", "20", "-q"]);
             command.args((*resp == Some(3)).then_some("-3"));
             command.args(cluster.then_some("--cluster"));
             command.args(password.iter().flat_map(|password| ["-a", password]));

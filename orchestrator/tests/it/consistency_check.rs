@@ -6,8 +6,8 @@ use protocol::v1;
 
 use crate::{
     cluster::{Cluster, eventually},
-    faults::{SEGMENTS, check_complete, script},
-    worker::FakeWorker,
+    faults::{FEW_SEGMENTS, check_complete_with, script},
+    worker::{FakeWorker, Script},
 };
 
 #[tokio::test]
@@ -16,19 +16,19 @@ async fn follower_replays_its_log_from_the_start_or_a_snapshot() {
     cluster.put_corpus("files").await;
     cluster.put_ruleset("one", "rule one {condition: true}").await;
     let ledger = Arc::default();
-    let _worker = FakeWorker::start(script(&cluster, "a", &ledger));
-    check_complete(&cluster, &ledger, 1).await;
+    let _worker = FakeWorker::start(Script { segments: FEW_SEGMENTS, ..script(&cluster, "a", &ledger) });
+    check_complete_with(&cluster, &ledger, 1, FEW_SEGMENTS).await;
     cluster.check_replicas_agree().await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
     let check = async || cluster.node(follower).check(v1::CheckRequest::default()).await.unwrap().into_inner();
 
     let full = check().await;
     assert_eq!((full.first_index, full.disagreements, &full.examples), (0, 0, &Vec::new()));
-    assert!(full.last_index >= Some(full.applied_index) && full.commands > u64::from(SEGMENTS), "{full:?}");
+    assert!(full.last_index >= Some(full.applied_index) && full.commands > u64::from(FEW_SEGMENTS), "{full:?}");
 
     cluster.node(follower).take_snapshot(v1::TakeSnapshotRequest {}).await.unwrap();
     cluster.put_ruleset("two", "rule two {condition: true}").await;
-    check_complete(&cluster, &ledger, 2).await;
+    check_complete_with(&cluster, &ledger, 2, FEW_SEGMENTS).await;
     let rest = eventually("the log starts after the snapshot", async || {
         Some(check().await).filter(|checked| checked.first_index > 0)
     })

@@ -24,7 +24,7 @@ use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, key, status_of};
 const SCRIPT: &str = r#"
 set -eu
 mount -t tmpfs -o size=24m tmpfs "$DISK"
-head -c 20M /dev/zero > "$DISK/filler"
+head -c 23M /dev/zero > "$DISK/filler"
 "$ORCHESTRATOR" --dir "$DISK/node" --listen "$LISTEN" --storage "$STORAGE" --bootstrap 2> "$LOGS/first.log" &
 wait $! && exit 9 || echo $? > "$LOGS/first.exit"
 rm "$DISK/filler"
@@ -56,7 +56,7 @@ async fn full_disk_exits_with_a_clear_error_and_keeps_acknowledged_writes() {
     let _node = Process::spawn(&mut command);
     eventually("the node is the leader", async || status_of(&address).await.filter(|status| status.ready)).await;
 
-    // Each corpus has a long URL, so that the disk fills after about a thousand entries.
+    // Each corpus has a long URL, so that the disk fills after a few hundred entries.
     let client = LeaderClient::new(vec![address.clone()]);
     let (mut acknowledged, mut failed) = (0_u32, 0);
     while !logs.join("first.exit").exists() {

@@ -12,6 +12,8 @@ use crate::{
 };
 
 pub(crate) const SEGMENTS: u32 = 600;
+/// Number of segments for tests that do not interrupt a sweep.
+pub(crate) const FEW_SEGMENTS: u32 = 100;
 const FILES: u32 = 10;
 /// Time without a quorum after which a leader rejects new entries.
 const LEADER_LEASE: Duration = Duration::from_millis(2_700);
@@ -36,6 +38,11 @@ pub(crate) fn accepted_count(ledger: &Arc<Mutex<Ledger>>) -> usize {
 
 /// Asserts that the receipt adds up, and that each segment's result was committed and acknowledged only once.
 pub(crate) async fn check_complete(cluster: &Cluster, ledger: &Arc<Mutex<Ledger>>, rulesets: u32) {
+    check_complete_with(cluster, ledger, rulesets, SEGMENTS).await;
+}
+
+/// Like [`check_complete`], for a corpus with the given number of segments.
+pub(crate) async fn check_complete_with(cluster: &Cluster, ledger: &Arc<Mutex<Ledger>>, rulesets: u32, segments: u32) {
     let hunts = eventually("every hunt has caught up", async || {
         let hunts = cluster.hunts().await;
         let done = hunts.iter().all(|hunt| hunt.state() == v1::HuntState::CaughtUp);
@@ -44,11 +51,11 @@ pub(crate) async fn check_complete(cluster: &Cluster, ledger: &Arc<Mutex<Ledger>
     .await;
     for hunt in hunts {
         let outcomes = hunt.outcomes.unwrap();
-        let files = u64::from(SEGMENTS * FILES);
+        let files = u64::from(segments * FILES);
         assert_eq!(hunt.stored_files, files);
         assert_eq!(hunt.pending_files, 0);
         // The fake worker reports one match and one timeout per segment, so a duplicate commit would change the counts.
-        let segments = u64::from(SEGMENTS);
+        let segments = u64::from(segments);
         assert_eq!((outcomes.matched, outcomes.timed_out), (segments, segments));
         assert_eq!(outcomes.clean, files - 2 * segments);
         assert_eq!(hunt.findings, 2 * segments);
@@ -172,8 +179,8 @@ async fn worker_is_disconnected_when_its_result_is_not_committed() {
 
     followers.for_each(|follower| cluster.signal(follower, Signal::CONT));
     let ledger = Arc::default();
-    let _worker = FakeWorker::start(script(&cluster, "another", &ledger));
-    check_complete(&cluster, &ledger, 1).await;
+    let _worker = FakeWorker::start(Script { segments: FEW_SEGMENTS, ..script(&cluster, "another", &ledger) });
+    check_complete_with(&cluster, &ledger, 1, FEW_SEGMENTS).await;
     cluster.check_replicas_agree().await;
 }
 

@@ -263,7 +263,8 @@ mod tests {
     #[test]
     fn matches_among_a_million_prefixes() {
         let mut list = PrefixList::default();
-        for number in 0..1_000_000 {
+        // The small list still has more entries than fit in 16 bits.
+        for number in 0..testkit::budget(125_000, 1_000_000) {
             list.push(&format!("service.{}.metric.{number}.", number % 1000)).unwrap();
         }
         let prefixes = list.compile();

@@ -35,8 +35,9 @@ fn survives_malformed_datagrams() {
 #[test]
 fn a_million_prefixes_load_and_match() {
     let agent = Agent::new();
+    let prefixes = testkit::budget(125_000, 1_000_000);
     let mut list = String::new();
-    for number in 0..1_000_000 {
+    for number in 0..prefixes {
         write!(list, "\"service.{}.metric.{number}.\",", number % 1000).unwrap();
     }
     let config = format!(
@@ -45,14 +46,15 @@ fn a_million_prefixes_load_and_match() {
         list.trim_end_matches(',')
     );
     let mut filter = Filter::start_with_file("c.json", &config, &[]);
-    Client::for_filter(&mut filter).send("service.7.metric.500007.x:1|c\nservice.7.metric.500008.x:1|c");
-    assert_eq!(agent.lines(1), ["service.7.metric.500008.x:1|c"]);
-    assert_eq!(filter.metric(r#"rules{list="metric_blocklist"}"#), 1_000_000);
+    Client::for_filter(&mut filter).send("service.7.metric.100007.x:1|c\nservice.7.metric.100008.x:1|c");
+    assert_eq!(agent.lines(1), ["service.7.metric.100008.x:1|c"]);
+    assert_eq!(filter.metric(r#"rules{list="metric_blocklist"}"#), prefixes);
 
     let status = std::fs::read_to_string(format!("/proc/{}/status", filter.pid())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     let peak_kib: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
-    assert!(peak_kib < 300 << 10, "the file has {} KiB, the peak is {peak_kib} KiB", config.len() >> 10);
+    let limit_kib = (300 << 10) * prefixes / 1_000_000;
+    assert!(peak_kib < limit_kib, "the file has {} KiB, the peak is {peak_kib} KiB", config.len() >> 10);
 }
 
 #[test]

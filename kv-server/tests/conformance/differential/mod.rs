@@ -28,8 +28,7 @@ use crate::redis_server::Redis;
 use crate::scenario::Data;
 use crate::wire::{Connection, Reply};
 
-/// Default request count and seed, as used in CI. A run takes a few seconds.
-const REQUESTS: u64 = 120_000;
+/// Default seed, as used in CI.
 const SEED: u64 = 20_240_229;
 
 /// Number of differing conversations after which the test stops.
@@ -43,7 +42,8 @@ fn replies_match_redis_byte_for_byte() {
     let data = Data::new();
     let Some(redis) = Redis::with_data(&data, None) else { return skip_without("redis-server") };
     let ours = Datasets::new(&data).serve(&[]);
-    let (seed, requests) = (number("DIFFERENTIAL_SEED", SEED), number("DIFFERENTIAL_REQUESTS", REQUESTS));
+    let seed = number("DIFFERENTIAL_SEED", SEED);
+    let requests = number("DIFFERENTIAL_REQUESTS", testkit::budget(10_000, 120_000));
 
     let generator = Generator::new(&data);
     let (mut sent, mut intended, mut failed) = (0, 0, 0);

@@ -20,11 +20,21 @@ struct Scenario {
 }
 
 impl Scenario {
+    /// Creates a scenario in which the second version's record files have 2 chunks.
     fn new() -> Self {
+        Self::with_value_bytes(60_000)
+    }
+
+    /// Creates a scenario for a fault that does not depend on the size of the record files.
+    fn small() -> Self {
+        Self::with_value_bytes(100)
+    }
+
+    fn with_value_bytes(value_bytes: usize) -> Self {
         let (fixture, first) = Fixture::with_first_version();
         let mut server = fixture.server(&["--retry-backoff", "1h"]);
         server.wait_for_tag("v1");
-        let second = fixture.build_with("v2", 2, 60_000, false);
+        let second = fixture.build_with("v2", 2, value_bytes, false);
         Self { fixture, server, first, second }
     }
 
@@ -142,7 +152,7 @@ fn detects_swapped_files() {
 
 /// Corrupts the second version's manifest, waits for the failure, then restores it and recovers. Returns the error.
 fn with_corrupt_manifest(corrupt: impl FnOnce(&mut Value)) -> Value {
-    let mut scenario = Scenario::new();
+    let mut scenario = Scenario::small();
     let path = scenario.fixture.stored(scenario.second, "manifest.json");
     let original = fs::read(&path).unwrap();
     let mut manifest: Value = serde_json::from_slice(&original).unwrap();
@@ -183,7 +193,7 @@ fn detects_a_manifest_that_disagrees_with_the_records() {
 
 #[test]
 fn detects_a_missing_manifest() {
-    let mut scenario = Scenario::new();
+    let mut scenario = Scenario::small();
     let path = scenario.fixture.stored(scenario.second, "manifest.json");
     let original = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
@@ -261,7 +271,7 @@ fn stale_announcement_does_not_restore_a_bad_version() {
 
 #[test]
 fn failure_backoff_survives_a_restart() {
-    let mut scenario = Scenario::new();
+    let mut scenario = Scenario::small();
     let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
     let path = scenario.fixture.stored(scenario.second, &name);
     let intact = fs::read(&path).unwrap();
@@ -281,7 +291,7 @@ fn failure_backoff_survives_a_restart() {
 
 #[test]
 fn storage_outage_does_not_hide_a_version_error() {
-    let mut scenario = Scenario::new();
+    let mut scenario = Scenario::small();
     let (name, _) = scenario.fixture.largest_record_file(scenario.second, 0);
     fs::write(scenario.fixture.stored(scenario.second, &name), b"short").unwrap();
     let error = scenario.fail();

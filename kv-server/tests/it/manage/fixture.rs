@@ -134,7 +134,9 @@ pub(super) fn names(dir: &Path) -> Vec<String> {
     names
 }
 
-/// Returns deterministic, incompressible text.
+/// Returns pseudorandom text, which repeats after 1,000 bytes because generating it is slow.
+///
+/// The text must not change: the state in `testdata` names versions by the digests of their content.
 fn noise(seed: usize, bytes: usize) -> String {
     let mut state = seed as u64 + 1;
     let mut next = || {
@@ -143,7 +145,10 @@ fn noise(seed: usize, bytes: usize) -> String {
         state ^= state << 17;
         char::from(b'a' + u8::try_from(state % 26).unwrap())
     };
-    (0..bytes).map(|_| next()).collect()
+    let period: String = (0..bytes.min(1_000)).map(|_| next()).collect();
+    let mut text = period.repeat(bytes.div_ceil(1_000));
+    text.truncate(bytes);
+    text
 }
 
 /// A server process; killed when dropped.

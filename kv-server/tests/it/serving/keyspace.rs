@@ -114,13 +114,17 @@ fn counts_and_lists_keys_in_a_slot() {
 #[test]
 fn countkeysinslot_has_no_key_limit() {
     let dir = tempfile::tempdir().unwrap();
-    let keys = || (0..1_000_001).map(|number| format!("key:{number:07}"));
-    write_shard(dir.path(), keys().map(|key| (key, "")));
+    let keys: Vec<String> = (0..1_000_001).map(|number| format!("key:{number:07}")).collect();
+    let mut keys_in_slot = vec![0_usize; 16_384];
+    for key in &keys {
+        keys_in_slot[usize::from(resp::hash_slot(key.as_bytes()))] += 1;
+    }
+    write_shard(dir.path(), keys.into_iter().map(|key| (key, "")));
     let server = Server::start(&["--rocksdb", &format!("{},name=facts", dir.path().display())]);
     let mut client = server.connect();
 
     for slot in [0, resp::hash_slot(b"key:1000000"), 16_383] {
-        let expected = keys().filter(|key| resp::hash_slot(key.as_bytes()) == slot).count();
+        let expected = keys_in_slot[usize::from(slot)];
         assert!(expected > 10, "{expected}");
         client.expect(&format!("CLUSTER COUNTKEYSINSLOT {slot}"), &format!(":{expected}\r\n"));
     }

@@ -156,7 +156,7 @@ fn check(sim: &Simulation, step: &Step) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(5_000))]
+    #![proptest_config(ProptestConfig::with_cases(testkit::budget(1_000, 5_000)))]
 
     #[test]
     fn no_event_sequence_produces_an_invalid_step(

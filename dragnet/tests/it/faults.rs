@@ -7,13 +7,16 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::{Cluster, eventually, is_alive, processes_using};
 
-const FILES: usize = 1_200;
+/// Returns the number of files. A segment holds about 100 of them, so even the small corpus has several segments.
+fn file_count() -> usize {
+    testkit::budget(400, 1_200)
+}
 
 /// Writes files that each have one match and enough filler to keep a scanner busy briefly.
 fn fill(dir: &Path) {
     let hay: String = (0..8_000).map(|number| format!("straw{} ", number * 7919 % 8191)).collect();
     fs::create_dir_all(dir).unwrap();
-    for number in 0..FILES {
+    for number in 0..file_count() {
         fs::write(dir.join(format!("{number:04}.txt")), format!("{hay}needle{number:04} {hay}")).unwrap();
     }
 }
@@ -38,7 +41,7 @@ fn start_sweep(flags: &[&str]) -> Cluster {
     cluster.ok(&["corpus", "add", "files", &files, "--list-every", "1s"]);
     eventually("the corpus is listed", || {
         let shown = cluster.objects(&["corpus", "show", "files"]);
-        shown[0]["files"] == FILES
+        shown[0]["files"] == file_count()
     });
     let rules = cluster.write_dir("needles", &[("needles.yar", RULES)]);
     cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
@@ -54,12 +57,12 @@ fn check_all_found_once(cluster: &Cluster) {
     let receipts = cluster.objects(&["receipt"]);
     assert_eq!(receipts.len(), 1);
     let receipt = &receipts[0];
-    assert_eq!(receipt["stored_files"], FILES, "{receipt}");
-    assert_eq!(receipt["matched"], FILES, "{receipt}");
+    assert_eq!(receipt["stored_files"], file_count(), "{receipt}");
+    assert_eq!(receipt["matched"], file_count(), "{receipt}");
     assert_eq!(receipt["clean"], 0, "{receipt}");
     let lines = cluster.objects(&["findings"]);
     let paths: BTreeSet<_> = lines.iter().map(|line| line["path"].as_str().unwrap()).collect();
-    assert_eq!((lines.len(), paths.len()), (FILES, FILES), "each file once");
+    assert_eq!((lines.len(), paths.len()), (file_count(), file_count()), "each file once");
     assert!(lines.iter().all(|line| line["rules"].as_array().unwrap().len() == 1));
 }
 

@@ -42,7 +42,7 @@ impl Fixture {
     fn of(cluster: Cluster) -> Self {
         cluster.write_dir("files", &[]);
         let fixture = Self { cluster };
-        fixture.ok("corpus add files files --list-every 100ms --max-file-size 1KiB");
+        fixture.ok("corpus add files files --list-every 300ms --max-file-size 1KiB");
         fixture
     }
 

@@ -16,7 +16,8 @@ fn await_end(site: &Site, tenant: &str) -> bool {
 fn moves_with_killed_leaders_lose_and_duplicate_nothing() {
     let mut site = Site::start(3, "", "");
     let neighbour = Hunt::start(&site, "blue", "b", 20);
-    let mut hunt = Hunt::start(&site, "red", "a", 300);
+    let batch_files = testkit::budget(30, 100);
+    let mut hunt = Hunt::start(&site, "red", "a", 3 * batch_files);
 
     // Cell a's leader is killed during the copy, and cell b's leader around the cut-over. Moving in both directions
     // tests each case for both the source and the target.
@@ -25,11 +26,11 @@ fn moves_with_killed_leaders_lose_and_duplicate_nothing() {
         site.objects(&["tenant", "move", "red", "--to", to, "--hold", "--no-wait"]);
         site.wait_for("the move starts", || (site.tenant("red")["move"]["stage"] != "waiting").then_some(()));
         site.kill(&first);
-        hunt.add_files(&site, 100);
+        hunt.add_files(&site, batch_files);
         site.wait_for("the move is held", || (site.tenant("red")["move"]["stage"] == "held").then_some(()));
 
         hunt.add_rule(&site, new_rule); // every segment is pending during the cut-over
-        hunt.add_files(&site, 100);
+        hunt.add_files(&site, batch_files);
         site.objects(&["tenant", "move", "red", "--to", to, "--no-wait"]);
         site.wait_for("the move is released", || (site.tenant("red")["move"]["stage"] != "held").then_some(()));
         site.kill(&second);

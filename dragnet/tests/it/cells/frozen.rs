@@ -14,7 +14,7 @@ fn frozen_leader_is_left_before_the_workers_session_expires() {
     fs::write(site.path("rules.yar"), "rule every_file { condition: true }").unwrap();
     fs::write(site.path("files/first"), "1").unwrap();
     site.place("default", "a");
-    site.objects(&["corpus", "add", "files", "files", "--list-every", "200ms"]);
+    site.objects(&["corpus", "add", "files", "files", "--list-every", "1s"]);
     site.objects(&["rules", "push", "rules.yar"]);
     site.objects(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
     let session = || {

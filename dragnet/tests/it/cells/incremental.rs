@@ -1,8 +1,9 @@
 //! Tests that hunts which reuse findings and indexes give the findings of a full scan, whatever happens between them.
 
-use std::{collections::BTreeSet, fs, process::Command};
+use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
 use serde_json::Value;
+use testkit::Wait;
 
 use super::site::Site;
 
@@ -30,7 +31,10 @@ fn findings_equal_a_full_scan_after_compaction_kills_a_restore_and_a_move() {
     red.check();
 
     red.run(&["corpus", "set", "files", "--compaction"]);
-    red.site.wait_for("the segments are merged", || (red.corpus("segments") == 1).then_some(()));
+    // So few segments are merged only after 30 s without a new one, and each poll starts a process.
+    let pause = Duration::from_secs(1);
+    let wait = Wait { min_pause: pause, max_pause: pause, ..Wait::DEFAULT };
+    wait.until("the segments are merged", || red.corpus("segments") == 1).unwrap();
     red.check();
     red.add_files();
     red.push(&[amber, birch]);
@@ -67,7 +71,7 @@ impl Tenant {
         site.place("red", "a");
         fs::create_dir(site.path("files")).unwrap();
         let tenant = Self { site, files: 0, pushes: 0 };
-        tenant.run(&["corpus", "add", "files", "files", "--list-every", "200ms", "--index", "--no-compaction"]);
+        tenant.run(&["corpus", "add", "files", "files", "--list-every", "1s", "--index", "--no-compaction"]);
         tenant
     }
 

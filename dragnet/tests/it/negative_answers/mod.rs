@@ -4,7 +4,7 @@
 mod checks;
 mod model;
 
-use std::{env, fmt::Write as _, fs, path::PathBuf, process::Command};
+use std::{fmt::Write as _, fs, path::PathBuf, process::Command};
 
 use serde_json::Value;
 use testkit::Rng;
@@ -30,13 +30,13 @@ const STEPS: [(&str, Step); 9] = [
     ("add or remove a suppression", World::toggle_suppression),
     ("change files and rules while listings fail", World::fail_listings),
 ];
-const ROUNDS: usize = 3;
 
 #[test]
 fn negative_answers_are_true_after_random_changes() {
-    let seed = env::var("DRAGNET_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testkit::seed();
     let mut world = World::start(seed);
-    for _ in 0..ROUNDS {
+    let rounds = testkit::budget(1, 3);
+    for _ in 0..rounds {
         let mut steps = STEPS.to_vec();
         while !steps.is_empty() {
             let (name, step) = steps.swap_remove(world.rng.index(steps.len()));

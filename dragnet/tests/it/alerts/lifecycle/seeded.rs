@@ -1,7 +1,7 @@
 //! A seeded model test. It edits and triages files at random while rules move, retention runs, segments merge and the
 //! leader changes, and checks the alerts and the inbox after each step. `DRAGNET_SIM_SEED` selects the order.
 
-use std::{collections::BTreeMap, env, mem};
+use std::{collections::BTreeMap, mem};
 
 use serde_json::{Value, json};
 use testkit::Rng;
@@ -14,7 +14,6 @@ use super::{
 use crate::cluster::{Cluster, eventually};
 
 const FILES: usize = 10;
-const ROUNDS: usize = 2;
 
 type Step = fn(&mut World);
 
@@ -28,10 +27,11 @@ const STEPS: [(&str, Step); 4] = [
 
 #[test]
 fn every_opening_alerts_once_and_every_match_is_one_item_after_random_changes() {
-    let seed = env::var("DRAGNET_SIM_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testkit::seed();
     let mut world = World::start(seed);
     let mut inbox = world.check();
-    for _ in 0..ROUNDS {
+    let rounds = testkit::budget(1, 2);
+    for _ in 0..rounds {
         let mut steps = STEPS.to_vec();
         while !steps.is_empty() {
             let (name, step) = steps.swap_remove(world.rng.index(steps.len()));

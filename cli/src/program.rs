@@ -49,7 +49,7 @@ pub fn run(bundle: &Bundle) -> ExitCode {
         None => (std::env::args_os().collect(), None),
     };
     // Without a command, print first steps instead of a usage error.
-    let parsed = (argv.len() > 1).then(|| command_line::try_get_matches((bundle.command_line)(), argv));
+    let parsed = (argv.len() > 1).then(|| command_line::try_get_matches(bundle.command_line, &argv));
     let matches = match parsed.transpose() {
         Ok(matches) => matches,
         Err(message) => return ExitCode::from(command_line::print(&message)),

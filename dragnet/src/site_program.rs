@@ -18,7 +18,7 @@ pub(crate) fn command() -> Command {
 
 /// Runs the subcommand and returns its exit code. `args` starts with the program name.
 pub(crate) fn run(args: Vec<OsString>) -> ExitCode {
-    match command_line::try_get_matches(command(), args.clone()) {
+    match command_line::try_get_matches(command, &args) {
         Ok(_) => control::run(args[1..].to_vec()),
         Err(error) => command_line::print(&error).into(),
     }

@@ -7,7 +7,10 @@ use std::{
     io::{IsTerminal as _, Write as _, stderr, stdout},
 };
 
-use clap::{ArgMatches, Command, Error, Parser, error::Result};
+use clap::{
+    ArgMatches, Command, Error, Parser,
+    error::{ErrorKind, Result},
+};
 
 /// Replaces the spaces in help examples until they are printed, so that clap cannot wrap the examples. As a private-use
 /// code point, it cannot clash with real help text.
@@ -27,8 +30,16 @@ pub fn try_parse<A: Parser>(args: impl IntoIterator<Item = OsString>) -> Result<
 }
 
 /// Like [`try_parse`], for a command that is assembled at run time.
-pub fn try_get_matches(command: Command, args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches> {
-    with_unwrapped_examples(command).try_get_matches_from(args)
+pub fn try_get_matches(command: fn() -> Command, args: &[OsString]) -> Result<ArgMatches> {
+    // Protecting the examples of every subcommand is a noticeable part of a short run, and only help shows them.
+    match command().try_get_matches_from(args) {
+        Err(error) if is_help(&error) => with_unwrapped_examples(command()).try_get_matches_from(args),
+        result => result,
+    }
+}
+
+fn is_help(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
 }
 
 /// Prints a clap error. Usage errors go to standard error; help and version text go to standard output. Returns the
@@ -106,6 +117,17 @@ Examples:
         }
         let (help, _) = output_of("program do --help", false);
         assert!(help.contains("\n  program do --this --that --and 'something else' --whatever\n"), "{help}");
+    }
+
+    #[test]
+    fn assembled_command_does_not_wrap_examples_either() {
+        // Without a subcommand, clap prints the help too.
+        for line in ["program --help", "program help", "program"] {
+            let args: Vec<_> = line.split(' ').map(OsString::from).collect();
+            let error = try_get_matches(<Program as clap::CommandFactory>::command, &args).unwrap_err();
+            let help = render(&error, false);
+            assert!(help.contains("\n  program --an-option 'with a value'   which is what it takes"), "{help}");
+        }
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub struct Wait {
 
 impl Wait {
     pub const DEFAULT: Self =
-        Self { timeout: TIMEOUT, min_pause: Duration::from_millis(10), max_pause: Duration::from_millis(100) };
+        Self { timeout: TIMEOUT, min_pause: Duration::from_millis(10), max_pause: Duration::from_millis(300) };
 
     /// Like [`eventually`], but returns the timeout message instead of panicking.
     pub fn until<O: Outcome>(self, what: &str, mut poll: impl FnMut() -> O) -> Result<O::Value, String> {

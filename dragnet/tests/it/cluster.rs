@@ -29,9 +29,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster with one orchestrator and waits until it is ready.
+    /// Starts a cluster with one orchestrator and no web server, and waits until it is ready.
     pub(crate) fn start() -> Self {
         Self::start_with(&["--orchestrators", "1"])
+    }
+
+    /// Like [`Cluster::start`], with a web server on a free port.
+    pub(crate) fn start_with_web() -> Self {
+        Self::start_with(&["--orchestrators", "1", "--web-port", "0"])
     }
 
     /// Like [`Cluster::start`], but calls `configure` first, which can set `env` and `has_scrub`.
@@ -39,7 +44,7 @@ impl Cluster {
         let mut cluster = Self::unstarted(free_ports(3));
         configure(&mut cluster);
         let port = cluster.port.to_string();
-        cluster.up(&["--port", &port, "--scanners", "1", "--orchestrators", "1"]);
+        cluster.up(&["--port", &port, "--scanners", "1", "--orchestrators", "1", "--no-web"]);
         cluster
     }
 
@@ -53,12 +58,18 @@ impl Cluster {
     }
 
     /// Starts a cluster after calling `prepare` with the test directory, which is also the working directory of `up`.
+    ///
+    /// The cluster has a web server only if `flags` has `--web-port`.
     pub(crate) fn start_in(flags: &[&str], prepare: impl FnOnce(&Path)) -> Self {
         let ports = if flags.contains(&"--dataset") { ALL_PORTS } else { 3 };
         let mut cluster = Self::unstarted(free_ports(ports));
         prepare(cluster.dir.path());
         let port = cluster.port.to_string();
-        cluster.up(&[&["--port", &port, "--scanners", "1"], flags].concat());
+        let mut flags = [&["--port", &port, "--scanners", "1"], flags].concat();
+        if !flags.contains(&"--web-port") {
+            flags.push("--no-web");
+        }
+        cluster.up(&flags);
         cluster
     }
 

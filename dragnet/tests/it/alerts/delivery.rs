@@ -58,7 +58,7 @@ fn each_finding_alerts_once() {
 
 #[test]
 fn destinations_apply_their_own_format_and_filter() {
-    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    let (fixture, receiver) = (Fixture::start_with_web(), Receiver::start());
     let origin = receiver.origin();
     let add = |name: &str, options: &str| fixture.ok(&format!("alerts add {name} --url {origin}/{name} {options}"));
     add("json", "--unscanned --batch-size 1");

@@ -25,7 +25,7 @@ pub(super) fn leader(cluster: &Cluster) -> Option<u16> {
 
 #[test]
 fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a_hunt() {
-    let (fixture, mut receiver) = (Fixture::of(Cluster::start_with(&["--no-web"])), Receiver::start());
+    let (fixture, mut receiver) = (Fixture::of(Cluster::start_with(&[])), Receiver::start());
     let cluster = &fixture.cluster;
     let secret = fixture.ok(&format!("alerts add hook --url {}/hook --batch-size 10", receiver.origin()));
     receiver.set("/hook", Behaviour::HangAfter(3));

@@ -39,6 +39,10 @@ impl Fixture {
         Self::of(Cluster::start())
     }
 
+    fn start_with_web() -> Self {
+        Self::of(Cluster::start_with_web())
+    }
+
     fn of(cluster: Cluster) -> Self {
         cluster.write_dir("files", &[]);
         let fixture = Self { cluster };

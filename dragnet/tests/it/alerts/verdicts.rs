@@ -239,7 +239,7 @@ fn rejected_verdict_delays_no_other_and_survives_a_merge_and_a_move() {
 #[test]
 fn only_curators_gate_and_a_verdict_token_can_do_nothing_else() {
     const CORPUS: &str = "/tenants/default/corpora/files";
-    let fixture = Fixture::start();
+    let fixture = Fixture::start_with_web();
     fixture.push("gate", &[NEEDLE]);
     fixture.add_files("a b", 1, "needle");
     let token = fixture.ok("token create app --role verdict");

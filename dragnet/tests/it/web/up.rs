@@ -32,7 +32,7 @@ fn busy_port_is_avoided_and_sessions_survive_a_restart() {
 
 #[test]
 fn cluster_runs_without_the_web_server() {
-    let mut cluster = Cluster::start_in(&["--orchestrators", "1"], |dir| {
+    let mut cluster = Cluster::start_in(&["--orchestrators", "1", "--web-port", "0"], |dir| {
         fs::create_dir_all(dir.join("data/web")).unwrap();
         fs::write(dir.join("data/web/key"), "short").unwrap();
     });

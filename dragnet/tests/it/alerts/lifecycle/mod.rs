@@ -16,7 +16,7 @@ use crate::cluster::{Cluster, eventually, write_atomically};
 
 /// Starts a cluster without a web server, and calls [`hunt`].
 fn start(files: &[(&str, &str)]) -> (Fixture, Receiver) {
-    hunt(Cluster::start_with(&["--orchestrators", "1", "--no-web"]), files)
+    hunt(Cluster::start(), files)
 }
 
 /// Adds the destination `hook`, and scans `files` with [`NEEDLE`].

@@ -12,7 +12,7 @@ use crate::{
 
 #[test]
 fn resolved_file_that_returns_reopens_with_its_history_and_its_own_alert() {
-    let (fixture, receiver) = hunt(Cluster::start(), &[("cleaned", "needle 1"), ("deleted", "needle 2")]);
+    let (fixture, receiver) = hunt(Cluster::start_with_web(), &[("cleaned", "needle 1"), ("deleted", "needle 2")]);
     let [cleaned, deleted] = fixture.current_ids();
     assert_eq!(fixture.rows("--cursor cursor").len(), 2);
     fixture.put("cleaned", "hay");

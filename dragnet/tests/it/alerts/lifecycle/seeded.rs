@@ -62,7 +62,7 @@ impl World {
     fn start(seed: u64) -> Self {
         let items: Vec<_> = (0..FILES).map(|number| Item::new(format!("file-{number:02}"))).collect();
         let files: Vec<_> = items.iter().map(|item| (item.name.as_str(), item.content.as_str())).collect();
-        let (fixture, receiver) = hunt(Cluster::start_with(&["--no-web"]), &files);
+        let (fixture, receiver) = hunt(Cluster::start_with(&[]), &files);
         Self { fixture, receiver, items, rng: Rng::new(seed), names: 0 }
     }
 

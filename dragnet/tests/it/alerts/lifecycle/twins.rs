@@ -28,7 +28,7 @@ fn mail(attachments: &[&str]) -> String {
 #[test]
 fn attachments_with_one_name_have_their_own_alerts_triage_and_pages() {
     let contents = ["needle one", "needle two"];
-    let (fixture, receiver) = hunt(Cluster::start(), &[("scans.eml", &mail(&contents))]);
+    let (fixture, receiver) = hunt(Cluster::start_with_web(), &[("scans.eml", &mail(&contents))]);
     let hashes = contents.map(|content| Digest::of(content.as_bytes()).to_string());
     let rows = fixture.rows("");
     let row = |hash: &String| rows.iter().find(|row| row["member"]["sha256"] == *hash).unwrap();

@@ -33,7 +33,7 @@ fn cost_of_step(step: Step) -> Cost {
         Step::Kubernetes => (780.0, 180.0),
         // A cluster and the shortest timeout. The tests' runner starts only those that fit.
         Step::Faults => (180.0, 300.0),
-        Step::Simulations => (420.0, 0.0),
+        Step::Simulations => (850.0, 0.0),
         // Includes compiling Dragnet's own crates.
         Step::Fuzz => (240.0, 130.0),
         _required => (0.0, 0.0),

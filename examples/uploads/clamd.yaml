@@ -28,6 +28,7 @@ spec:
             - --identity=/identity
             - --ruleset=gate
             - --listen=127.0.0.1:3310 # the protocol has no authentication
+            - --unknown-names=undefined # a stream does not count as a renamed file
             - --threads=1
           resources:
             requests: {cpu: 50m, memory: 128Mi}

@@ -351,6 +351,9 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
 
 /// Returns the reason why a hunt needs newer workers.
 fn outdated_workers(hunt: &v1::Hunt) -> &'static str {
+    if hunt.needs_conventions {
+        return "the workers are too old for THOR's conventions";
+    }
     if hunt.needs_yara_x { "the workers are too old to run YARA-X" } else { "the workers are too old to open archives" }
 }
 

@@ -73,9 +73,9 @@ pub(crate) fn due(
         let activity =
             if progress.is_drained { activity(&hunt.ruleset, Some(&hunt.corpus)) } else { Activity::Running };
         let is_due = activity != Activity::Running || progress.at >= tally.started_at.plus_ms(SUMMARY_INTERVAL_MS);
-        is_due.then(|| Notice::summary(hunt, tally, activity == Activity::CaughtUp, progress.at))
+        is_due.then(|| Notice::summary(hunt, tally, tallies, activity == Activity::CaughtUp, progress.at))
     });
-    caps.map(|(rule, window)| Notice::cap(rule, window, policy, progress.at)).chain(summaries).collect()
+    caps.map(|(rule, window)| Notice::cap(rule, window, tallies, policy, progress.at)).chain(summaries).collect()
 }
 
 /// Returns whether any held-back alerts have yet to be reported in a notice.
@@ -102,10 +102,11 @@ pub(crate) fn activity(state: &State, tenant: &Tenant, ruleset: &Name, corpus: O
 }
 
 impl Notice {
-    fn cap(rule: &RuleKey, window: &CapWindow, policy: Policy, at: Timestamp) -> Self {
+    fn cap(rule: &RuleKey, window: &CapWindow, tallies: &Tallies, policy: Policy, at: Timestamp) -> Self {
         let notice = CapNotice {
             ruleset: rule.ruleset.to_string(),
             rule: rule.rule.clone(),
+            author: tallies.authors.get(rule).cloned(),
             // The cap may have been removed after these alerts were held back.
             cap: if policy.cap > 0 { policy.cap } else { window.sent },
             held_back: window.held_back,
@@ -114,13 +115,18 @@ impl Notice {
         Self { alert: Arc::new(Alert { at, subject: Subject::CapNotice(notice) }), source: Source::Cap(rule.clone()) }
     }
 
-    fn summary(hunt: &HuntKey, tally: &HuntTally, is_complete: bool, at: Timestamp) -> Self {
+    fn summary(hunt: &HuntKey, tally: &HuntTally, tallies: &Tallies, is_complete: bool, at: Timestamp) -> Self {
+        let with_author = |rule: &String| {
+            let author = tallies.authors.get(&RuleKey { ruleset: hunt.ruleset.clone(), rule: rule.clone() })?;
+            Some((rule.clone(), author.clone()))
+        };
         let subject = Subject::RetrohuntSummary(RetrohuntSummary {
             ruleset: hunt.ruleset.to_string(),
             version: tally.version.0,
             corpus: hunt.corpus.to_string(),
             findings: tally.findings,
             rules: tally.rules.clone().into_iter().collect(),
+            authors: tally.rules.keys().filter_map(with_author).collect(),
             unscanned: tally.unscanned,
             since: tally.started_at,
             is_complete,
@@ -143,6 +149,7 @@ impl Notice {
                 }
             }
         }
+        tallies.prune_authors();
     }
 }
 

@@ -26,11 +26,13 @@ pub(crate) struct Policy {
     pub(crate) cap: u32,
     /// Whether retroactive alerts are replaced by a summary.
     pub(crate) summarizes: bool,
+    /// Whether the log can store the authors of rules for later notices.
+    pub(crate) keeps_authors: bool,
 }
 
 impl Policy {
     pub(crate) fn of(spec: &DestinationSpec) -> Self {
-        Self { cap: spec.max_per_rule_per_hour, summarizes: spec.format == AlertFormat::Slack }
+        Self { cap: spec.max_per_rule_per_hour, summarizes: spec.format == AlertFormat::Slack, keeps_authors: false }
     }
 
     /// Decides whether to send or hold back an alert, and updates the counters in `tallies`. The caller must skip
@@ -40,7 +42,13 @@ impl Policy {
     /// rule, it is sent instead.
     pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
         let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
-        if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
+        if !is_summarized && !self.is_over_cap(tallies, candidate) {
+            return Verdict::Send;
+        }
+        if self.keeps_authors {
+            keep_author(tallies, candidate);
+        }
+        Verdict::HoldBack
     }
 
     /// Returns whether this alert must wait for a notice that reports the alerts held back by its rule's hourly cap.
@@ -106,6 +114,18 @@ fn summarize(tallies: &mut Tallies, candidate: &Candidate) -> bool {
         *tally.rules.entry(rule.to_owned()).or_default() += 1;
     }
     true
+}
+
+/// Records the author of a held-back finding's rule, if a notice will name that rule.
+fn keep_author(tallies: &mut Tallies, candidate: &Candidate) {
+    let (Subject::Finding { finding, .. }, Some(rule)) = (&candidate.alert.subject, rule_of(candidate)) else { return };
+    let rule = RuleKey { ruleset: candidate.hunt.ruleset.clone(), rule: rule.to_owned() };
+    if !tallies.authors.contains_key(&rule)
+        && tallies.will_report(&rule)
+        && let Some(author) = finding.author()
+    {
+        tallies.add_author(rule, author);
+    }
 }
 
 fn is_retroactive(candidate: &Candidate) -> bool {

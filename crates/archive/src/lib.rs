@@ -112,6 +112,8 @@ pub struct Visited<'a> {
     pub content: &'a [u8],
     /// The modification time that the archive records for this member.
     pub modified_at: Option<Timestamp>,
+    /// The owner that the innermost tar file around this member records: a user name, or else a numeric ID.
+    pub owner: Option<&'a str>,
     pub is_archive: bool,
     /// Whether the member is a container that is too large to scan; see [`is_oversized`].
     pub is_oversized: bool,

@@ -41,6 +41,8 @@ pub(crate) struct Walker<'a> {
     positions: Vec<Rc<Position>>,
     /// The modification time of the entry that is being read.
     modified_at: Option<Timestamp>,
+    /// The owner of the innermost entry that has one.
+    owner: Option<String>,
     visit: &'a mut Visitor<'a>,
     is_visiting: bool,
     /// The path of the archive that is being read.
@@ -75,6 +77,7 @@ impl<'a> Walker<'a> {
             limits: options.limits,
             positions: Vec::new(),
             modified_at: None,
+            owner: None,
             visit,
             is_visiting: false,
             path: Vec::new(),
@@ -120,6 +123,14 @@ impl<'a> Walker<'a> {
         let outer = mem::replace(&mut self.modified_at, time);
         let result = work(self);
         self.modified_at = outer;
+        result
+    }
+
+    /// Runs `work`, and gives an owner to the members that it passes on, including those nested in them.
+    pub(crate) fn owned_by<T>(&mut self, owner: Option<String>, work: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = mem::replace(&mut self.owner, owner);
+        let result = work(self);
+        self.owner = outer;
         result
     }
 
@@ -397,7 +408,8 @@ impl<'a> Walker<'a> {
     fn visit_member(&mut self, content: &[u8], is_archive: bool) -> Result {
         let (modified_at, is_oversized) = (self.modified_at, self.is_oversized(content));
         self.is_visiting = true;
-        let flow = (self.visit)(Visited { path: &self.path, content, modified_at, is_archive, is_oversized });
+        let owner = self.owner.as_deref();
+        let flow = (self.visit)(Visited { path: &self.path, content, modified_at, owner, is_archive, is_oversized });
         self.is_visiting = false;
         if let ControlFlow::Break(problem) = flow {
             return Err(self.stop(problem, String::new()));

@@ -96,7 +96,7 @@ pub fn compile_with<P>(
     engine: Engine,
     prepare: impl FnOnce(&RulesetArtifact) -> P,
 ) -> Result<Compiled<P>, Error> {
-    let Checked { sources, warnings } = match mode {
+    let Checked { sources, mut warnings } = match mode {
         Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, engine, sources, definitions))?,
         Mode::InSandbox => check_all(loader, |sources| Ok(engine::check_each(engine, sources, definitions)))?,
         Mode::SkipInvalid => {
@@ -106,6 +106,9 @@ pub fn compile_with<P>(
             check_skipping_invalid(loader, |sources| Ok(engine::skip_invalid(engine, sources, definitions)))?
         }
     };
+    if analyzer.conventions().is_default() {
+        warnings.extend(rules::thor_problem(&sources));
+    }
     let (artifact, unused) = analyzer.split_loaded(engine, &sources, definitions);
     let unused = unused.into_iter().map(ToOwned::to_owned).collect();
     artifact.validate()?;

@@ -51,7 +51,7 @@ fn without(
     current: Option<&RulesetArtifact>,
     unselective: &BTreeSet<(&str, &str)>,
 ) -> Option<SelectiveVersion> {
-    if current.is_some_and(|current| current.engine != full.engine) {
+    if current.is_some_and(|current| current.engine != full.engine || current.conventions != full.conventions) {
         return None;
     }
     let existing = current.iter().flat_map(|current| &current.sources).flat_map(|it| rules::rule_names(&it.text));

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use rules::{Analyzer, LoadError, Problem, Units};
 use scanner::compiler::{self, Limits};
 use serde::{Deserialize, Serialize};
-use types::{Engine, RulesetArtifact};
+use types::{Conventions, Engine, RulesetArtifact};
 
 use crate::{Compiled, Error, Mode, compile, draft::Files, push, weak};
 
@@ -26,6 +26,10 @@ pub enum Purpose {
 }
 
 impl Purpose {
+    fn default_conventions(&self) -> Conventions {
+        if let Self::Save { base: Some(base) } = self { base.conventions } else { Conventions::default() }
+    }
+
     fn default_engine(&self) -> Engine {
         match self {
             Self::Save { base: Some(base) } => base.engine,
@@ -60,14 +64,17 @@ pub enum Rejected {
 /// Compiles `files`, and blocks until that is done. An error means that the compiler could not be run.
 ///
 /// If `engine` is `None`, an edit keeps the engine of its base version, and other rules use the default engine.
+/// The same holds for `conventions`.
 pub fn submit(
     files: Files,
     purpose: Purpose,
     engine: Option<Engine>,
+    conventions: Option<Conventions>,
 ) -> Result<Result<Accepted, Rejected>, compiler::Error> {
     let engine = engine.unwrap_or_else(|| purpose.default_engine());
+    let conventions = conventions.unwrap_or_else(|| purpose.default_conventions());
     let limits = Limits::for_rules(files.bytes());
-    match compiler::call_limited(OPERATION, &(files, purpose, engine), limits) {
+    match compiler::call_limited(OPERATION, &(files, purpose, engine, conventions), limits) {
         Err(error @ (compiler::Error::Crashed { .. } | compiler::Error::TimedOut { .. })) => {
             Ok(Err(Rejected::Message(error.to_string())))
         }
@@ -77,11 +84,16 @@ pub fn submit(
 
 /// Runs this process as the sandboxed process of [`submit`] if it was started as one. Otherwise returns `None`.
 pub fn run_if_child() -> Option<ExitCode> {
-    compiler::serve_if_child(OPERATION, |(files, purpose, engine): (Files, Purpose, Engine)| {
-        let mode = if matches!(purpose, Purpose::SkipInvalid) { Mode::SkipInvalidInSandbox } else { Mode::InSandbox };
-        let compiled = compile(&Analyzer::default(), &mut files.into_loader(), &[], mode, engine);
-        compiled.map(|compiled| accept(compiled, purpose)).map_err(reject)
-    })
+    compiler::serve_if_child(
+        OPERATION,
+        |(files, purpose, engine, conventions): (Files, Purpose, Engine, Conventions)| {
+            let mode =
+                if matches!(purpose, Purpose::SkipInvalid) { Mode::SkipInvalidInSandbox } else { Mode::InSandbox };
+            let analyzer = Analyzer::default().with_conventions(conventions);
+            let compiled = compile(&analyzer, &mut files.into_loader(), &[], mode, engine);
+            compiled.map(|compiled| accept(compiled, purpose)).map_err(reject)
+        },
+    )
 }
 
 fn accept(mut compiled: Compiled, purpose: Purpose) -> Accepted {

@@ -69,6 +69,8 @@ pub enum Verdict {
 pub struct MatchedRule {
     pub ruleset: String,
     pub rule: String,
+    /// Untrusted, and only for the log.
+    pub author: Option<String>,
 }
 
 /// The reasons why a scan is incomplete.
@@ -143,7 +145,8 @@ impl Rules {
                 && !self.suppresses(ruleset, hit, &sha256)
                 && seen.insert(&hit.rule)
             {
-                rules.push(MatchedRule { ruleset: ruleset.name.clone(), rule: hit.rule.clone() });
+                let author = findings::author_of_json(&scanner::wire::metadata_as_json(&hit.metadata));
+                rules.push(MatchedRule { ruleset: ruleset.name.clone(), rule: hit.rule.clone(), author });
             }
         }
         let unopened = unpacked.map(|it| it.report.problems).unwrap_or_default();

@@ -80,6 +80,7 @@ impl EtaEstimator {
         let waits_because = match (self.workers, hunt.listed_once) {
             _ if planned.is_some() => planned.map(str::to_owned),
             (0, _) => Some("no worker is connected".to_owned()),
+            _ if hunt.needs_conventions => Some("the workers are too old for THOR's conventions".to_owned()),
             _ if hunt.needs_yara_x => Some("the workers are too old to run YARA-X".to_owned()),
             _ if hunt.needs_newer_workers => Some("the workers are too old to open archives".to_owned()),
             _ if !hunt.awaited_datasets.is_empty() => Some(match &hunt.awaited_datasets[..] {

@@ -8,7 +8,7 @@ use yara::{Compiler, Rules};
 
 use crate::{
     Scanner,
-    externals::{EXTERNALS, ExternalKind, alias, with_aliases},
+    externals::{ExternalKind, aliased_variables, with_aliases},
     lazy_externals::LazyExternals,
     messages,
     module_fields::UsedFields,
@@ -188,7 +188,7 @@ fn compile_new<'p>(
 /// Returns whether libyara accepts `sources`. Does not build the automaton that a scan would need.
 pub(crate) fn accepts(sources: &[RulesetSource]) -> bool {
     let variables: Vec<_> =
-        messages::variables(&[]).into_iter().map(|(name, value)| (alias(&name).to_owned(), value)).collect();
+        aliased_variables().map(|(name, kind)| (name.to_owned(), messages::empty_value(kind))).collect();
     let add = |compiler: RawCompiler, source: &RulesetSource| {
         reject_unsafe(source).ok()?;
         let aliased = with_aliases(&source.text);
@@ -199,7 +199,7 @@ pub(crate) fn accepts(sources: &[RulesetSource]) -> bool {
 }
 
 fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Result<(Rules, LazyExternals), String> {
-    let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
+    let mut compiler = new_compiler(aliased_variables(), &[])?;
     let mut lazy_externals = LazyExternals::default();
     for (index, part) in parts {
         for source in part.sources {

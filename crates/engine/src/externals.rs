@@ -14,7 +14,7 @@ use std::{
 };
 
 use prefilter::TextVariables;
-use rules::{Replaced, Units};
+use rules::{InternalVariable, Replaced, Units};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalKind {
@@ -73,11 +73,21 @@ pub(crate) const FILETYPE: &str = "filetype";
 pub(crate) const MD5: &str = "md5";
 pub(crate) const OWNER: &str = "owner";
 
-static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
-    EXTERNALS.iter().map(|external| (external.name, format!("dragnet_variable_{}", external.name))).collect()
-});
+static ALIASES: LazyLock<BTreeMap<&str, String>> =
+    LazyLock::new(|| all_variables().map(|(name, _)| (name, format!("dragnet_variable_{name}"))).collect());
 
-/// Returns the alias under which one of the [`EXTERNALS`] is defined in libyara. Sources are rewritten to use the
+/// Returns the name and type of the [`EXTERNALS`] and of the [`InternalVariable`]s.
+fn all_variables() -> impl Iterator<Item = (&'static str, ExternalKind)> {
+    let internal = InternalVariable::ALL.map(|variable| (variable.name(), ExternalKind::Text));
+    EXTERNALS.map(|external| (external.name, external.kind)).into_iter().chain(internal)
+}
+
+/// Returns the alias and type of every variable that the text of a unit may use.
+pub(crate) fn aliased_variables() -> impl Iterator<Item = (&'static str, ExternalKind)> {
+    all_variables().map(|(name, kind)| (alias(name), kind))
+}
+
+/// Returns the alias under which a built-in or internal variable is defined in libyara. Sources are rewritten to use the
 /// alias.
 ///
 /// Aliases let a rule have the same name as a built-in variable, which libyara would reject in any namespace. Such a
@@ -89,7 +99,11 @@ pub(crate) fn alias(name: &str) -> &'static str {
 /// Returns the built-in variables whose names occur in `text`. Excludes variables that are shadowed by a rule of the
 /// same name.
 pub(crate) fn usable(text: &str) -> Vec<External> {
-    let mut usable: Vec<_> = EXTERNALS.into_iter().filter(|variable| text.contains(variable.name)).collect();
+    usable_among(EXTERNALS, text)
+}
+
+fn usable_among(variables: impl IntoIterator<Item = External>, text: &str) -> Vec<External> {
+    let mut usable: Vec<_> = variables.into_iter().filter(|variable| text.contains(variable.name)).collect();
     if !usable.is_empty() {
         let rules = rules::rule_names(text);
         usable.retain(|variable| !rules.iter().any(|rule| rule == variable.name));
@@ -99,7 +113,9 @@ pub(crate) fn usable(text: &str) -> Vec<External> {
 
 /// Replaces the built-in variables in `text` with their aliases. Returns `None` if `text` uses no built-in variable.
 pub(crate) fn with_aliases(text: &str) -> Option<Replaced<'static>> {
-    let aliases: Vec<_> = usable(text).iter().map(|variable| (variable.name, alias(variable.name))).collect();
+    let internal = InternalVariable::ALL.map(|variable| external(variable.name(), ExternalKind::Text, ""));
+    let variables = usable_among(EXTERNALS.into_iter().chain(internal), text);
+    let aliases: Vec<_> = variables.iter().map(|variable| (variable.name, alias(variable.name))).collect();
     rules::replace_variables(text, &aliases)
 }
 
@@ -119,6 +135,8 @@ pub struct FileVars {
     pub(crate) extension: CString,
     pub(crate) file_size: i64,
     pub(crate) owner: CString,
+    /// The owner that an archive records for its member.
+    pub(crate) recorded_owner: Option<CString>,
     pub(crate) enrichment: EnrichmentVars,
 }
 
@@ -159,16 +177,13 @@ impl FileVars {
     /// `.bashrc` has no extension, and `a.tar.GZ` has `.gz`. Only ASCII letters are lowercased.
     pub fn new(filepath: &[u8], file_size: u64) -> Self {
         let filename = filepath.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-        let extension = match filename.iter().rposition(|byte| *byte == b'.') {
-            None | Some(0) => Vec::new(),
-            Some(dot) => filename[dot..].to_ascii_lowercase(),
-        };
         Self {
             filename: c_string(filename),
             filepath: c_string(filepath),
-            extension: c_string(&extension),
+            extension: c_string(&extension_of(filename)),
             file_size: i64::try_from(file_size).unwrap_or(i64::MAX),
             owner: CString::default(),
+            recorded_owner: None,
             enrichment: EnrichmentVars::default(),
         }
     }
@@ -195,6 +210,29 @@ impl FileVars {
         Self { owner: c_string(owner.as_bytes()), ..self }
     }
 
+    /// Sets the owner that an archive records for this member. Only THOR's conventions use it.
+    #[must_use]
+    pub fn with_recorded_owner(self, owner: Option<&str>) -> Self {
+        Self { recorded_owner: owner.map(|owner| c_string(owner.as_bytes())), ..self }
+    }
+
+    /// Returns the value of [`InternalVariable::Known`].
+    pub(crate) fn known(&self) -> &'static str {
+        let (name, path) = (self.filename.as_bytes(), self.filepath.as_bytes());
+        let separator = types::MEMBER_SEPARATOR.as_bytes();
+        // Parts without a name get labels such as `[unnamed]` and `[offset 4096]`.
+        let is_label = name.starts_with(b"[")
+            && name.ends_with(b"]")
+            && path.strip_suffix(name).is_some_and(|outer| outer.ends_with(separator));
+        if !path.is_empty() && !is_label {
+            InternalVariable::NAME_IS_KNOWN
+        } else if path.is_empty() || path.starts_with(separator) {
+            ""
+        } else {
+            InternalVariable::DIRECTORY_IS_KNOWN
+        }
+    }
+
     /// Sets the enrichment data.
     #[must_use]
     pub fn with_enrichment(self, enrichment: EnrichmentVars) -> Self {
@@ -202,7 +240,14 @@ impl FileVars {
     }
 }
 
-fn c_string(bytes: &[u8]) -> CString {
+pub(crate) fn extension_of(name: &[u8]) -> Vec<u8> {
+    match name.iter().rposition(|byte| *byte == b'.') {
+        None | Some(0) => Vec::new(),
+        Some(dot) => name[dot..].to_ascii_lowercase(),
+    }
+}
+
+pub(crate) fn c_string(bytes: &[u8]) -> CString {
     let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
     CString::new(&bytes[..end]).unwrap_or_default()
 }

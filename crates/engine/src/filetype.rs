@@ -7,7 +7,7 @@
 pub(crate) const HEADER_BYTES: usize = 264;
 
 /// The type of a file that matches no signature.
-const UNKNOWN: &str = "UNKNOWN";
+pub(crate) const UNKNOWN: &str = "UNKNOWN";
 
 /// Signatures and their type names. If one signature is a prefix of another, the longer signature must come first.
 const SIGNATURES: &[(&[u8], &str)] = &[

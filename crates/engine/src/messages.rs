@@ -28,17 +28,18 @@ pub struct Message {
     pub text: String,
 }
 
+pub(crate) fn empty_value(kind: ExternalKind) -> Variable {
+    match kind {
+        ExternalKind::Text => Variable::Text(CString::default()),
+        ExternalKind::Integer => Variable::Integer(0),
+        ExternalKind::Boolean => Variable::Boolean(false),
+    }
+}
+
 /// Returns the external variables to use when checking a ruleset. These are the built-in variables, set to empty
 /// values, and the variables in `definitions`.
 pub fn variables(definitions: &[Definition]) -> Vec<(String, Variable)> {
-    let built_in = EXTERNALS.iter().map(|external| {
-        let value = match external.kind {
-            ExternalKind::Text => Variable::Text(CString::default()),
-            ExternalKind::Integer => Variable::Integer(0),
-            ExternalKind::Boolean => Variable::Boolean(false),
-        };
-        (external.name.to_owned(), value)
-    });
+    let built_in = EXTERNALS.iter().map(|external| (external.name.to_owned(), empty_value(external.kind)));
     let defined = definitions.iter().map(|definition| {
         let value = match definition.value() {
             DefinedValue::Text(text) => Variable::Text(CString::new(text.as_str()).unwrap_or_default()),

@@ -205,7 +205,7 @@ impl<'c> Scanner<'c> {
         }
         let values = self.lazy_externals.compute(bytes, vars);
         let timeout = deadline.remaining()?;
-        let FileVars { filename, filepath, extension, file_size, owner: _, enrichment } = vars;
+        let FileVars { filename, filepath, extension, file_size, owner: _, recorded_owner: _, enrichment } = vars;
         guide::set_timeout(&mut self.scanner, timeout);
         let mut define = |name, text: &std::ffi::CString| self.scanner.define_variable(alias(name), text.as_c_str());
         define("filename", filename)

@@ -26,6 +26,7 @@ pub struct Rule {
     pub indicator: Option<String>,
     /// The report's description of that value.
     pub indicator_label: Option<String>,
+    pub author: Option<String>,
 }
 
 impl Rule {
@@ -40,6 +41,7 @@ impl Rule {
             tags: finding.tags.clone(),
             indicator,
             indicator_label,
+            author: finding.author(),
         }
     }
 

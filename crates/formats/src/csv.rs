@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of matches in a cell. Excel allows 32,767 characters per cell.
 const MAX_MATCHES: usize = 20;
 
-const COLUMNS: [&str; 30] = [
+const COLUMNS: [&str; 31] = [
     "id",
     "first_found",
     "ruleset",
@@ -45,6 +45,7 @@ const COLUMNS: [&str; 30] = [
     "latest_id",
     "transition",
     "gone_reason",
+    "author",
 ];
 /// The positions in [`COLUMNS`] from `state` to `gone`.
 const STATE_TO_GONE: RangeInclusive<usize> = 13..=18;
@@ -89,6 +90,7 @@ pub struct CsvRow<'a> {
     /// `None` stands for [`Lifecycle::opened`].
     pub lifecycle: Option<Lifecycle>,
     pub gone_reason: Option<EndReason>,
+    pub author: Option<&'a str>,
 }
 
 impl CsvRow<'_> {
@@ -133,6 +135,7 @@ impl CsvRow<'_> {
             lifecycle.latest_id.to_string().into(),
             lifecycle.transition.as_str().into(),
             self.gone_reason.map_or("", EndReason::as_str).into(),
+            self.author.unwrap_or_default().into(),
         ];
         record(cells, order)
     }
@@ -170,6 +173,7 @@ pub(crate) fn row(event: &Event<'_>, finding: &Finding) -> String {
         presence: event.presence,
         lifecycle: finding.lifecycle,
         gone_reason: finding.gone_reason,
+        author: finding.author().as_deref(),
     }
     .line(CsvOrder::CommandLine)
 }
@@ -217,7 +221,7 @@ mod tests {
         ] {
             assert_eq!(
                 csv_header(order).replace('"', ""),
-                format!("{first},{rest},suppressed,suppression_reason,assignee,kept,host,{lifecycle}\n")
+                format!("{first},{rest},suppressed,suppression_reason,assignee,kept,host,{lifecycle},author\n")
             );
         }
     }

@@ -18,6 +18,8 @@ pub enum ConvertError {
     Digest { field: &'static str, source: DigestError },
     #[error("the field engine is not valid")]
     Engine { source: UnknownEngine },
+    #[error("the field conventions is not valid")]
+    Conventions { source: types::UnknownConventions },
     #[error("the field {field} has the unknown value {value}")]
     Unknown { field: &'static str, value: i32 },
     #[error("the field {field} must be at most {max}")]
@@ -62,6 +64,14 @@ pub fn names(field: &'static str, names: Vec<String>) -> Result<Vec<Name>, Conve
 /// Parses an `engine` field. An empty one means libyara.
 pub fn engine(name: &str) -> Result<Engine, ConvertError> {
     if name.is_empty() { Ok(Engine::default()) } else { name.parse().map_err(|source| ConvertError::Engine { source }) }
+}
+
+/// Parses a `conventions` field. An empty one means Dragnet's.
+pub fn conventions(name: &str) -> Result<types::Conventions, ConvertError> {
+    if name.is_empty() {
+        return Ok(types::Conventions::default());
+    }
+    name.parse().map_err(|source| ConvertError::Conventions { source })
 }
 
 /// Returns `None` for an empty string, and the text otherwise.

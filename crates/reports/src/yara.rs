@@ -64,7 +64,7 @@ fn compile_in_groups(rules: &[&str], rules_per_file: usize) -> Result<Compiled, 
     }
     let files = draft::load(files.into_iter()).map_err(|error| Error::TooLarge(error.to_string()))?;
     let (artifact, errors): (_, Vec<(String, usize, String)>) =
-        match submission::submit(files, Purpose::SkipInvalid, None)? {
+        match submission::submit(files, Purpose::SkipInvalid, None, None)? {
             Ok(accepted) => {
                 let artifact = serde_json::from_str::<RulesetArtifact>(&accepted.artifact).map_err(Error::Artifact)?;
                 let skipped = SkippedSource::from_sources(&artifact.sources).into_iter();

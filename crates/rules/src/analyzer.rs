@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::{Serialize, de::DeserializeOwned};
-use types::{Digest, Engine, RulesetSource};
+use types::{Conventions, Digest, Engine, RulesetSource};
 
 use crate::{ANALYZER_VERSION, index::SourceIndex};
 
@@ -27,6 +27,7 @@ pub trait Cache: Sync {
 #[derive(Default)]
 pub struct Analyzer<'c> {
     pub(crate) memo: Memo<'c>,
+    conventions: Conventions,
     /// The index of each source's statements, keyed by the engine and the digest of the source text.
     indexes: Mutex<HashMap<(Engine, Digest), SharedIndex>>,
 }
@@ -37,13 +38,23 @@ pub(crate) type SharedIndex = Option<Arc<SourceIndex>>;
 impl<'c> Analyzer<'c> {
     /// Creates an analyzer that reuses results from `cache` and stores new results there.
     pub fn with_cache(cache: &'c dyn Cache) -> Self {
-        Self { memo: Memo { cache: Some(cache), engine: Engine::default() }, indexes: Mutex::default() }
+        Self { memo: Memo { cache: Some(cache), engine: Engine::default() }, ..Self::default() }
     }
 
     /// Sets the engine for [`Self::split`] and [`Self::check`]. Methods that take an artifact use its engine instead.
     #[must_use]
     pub fn with_engine(self, engine: Engine) -> Self {
         Self { memo: self.memo.for_engine(engine), ..self }
+    }
+
+    /// Sets the conventions of the artifacts that [`Self::split`] and [`Self::split_loaded`] return.
+    #[must_use]
+    pub fn with_conventions(self, conventions: Conventions) -> Self {
+        Self { conventions, ..self }
+    }
+
+    pub fn conventions(&self) -> Conventions {
+        self.conventions
     }
 
     /// Returns the index of each text.

@@ -8,11 +8,14 @@ pub use encoded::{DecodedUnits, EncodedUnits};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use types::{Digest, DisabledRules, Engine, HashKind, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource};
+use types::{
+    Conventions, Digest, DisabledRules, Engine, HashKind, MAX_RULESET_BYTES, RulesetArtifact, RulesetSource, UnitSource,
+};
 
 use crate::{
     Analyzer,
     analyzer::{Memo, Text},
+    conventions::{relax_for_thor, rename_for_thor},
     index::SourceIndex,
     lexer,
     match_lengths::SearchMethod,
@@ -20,6 +23,7 @@ use crate::{
     silence::silence,
     split::{engine_digest, members},
     syntax::{self, Item},
+    unknown_names::guard_names,
 };
 
 const ALL_PRECONDITIONS: &[u8] = b"all preconditions";
@@ -46,6 +50,11 @@ pub struct Units {
     /// See [`Units::is_checked`].
     #[serde(default)]
     is_checked: bool,
+    #[serde(default)]
+    conventions: Conventions,
+    /// See [`EncodedUnits::with_undefined_names`].
+    #[serde(default)]
+    has_undefined_names: bool,
 }
 
 pub(crate) fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
@@ -98,17 +107,17 @@ impl Units {
         let by_source = by_source(artifact.units.iter());
         let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
         let (texts, key) = cache_key(&sources, &by_source);
-        let engine = artifact.engine;
+        let RulesetArtifact { engine, conventions, .. } = *artifact;
         let memo = analyzer.memo.for_engine(engine);
         let (units, literals) = memo.get(ALL_PRECONDITIONS, &key).unwrap_or_else(|| {
             let budget = StepBudget::new();
-            let analyzed = Self::analyze(analyzer, memo, &texts, &by_source, &budget);
+            let analyzed = Self::analyze(analyzer, memo, conventions, &texts, &by_source, &budget);
             if !budget.has_run_short() {
                 memo.insert(ALL_PRECONDITIONS, &key, &analyzed);
             }
             analyzed
         });
-        Self { sources, units, literals, engine, ..Self::default() }
+        Self { sources, units, literals, engine, conventions, ..Self::default() }
     }
 
     /// Like [`Self::new`], but uses the analyzer's cache only to index the sources.
@@ -116,15 +125,17 @@ impl Units {
         let by_source = by_source(artifact.units.iter());
         let sources: Vec<_> = by_source.keys().map(|source| artifact.sources[*source as usize].clone()).collect();
         let texts = Text::all(sources.iter().map(|source| source.text.as_str()));
-        let memo = Memo::default().for_engine(artifact.engine);
-        let (units, literals) = Self::analyze(analyzer, memo, &texts, &by_source, &StepBudget::new());
-        Self { sources, units, literals, engine: artifact.engine, ..Self::default() }
+        let RulesetArtifact { engine, conventions, .. } = *artifact;
+        let memo = Memo::default().for_engine(engine);
+        let (units, literals) = Self::analyze(analyzer, memo, conventions, &texts, &by_source, &StepBudget::new());
+        Self { sources, units, literals, engine, conventions, ..Self::default() }
     }
 
     /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
     fn analyze(
         analyzer: &Analyzer<'_>,
         memo: Memo<'_>,
+        conventions: Conventions,
         texts: &[Text<'_>],
         by_source: &BTreeMap<u32, Vec<&UnitSource>>,
         budget: &StepBudget,
@@ -146,6 +157,11 @@ impl Units {
         for (((wanted, index), derived), source) in by_source.values().zip(&indexes).zip(derived).zip(0..) {
             let preconditions = preconditions::merge(index, derived, &mut literals, budget);
             units.extend(units_of(source, wanted, index, preconditions, budget));
+        }
+        if conventions == Conventions::Thor {
+            for unit in &mut units {
+                unit.precondition = relax_for_thor(std::mem::take(&mut unit.precondition), &mut literals);
+            }
         }
         (units, literals.into_vec())
     }
@@ -176,7 +192,13 @@ impl Units {
         };
         let mut units: Vec<Unit> = artifact.units.into_iter().map(unit).collect();
         units.sort_by_key(|unit| (unit.source, unit.ranges.last().copied()));
-        Self { sources: artifact.sources, units, engine: artifact.engine, ..Self::default() }
+        Self {
+            sources: artifact.sources,
+            units,
+            engine: artifact.engine,
+            conventions: artifact.conventions,
+            ..Self::default()
+        }
     }
 
     /// Keeps the `disabled` rules from reporting hits, and from running unless an enabled rule depends on them.
@@ -321,9 +343,22 @@ impl Units {
                 Engine::Libyara => expand_wildcards(&text).unwrap_or(text),
                 Engine::YaraX => text,
             };
-            RulesetSource { namespace: namespace.clone(), text }
+            RulesetSource { namespace: namespace.clone(), text: self.translate_variables(text) }
         };
         texts.iter().map(text).collect()
+    }
+
+    /// Gives the built-in variables in `text` the meaning that these units ask for.
+    fn translate_variables(&self, mut text: String) -> String {
+        // THOR never scans a file without a name, so no rule for it expects an empty one.
+        let is_thor = self.conventions == Conventions::Thor;
+        if is_thor || self.has_undefined_names {
+            text = guard_names(&text).unwrap_or(text);
+        }
+        if is_thor {
+            text = rename_for_thor(&text).unwrap_or(text);
+        }
+        text
     }
 }
 

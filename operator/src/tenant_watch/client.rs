@@ -299,6 +299,7 @@ impl TenantClient {
             priority: priority.into(),
             // The spec always determines the engine.
             allow_engine_change: true,
+            allow_conventions_change: true,
         };
         let put = async |channel: Channel, request: tonic::Request<v1::PutRulesetRequest>| {
             ScanClient::new(channel).put_ruleset(request).await

@@ -366,13 +366,23 @@ impl Service {
                 "urgent priority requires the admin role, because it delays all other hunts",
             ));
         }
-        let v1::PutRulesetRequest { key, artifact, corpora, priority: _, allow_engine_change } = request;
+        let v1::PutRulesetRequest {
+            key,
+            artifact,
+            corpora,
+            priority: _,
+            allow_engine_change,
+            allow_conventions_change,
+        } = request;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
         self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
         let sent = self.0.artifacts.parse_version(&key, Bytes::from(artifact)).await?;
-        let (digest, engine) = (sent.digest(), sent.engine);
+        let (digest, engine, conventions) = (sent.digest(), sent.engine, sent.conventions);
+        if !allow_conventions_change {
+            self.0.replica.view.read(|state| ruleset::check_conventions(state, &key, conventions))?;
+        }
         if !allow_engine_change {
             self.0.replica.view.read(|state| ruleset::check_engine(state, &key, engine))?;
         }
@@ -396,7 +406,8 @@ impl Service {
             None => (None, Some(self.0.artifacts.ruleset_saves.read().await)),
         };
         let tenant = key.tenant.clone();
-        let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, by };
+        let command =
+            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, conventions, by };
         let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),

@@ -118,6 +118,7 @@ mod tests {
                 source_bytes: 1,
                 priority: Priority::default(),
                 engine: Engine::Libyara,
+                conventions: types::Conventions::Dragnet,
                 by: None,
             };
             commit(&mut state, index, command);

@@ -41,6 +41,15 @@ pub(crate) fn kind_for(kind: OrderKind, engine: Engine) -> OrderKind {
     }
 }
 
+/// Returns the kind of order that only workers with this level of support have, or `None` if all workers have it.
+pub(crate) fn kind_for_support(support: types::RuleSupport) -> Option<OrderKind> {
+    match support {
+        types::RuleSupport::Libyara => None,
+        types::RuleSupport::YaraX => Some(OrderKind::YaraX),
+        types::RuleSupport::Conventions => Some(OrderKind::Conventions),
+    }
+}
+
 /// Returns the kind of order that a worker must support to run an order of `kind` and honor this container size limit.
 ///
 /// Large containers came in the same release as previews.
@@ -64,10 +73,7 @@ async fn assign_in<'n>(
     lane: Lane,
 ) -> Result<(Assignment<'n>, ResultReceiver), Status> {
     dispatcher.assign_order(tenant, kind, lane).await.map_err(|none| match none {
-        NoWorker::Missing if kind == OrderKind::YaraX && dispatcher.has_workers(tenant) => lacks_yara_x(),
-        NoWorker::Missing if dispatcher.has_workers(tenant) => Status::failed_precondition(
-            "the connected workers run an older release that does not support this request; upgrade the workers",
-        ),
+        NoWorker::Missing if dispatcher.has_workers(tenant) => lacks(kind),
         NoWorker::Missing => Status::failed_precondition(Pool::Empty.message()),
         NoWorker::Starting => client::worker_starting(),
         NoWorker::NotStarted(timeout) => not_started(timeout),
@@ -93,10 +99,16 @@ pub(crate) fn not_started(start_timeout: Duration) -> Status {
     Status::failed_precondition(Pool::NotStarted(start_timeout).message())
 }
 
-pub(crate) fn lacks_yara_x() -> Status {
-    Status::failed_precondition(
-        "the connected workers run an older release that cannot run YARA-X; upgrade the workers",
-    )
+/// Returns the error for an order of a kind that no connected worker supports.
+pub(crate) fn lacks(kind: OrderKind) -> Status {
+    let problem = match kind {
+        OrderKind::YaraX => "cannot run YARA-X",
+        OrderKind::Conventions => "lacks THOR's conventions",
+        _ => "does not support this request",
+    };
+    Status::failed_precondition(format!(
+        "the connected workers run an older release that {problem}; upgrade the workers"
+    ))
 }
 
 pub(crate) fn disconnected(worker: &str) -> Status {

@@ -48,6 +48,8 @@ pub(crate) enum WorkerFeature {
     /// Giving manifests digests that no other corpus has.
     ScopedManifests,
     YaraX,
+    /// Running rulesets with THOR's conventions.
+    Conventions,
 }
 
 #[derive(Debug)]

@@ -183,6 +183,7 @@ mod tests {
             source_bytes: 1,
             priority: scheduling::Priority::default(),
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         };
         for command in [Command::PutCorpus { key: CorpusKey { tenant, name }, spec }, ruleset] {

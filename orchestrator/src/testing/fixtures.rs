@@ -65,6 +65,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
             source_bytes: 1,
             priority: Priority::default(),
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         });
     }

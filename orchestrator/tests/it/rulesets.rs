@@ -123,6 +123,27 @@ async fn engine_is_part_of_the_version_and_is_not_reset_by_an_older_client() {
 }
 
 #[tokio::test]
+async fn conventions_are_not_reset_by_an_older_client() {
+    let cluster = Cluster::start(1).await;
+    cluster.put_ruleset("rules", TEXT).await;
+    let client = client::Cluster::new(cluster.addresses(), types::Tenant::default());
+    let request = |conventions, allow_conventions_change| {
+        let source = RulesetSource { namespace: "rules".to_owned(), text: TEXT.to_owned() };
+        let artifact = serde_json::to_vec(&rules::with_conventions(rules::split(vec![source]), conventions)).unwrap();
+        let request = v1::PutRulesetRequest { key: Some(key("rules")), artifact, ..Default::default() };
+        v1::PutRulesetRequest { allow_engine_change: true, allow_conventions_change, ..request }
+    };
+    let pushed = client.put_ruleset(request(types::Conventions::Thor, false)).await.unwrap();
+    assert_eq!((pushed.created, pushed.units_new), (true, 0));
+    let refused = client.put_ruleset(request(types::Conventions::Dragnet, false)).await.unwrap_err();
+    assert_eq!(refused.kind(), client::ErrorKind::Conflict);
+    client.put_ruleset(request(types::Conventions::Dragnet, true)).await.unwrap();
+    let versions = client.rulesets().await.unwrap().remove(0).versions;
+    let conventions: Vec<_> = versions.into_iter().map(|version| version.conventions).collect();
+    assert_eq!(conventions, ["dragnet", "thor", "dragnet"]);
+}
+
+#[tokio::test]
 async fn newest_format_is_not_written_until_every_member_can_read_it() {
     let mut cluster = Cluster::start(3).await;
     let away = (cluster.wait_for_leader().await + 1) % 3;

@@ -11,11 +11,12 @@ use scanner::{analysis, compiler::Limits};
 use tokio::{task::spawn_blocking, time::Instant};
 use types::{DisabledRules, Name};
 
-use super::UpdateError;
+use super::{UnknownNames, UpdateError};
 
 pub(super) struct ClusterRules<'a> {
     cluster: Box<Cluster>,
     names: &'a [Name],
+    unknown_names: UnknownNames,
     policy: Policy,
     loaded: BTreeMap<&'a Name, Loaded>,
 }
@@ -38,8 +39,14 @@ impl From<client::Error> for UpdateError {
 }
 
 impl<'a> ClusterRules<'a> {
-    pub(super) fn new(cluster: &Cluster, names: &'a [Name]) -> Self {
-        Self { cluster: Box::new(cluster.reconnected()), names, policy: Policy::default(), loaded: BTreeMap::new() }
+    pub(super) fn new(cluster: &Cluster, names: &'a [Name], unknown_names: UnknownNames) -> Self {
+        Self {
+            cluster: Box::new(cluster.reconnected()),
+            names,
+            unknown_names,
+            policy: Policy::default(),
+            loaded: BTreeMap::new(),
+        }
     }
 
     /// Returns the current rules. Downloads only the rulesets that have changed.
@@ -81,8 +88,10 @@ impl<'a> ClusterRules<'a> {
     async fn load(&self, name: &Name, version: u32, disabled: DisabledRules) -> Result<Ruleset, UpdateError> {
         let (_, artifact) = self.cluster.read_artifact(name, Some(version)).await?;
         let has_rules = rules::has_enabled_rules(&artifact, &disabled);
+        let (unknown_names, label) = (self.unknown_names, format!("{name}@{version}"));
         let analyze = move || -> anyhow::Result<_> {
             artifact.validate()?;
+            unknown_names.warn(&label, &artifact, &disabled);
             let disabled = Disabled { to: disabled, ..Disabled::default() };
             Ok(analysis::program(&artifact, None, &disabled, Limits::for_rules(artifact.source_bytes()))?)
         };
@@ -91,7 +100,7 @@ impl<'a> ClusterRules<'a> {
         Ok(Ruleset {
             name: name.to_string(),
             version,
-            units: program.units.encode(),
+            units: self.unknown_names.apply(program.units.encode()),
             owners: program.owners,
             has_rules,
         })

@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 use clamd::{Rules, Ruleset};
 use local_scan::{ListedFile, Walk};
 
+use super::UnknownNames;
 use crate::{
     commands::rules::{Options, compile_for_scanners},
     report::{AlreadyReported, notify},
@@ -26,6 +27,7 @@ type Snapshot = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
 pub(super) struct FileRules<'a> {
     path: &'a Path,
     options: &'a Options,
+    unknown_names: UnknownNames,
     json: bool,
     rules: Rules,
     /// The paths that the rule files include, whether or not they exist.
@@ -38,9 +40,9 @@ pub(super) struct FileRules<'a> {
 }
 
 impl<'a> FileRules<'a> {
-    pub(super) fn new(path: &'a Path, options: &'a Options, json: bool) -> Self {
+    pub(super) fn new(path: &'a Path, options: &'a Options, unknown_names: UnknownNames, json: bool) -> Self {
         let (rules, includes, seen, attempted) = Default::default();
-        Self { path, options, json, rules, includes, seen, attempted, failed_checks: None }
+        Self { path, options, unknown_names, json, rules, includes, seen, attempted, failed_checks: None }
     }
 
     /// Returns the current rules. Changed files are loaded once two calls in a row have seen the same, so that an
@@ -69,7 +71,9 @@ impl<'a> FileRules<'a> {
         self.includes = includes_of(self.seen.keys().cloned().collect());
         self.attempted = self.snapshot();
         let compiled = compile_for_scanners(self.path, self.options, self.json)?;
-        let (units, old) = (compiled.program, self.rules.rulesets.first());
+        self.unknown_names.warn("rules", &compiled.artifact, &types::DisabledRules::default());
+        let units = self.unknown_names.apply(compiled.program);
+        let old = self.rules.rulesets.first();
         if old.is_none_or(|old| old.units.bytes() != units.bytes()) {
             let (version, owners) = (old.map_or(0, |old| old.version) + 1, rules::all_owners(&compiled.artifact));
             let has_rules = rules::has_enabled_rules(&compiled.artifact, &types::DisabledRules::default());

@@ -2,6 +2,7 @@
 
 mod from_cluster;
 mod from_files;
+mod names;
 mod policy_args;
 
 use std::{
@@ -20,7 +21,7 @@ use scanner::{Launcher, Sandbox, wire::Settings};
 use tokio::{task::spawn_blocking, time::sleep};
 use types::Name;
 
-use self::{from_cluster::ClusterRules, from_files::FileRules, policy_args::PolicyArgs};
+use self::{from_cluster::ClusterRules, from_files::FileRules, names::UnknownNames, policy_args::PolicyArgs};
 use super::{Context, rules::Options, scan::ArchiveArgs};
 use crate::{report::notify, signals::Interrupt};
 
@@ -37,7 +38,7 @@ and nothing is stored. By default, a file that was not fully scanned gets an err
 loaded within seconds.
 
 Examples:
-  dragnet clamd --rules my-rules/ --socket /run/dragnet/clamd.sock
+  dragnet clamd --rules my-rules/ --socket /run/dragnet/clamd.sock --unknown-names undefined
   dragnet clamd --rules my-rules/ --socket clamd.sock --allow-dir /srv/uploads --on-encrypted found
   dragnet clamd --ruleset uploads --ruleset webshells --listen 127.0.0.1:3310")]
 pub struct Args {
@@ -46,7 +47,7 @@ pub struct Args {
     rules: Option<PathBuf>,
     /// Use this ruleset of the cluster, with its disabled rules and suppressions. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", group = "source")]
-    #[arg(conflicts_with_all = ["engine", "definitions", "skip_invalid", "follow_links", "no_cache"])]
+    #[arg(conflicts_with_all = ["engine", "conventions", "definitions", "skip_invalid", "follow_links", "no_cache"])]
     pub(crate) rulesets: Vec<Name>,
     /// Unix socket to listen on. Every user who can reach its directory may connect
     #[arg(long, value_name = "PATH", group = "address")]
@@ -75,6 +76,9 @@ pub struct Args {
     /// Timeout for scanning one file
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = scanner::parse_file_timeout)]
     timeout: Duration,
+    /// The name that rules see for a stream or a descriptor. Use undefined with public rules
+    #[arg(long, value_name = "MODE", value_enum, default_value_t = UnknownNames::Empty)]
+    unknown_names: UnknownNames,
     #[command(flatten)]
     replies: PolicyArgs,
     #[command(flatten)]
@@ -109,8 +113,8 @@ impl Source<'_> {
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let config = config(&args)?;
     let mut source = match &args.rules {
-        Some(path) => Source::Files(FileRules::new(path, &args.options, ctx.out.is_json())),
-        None => Source::Cluster(ClusterRules::new(&ctx.cluster, &args.rulesets)),
+        Some(path) => Source::Files(FileRules::new(path, &args.options, args.unknown_names, ctx.out.is_json())),
+        None => Source::Cluster(ClusterRules::new(&ctx.cluster, &args.rulesets, args.unknown_names)),
     };
     let rules = source.current().await.map_err(|(UpdateError::Keep(error) | UpdateError::Withdraw(error))| error)?;
     service::process::raise_file_limit();
@@ -202,8 +206,14 @@ fn log_verdict(path: Option<&Path>, verdict: &Verdict) {
         Verdict::Refused(refusal) => format!("not scanned: {refusal}"),
         Verdict::UnknownCommand(text) => format!("not scanned: unsupported command {text:?}"),
     };
-    match path {
-        Some(path) => notify(format!("{event} ({})", corpus::display_key(path.as_os_str().as_bytes()))),
-        None => notify(event),
+    let mut line = match path {
+        Some(path) => format!("{event} ({})", corpus::display_key(path.as_os_str().as_bytes())),
+        None => event,
+    };
+    if let Verdict::Matched { rules, .. } = verdict
+        && let Some(author) = &rules[0].author
+    {
+        line.push_str(&format!("; rule author: {}", crate::render::one_line(author)));
     }
+    notify(line);
 }

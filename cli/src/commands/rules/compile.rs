@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use authoring::{CompileErrors, Compiled, Error, Mode};
 use local_scan::RuleCache;
 use rules::{Analyzer, Definition, Problem, RuleLoader, SymlinkPolicy};
-use types::{Engine, RulesetArtifact};
+use types::{Conventions, Engine, RulesetArtifact};
 
 use crate::{
     dirs::rule_cache,
@@ -27,6 +27,10 @@ pub struct Options {
     /// The YARA implementation that runs the rules [default: libyara; a push keeps the ruleset's engine]
     #[arg(long, value_parser = crate::parse::engine())]
     pub engine: Option<Engine>,
+    /// The meaning of filepath and the other built-in variables. Rules for THOR and LOKI, such as Signature-Base, need
+    /// thor [default: dragnet; a push keeps the ruleset's conventions]
+    #[arg(long, value_parser = crate::parse::conventions())]
+    pub conventions: Option<Conventions>,
     /// Define an external variable, like `yara -d`. May be repeated
     #[arg(long = "define", value_name = "NAME=VALUE")]
     definitions: Vec<Definition>,
@@ -44,13 +48,20 @@ pub struct Options {
 impl Options {
     /// Returns the options as shell words, each preceded by a space.
     pub fn to_shell_args(&self) -> String {
-        let Self { engine, definitions, skip_invalid, follow_links, no_cache } = self;
+        let Self { engine, conventions, definitions, skip_invalid, follow_links, no_cache } = self;
         let defined = |it: &Definition| shell_quote(&it.to_string()).unwrap_or_else(|| format!("{}=VALUE", it.name()));
         let switches =
             [(skip_invalid, " --skip-invalid"), (follow_links, " --follow-links"), (no_cache, " --no-cache")];
         let switches = switches.into_iter().filter(|(is_on, _)| **is_on).map(|(_, switch)| switch.to_owned());
         let definitions = definitions.iter().map(|it| format!(" --define {}", defined(it)));
-        engine.iter().map(|engine| format!(" --engine {engine}")).chain(definitions).chain(switches).collect()
+        let engine = engine.iter().map(|engine| format!(" --engine {engine}"));
+        let conventions = conventions.iter().map(|conventions| format!(" --conventions {conventions}"));
+        engine.chain(conventions).chain(definitions).chain(switches).collect()
+    }
+
+    fn analyzer<'c>(&self, cache: &'c RuleCache) -> Analyzer<'c> {
+        let analyzer = Analyzer::with_cache(cache).with_engine(self.engine.unwrap_or_default());
+        analyzer.with_conventions(self.conventions.unwrap_or_default())
     }
 }
 
@@ -68,7 +79,7 @@ pub(super) fn compile_with<P>(
     prepare: impl FnOnce(&Analyzer<'_>, &RulesetArtifact) -> P,
 ) -> Result<Compiled<P>> {
     let cache = rule_cache(options.no_cache);
-    let analyzer = Analyzer::with_cache(&cache).with_engine(options.engine.unwrap_or_default());
+    let analyzer = options.analyzer(&cache);
     let compiled = compile_and_report(&analyzer, path, options, json, |artifact| prepare(&analyzer, artifact));
     cache.save();
     compiled
@@ -78,7 +89,7 @@ pub(super) fn compile_with<P>(
 pub(super) fn compile_for_push(path: &Path, options: &Options, json: bool) -> Result<(Compiled<()>, Deferred)> {
     // A scoped thread cannot borrow the cache across an `await`. The process exits after one push.
     let cache: &'static RuleCache = Box::leak(Box::new(rule_cache(options.no_cache)));
-    let analyzer = Analyzer::with_cache(cache).with_engine(options.engine.unwrap_or_default());
+    let analyzer = options.analyzer(cache);
     let compiled = compile_and_report(&analyzer, path, options, json, |_| ()).inspect_err(|_| cache.save())?;
     Ok((compiled, Deferred { cache, analyzer }))
 }
@@ -109,7 +120,7 @@ fn compile_and_report<P>(
     json: bool,
     prepare: impl FnOnce(&RulesetArtifact) -> P,
 ) -> Result<Compiled<P>> {
-    let Options { engine, definitions, skip_invalid, follow_links, no_cache: _ } = options;
+    let Options { engine, conventions: _, definitions, skip_invalid, follow_links, no_cache: _ } = options;
     let engine = engine.unwrap_or_default();
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
     engine::check_definitions(definitions).map_err(|error| UsageError(format!("--define: {error}")))?;

@@ -29,18 +29,18 @@ pub(super) struct TwoStepPush<'a> {
     pub(super) artifact: &'a RulesetArtifact,
     pub(super) corpora: &'a [Name],
     pub(super) priority: Priority,
-    pub(super) allow_engine_change: bool,
+    pub(super) allow_changes: bool,
 }
 
 impl TwoStepPush<'_> {
     /// Pushes the ruleset without its slow new rules, waits up to `time_limit` for the hunts to catch up, and then
     /// pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
-        let Self { cluster, name, artifact, corpora, priority, allow_engine_change } = *self;
+        let Self { cluster, name, artifact, corpora, priority, allow_changes } = *self;
         let Some(first) = self.first_version(exists).await? else {
-            return put(cluster, name, artifact, corpora, priority, allow_engine_change).await;
+            return put(cluster, name, artifact, corpora, priority, allow_changes).await;
         };
-        let pushed = put(cluster, name, &first.artifact, corpora, priority, allow_engine_change).await?;
+        let pushed = put(cluster, name, &first.artifact, corpora, priority, allow_changes).await?;
         let version = pushed.version.unwrap_or_default().number;
         let deferred: Vec<_> = first.deferred.iter().map(String::as_str).collect();
         let (count, names) = (plural(deferred.len() as u64, "rule"), weak::list(&deferred));
@@ -57,7 +57,8 @@ impl TwoStepPush<'_> {
             corpora: corpora.iter().map(ToString::to_string).collect(),
             priority: v1::RulesetPriority::from(priority).into(),
             base_version: version,
-            allow_engine_change,
+            allow_engine_change: allow_changes,
+            allow_conventions_change: allow_changes,
         };
         cluster.save_ruleset(request).await.context("the deferred rules were not pushed")
     }

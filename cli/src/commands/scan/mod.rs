@@ -95,7 +95,7 @@ pub struct Args {
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
-    #[arg(long, conflicts_with_all = ["rules", "engine", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout", "max_member_size"])]
+    #[arg(long, conflicts_with_all = ["rules", "engine", "conventions", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout", "max_member_size"])]
     pub(crate) on_cluster: bool,
     /// Use only this ruleset of the cluster. May be repeated
     #[arg(long = "ruleset", value_name = "NAME", requires = "on_cluster")]
@@ -133,6 +133,9 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     if rules.is_none() && engine != Engine::Libyara {
         let text = format!("the example rules need libyara; to scan with {engine}, pass --rules PATH");
         return Err(UsageError(text).into());
+    }
+    if rules.is_none() && !options.conventions.unwrap_or_default().is_default() {
+        return Err(UsageError("the example rules need Dragnet's conventions; pass --rules PATH".to_owned()).into());
     }
     let (mut listed, mut urls) = (Vec::new(), Vec::new());
     for target in targets {

@@ -13,8 +13,8 @@ use crate::{
 };
 
 const MINUTE: u64 = 60_000;
-const CAP_2: Policy = Policy { cap: 2, summarizes: false };
-const CHAT: Policy = Policy { cap: 2, summarizes: true };
+const CAP_2: Policy = Policy { cap: 2, summarizes: false, keeps_authors: true };
+const CHAT: Policy = Policy { cap: 2, summarizes: true, keeps_authors: true };
 
 /// A destination whose receiver is simulated.
 struct Delivery {

@@ -202,7 +202,9 @@ impl<'a> Sender<'a> {
     /// Reads the inputs of a delivery round from the replicated state. Triage decisions are reread in every round, so a
     /// new decision also affects alerts that are already queued. So does `suppressed`, which has a flag for each alert.
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp, suppressed: &[bool]) -> Round {
-        let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
+        let tenant = &self.shared.key.tenant;
+        let keeps_authors = state.format() >= scheduling::TALLY_AUTHORS_FORMAT;
+        let policy = Policy { keeps_authors, ..Policy::of(&destination.spec) };
         let tallies = destination.tallies_in(self.shared.lane);
         let first = state
             .outbox(tenant, self.shared.lane)

@@ -159,6 +159,7 @@ impl Cluster {
             source_bytes: 1,
             priority,
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         });
     }

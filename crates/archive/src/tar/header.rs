@@ -25,6 +25,15 @@ impl<'a> Header<'a> {
         number(&self.block[136..148])
     }
 
+    /// Returns the name of the owner, or else the numeric user ID.
+    pub(super) fn owner(&self) -> Option<String> {
+        let name = until_nul(&self.block[265..297]);
+        if self.block[257..].starts_with(b"ustar") && !name.is_empty() {
+            return Some(names::unix(name));
+        }
+        number(&self.block[108..116]).map(|id| id.to_string())
+    }
+
     pub(super) fn name(&self) -> String {
         let (prefix, name) = (until_nul(&self.block[345..500]), until_nul(&self.block[..100]));
         if self.block[257..].starts_with(b"ustar\0") && !prefix.is_empty() {
@@ -42,6 +51,7 @@ pub(super) struct Extensions {
     pub(super) size: Option<u64>,
     /// The modification time in seconds since 1970.
     pub(super) modified: Option<u64>,
+    pub(super) owner: Option<String>,
     /// The real name of a sparse file.
     pub(super) sparse_name: Option<String>,
     /// The size of a sparse file with its holes.
@@ -71,6 +81,7 @@ impl Extensions {
             _ if value.is_empty() => {}
             b"path" => self.name = Some(names::unix(value)),
             b"mtime" => self.modified = value.split(|byte| *byte == b'.').next().and_then(decimal),
+            b"uname" => self.owner = Some(names::unix(value)),
             b"size" => self.size = Some(decimal(value)?),
             b"GNU.sparse.name" => self.sparse_name = Some(names::unix(value)),
             b"GNU.sparse.size" | b"GNU.sparse.realsize" => self.sparse_size = Some(decimal(value)?),

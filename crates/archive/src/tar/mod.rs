@@ -117,6 +117,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
         let name = extensions.sparse_name.take().or(extensions.name.take()).unwrap_or_else(|| header.name());
         let size = extensions.size.unwrap_or(header.size);
         let modified_at = extensions.modified.or_else(|| header.modified()).and_then(time::unix);
+        let owner = extensions.owner.take().or_else(|| header.owner());
         if header.kind() == b'S' {
             let map = &mut extensions.sparse_map;
             extensions.sparse_size = Some(sparse::read_gnu_map(header.block, &mut self.input, map, self.walker)?);
@@ -126,10 +127,14 @@ impl<R: BufRead> Reader<'_, '_, R> {
             (b'1'..=b'6', _) => {}
             (_, Some(expanded_size)) => {
                 let data = self.input.by_ref().take(size);
-                self.walker.dated(modified_at, |walker| sparse_file(&name, data, expanded_size, extensions, walker))?;
+                self.walker.owned_by(owner, |walker| {
+                    walker.dated(modified_at, |walker| sparse_file(&name, data, expanded_size, extensions, walker))
+                })?;
             }
             (kind, None) if size == 0 && (kind == b'V' || name.ends_with('/')) => {}
-            (_, None) => self.walker.dated(modified_at, |walker| file(&name, &mut self.input, size, walker))?,
+            (_, None) => self.walker.owned_by(owner, |walker| {
+                walker.dated(modified_at, |walker| file(&name, &mut self.input, size, walker))
+            })?,
         }
         skip_padding(&mut self.input, size, self.walker)?;
         Ok(NonHeaderBlock::Damage)

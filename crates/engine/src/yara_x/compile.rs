@@ -7,7 +7,7 @@ use super::Compiled;
 use crate::{
     Part,
     compile::namespace,
-    externals::{EXTERNALS, ExternalKind, alias, with_aliases},
+    externals::{ExternalKind, aliased_variables, with_aliases},
     lazy_externals::LazyExternals,
 };
 
@@ -23,7 +23,7 @@ const PADDING: &str = r#"private rule padding { strings: $a = "\x9d\x1f\xe3\x47\
 /// Compiles parts into one program, with the same namespaces as [`crate::compile()`]. For `is_padded`, see
 /// [`super::Placement::Padded`].
 pub(crate) fn compile(parts: &[Part<'_>], is_padded: bool) -> Result<Compiled, String> {
-    let mut compiler = new_compiler(EXTERNALS.map(|variable| (alias(variable.name), variable.kind)), &[])?;
+    let mut compiler = new_compiler(aliased_variables(), &[])?;
     compiler.switch_all_warnings(false);
     let sources = || parts.iter().flat_map(|part| part.sources);
     if sources().any(|source| source.text.contains("strings")) {

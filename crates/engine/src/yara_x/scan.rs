@@ -110,7 +110,7 @@ impl Compiled {
 
     /// Sets the external variables for one file.
     fn define(&self, scanner: &mut Scanner<'_>, bytes: &[u8], vars: &FileVars) -> Result<(), VariableError> {
-        let FileVars { filename, filepath, extension, file_size, owner: _, enrichment } = vars;
+        let FileVars { filename, filepath, extension, file_size, owner: _, recorded_owner: _, enrichment } = vars;
         let (package, package_version) = enrichment.texts();
         scanner
             .set_global(alias("filename"), filename.as_bytes())?

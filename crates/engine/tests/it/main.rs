@@ -4,6 +4,7 @@
 
 mod cached;
 mod check;
+mod conventions;
 mod costs;
 mod delta;
 mod describe;

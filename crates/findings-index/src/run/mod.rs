@@ -24,7 +24,7 @@ use crate::{Rule, object::ObjectKey};
 
 /// The magic number at the end of a run (index file). Change the digits whenever the file format or the meaning of a
 /// field changes.
-const MAGIC: &[u8; 8] = b"DGFIDX07";
+const MAGIC: &[u8; 8] = b"DGFIDX08";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;

@@ -106,13 +106,15 @@ pub(crate) fn notices() -> [Alert; 4] {
         size: 1 << 40,
         exception: Exception::TooLarge,
     };
-    let notice = CapNotice { ruleset: ruleset(), rule: "noisy".to_owned(), cap: 10, held_back: 32, since: AT };
+    let notice =
+        CapNotice { ruleset: ruleset(), rule: "noisy".to_owned(), author: None, cap: 10, held_back: 32, since: AT };
     let summary = RetrohuntSummary {
         ruleset: ruleset(),
         version: 3,
         corpus: corpus(),
         findings: 12,
         rules: vec![("rare".to_owned(), 1), ("noisy".to_owned(), 9)],
+        authors: Default::default(),
         unscanned: 1,
         since: AT,
         is_complete: true,

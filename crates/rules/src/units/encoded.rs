@@ -25,7 +25,8 @@ pub struct EncodedUnits {
 impl EncodedUnits {
     /// Prepares the units of `artifact` for scanning.
     pub fn from_artifact(analyzer: &Analyzer<'_>, artifact: &RulesetArtifact) -> Self {
-        let rest = Units { sources: artifact.sources.clone(), engine: artifact.engine, ..Units::default() };
+        let RulesetArtifact { engine, conventions, .. } = *artifact;
+        let rest = Units { sources: artifact.sources.clone(), engine, conventions, ..Units::default() };
         let (texts, key) = cache_key(&rest.sources, &by_source(artifact.units.iter()));
         Self::analyze(analyzer, &rest, &texts, &key, || artifact.units.clone())
     }
@@ -54,7 +55,7 @@ impl EncodedUnits {
         let mut by_source = by_source(wanted.iter());
         // Sources without units keep their numbers too.
         (0..).take(texts.len()).for_each(|source| _ = by_source.entry(source).or_default());
-        let analysis = Units::analyze(analyzer, memo, texts, &by_source, &budget);
+        let analysis = Units::analyze(analyzer, memo, rest.conventions, texts, &by_source, &budget);
         let analysis = rmp_serde::to_vec(&analysis).expect(INFALLIBLE);
         let encoded = Self::new(rest, &analysis);
         if !budget.has_run_short() {
@@ -70,6 +71,15 @@ impl EncodedUnits {
         rmp_serde::encode::write(&mut bytes, rest).expect(INFALLIBLE);
         bytes.extend_from_slice(analysis);
         Self { engine: rest.engine, bytes: Arc::new(bytes) }
+    }
+
+    /// Returns a copy in which the name of a nameless file is undefined instead of empty.
+    ///
+    /// The preconditions stay valid, because a rule then matches only files that it would match with an empty name.
+    #[must_use]
+    pub fn with_undefined_names(&self) -> Self {
+        let decoded: DecodedUnits = rmp_serde::from_slice(&self.bytes).expect("the bytes are encoded units");
+        Units { has_undefined_names: true, ..decoded.into() }.encode()
     }
 
     pub fn engine(&self) -> Engine {

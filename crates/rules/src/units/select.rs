@@ -34,7 +34,7 @@ impl Analyzer<'_> {
         let texts = Text::all(unknown.keys().map(|source| artifact.sources[*source as usize].text.as_str()));
         // Only the answers are needed again, and the preconditions are larger than all other entries together.
         let uncached = Memo::default().for_engine(artifact.engine);
-        let (units, literals) = Units::analyze(self, uncached, &texts, &unknown, &budget);
+        let (units, literals) = Units::analyze(self, uncached, artifact.conventions, &texts, &unknown, &budget);
         for unit in &units {
             let passes = test(unit, &literals);
             selected.extend(passes.then_some(unit.digest));

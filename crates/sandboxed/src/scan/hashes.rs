@@ -192,8 +192,14 @@ mod tests {
         let mut list = MemberList::new(MemberBudget { members: 2, path_bytes: 100 });
         for (size, is_matched) in [(1, false), (2, false), (3, false), (4, true)] {
             let (path, content) = (["name".to_owned()], vec![0; size]);
-            let member =
-                Visited { path: &path, content: &content, modified_at: None, is_archive: false, is_oversized: false };
+            let member = Visited {
+                path: &path,
+                content: &content,
+                modified_at: None,
+                owner: None,
+                is_archive: false,
+                is_oversized: false,
+            };
             list.add(member, is_matched, || ContentHashes::new(Digest::of(b"")));
         }
         assert_eq!(list.finish().iter().map(|member| member.size).collect::<Vec<_>>(), [4, 1]);

@@ -148,7 +148,9 @@ impl MemberScan<'_> {
         let Visited { path, content, .. } = member;
         clock.start_member();
         let size = content.len() as u64;
-        let mut vars = FileVars::new(&member_path(self.container.path, path), size).with_owner(owner);
+        let mut vars = FileVars::new(&member_path(self.container.path, path), size)
+            .with_owner(owner)
+            .with_recorded_owner(member.owner);
         let sha256 = (!unpack.member_enrichment.is_empty()).then(|| hashes::sha256(content, &[]));
         if let Some(enrichment) = sha256.and_then(|sha256| unpack.member_enrichment.get(&sha256)) {
             vars = vars.with_enrichment(enrichment.into());

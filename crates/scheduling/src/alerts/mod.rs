@@ -24,7 +24,7 @@ pub(crate) use lane::LiveDelivery;
 pub use lane::{LIVE_LANE_FORMAT, Lane};
 pub(crate) use outbox::MAX_OUTBOX_WEIGHT;
 pub use outbox::{Outbox, OutboxEntry, Queued};
-pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, Tallies};
+pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, TALLY_AUTHORS_FORMAT, Tallies};
 pub use tenant::Alerts;
 pub use triage::{TRIAGE_EVENTS_FORMAT, TriageEntry};
 

@@ -32,6 +32,7 @@ pub(super) fn check(step: &Step<'_>) {
                 object_versions: true,
                 compares: true,
                 containers: true,
+                conventions: true,
             },
         );
         planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());

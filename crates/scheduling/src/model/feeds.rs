@@ -100,6 +100,7 @@ impl Model {
             state,
             feed,
             engine: row.spec.engine,
+            conventions: row.spec.conventions,
             by: None,
         };
         *events = self.put_ruleset(key, push)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use types::SessionId;
+use types::{RuleSupport, SessionId};
 
 use crate::{Corpus, LARGE_MERGES_FORMAT, SCALE_FORMAT, Work};
 
@@ -28,6 +28,18 @@ pub struct Capabilities {
     pub compares: bool,
     /// Whether the worker honors the container size limit.
     pub containers: bool,
+    /// Whether the worker can read and run ruleset versions with THOR's conventions.
+    pub conventions: bool,
+}
+
+impl Capabilities {
+    pub(super) fn rule_support(&self) -> RuleSupport {
+        match (self.yara_x, self.conventions) {
+            (true, true) => RuleSupport::Conventions,
+            (true, false) => RuleSupport::YaraX,
+            (false, _) => RuleSupport::Libyara,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]

@@ -89,7 +89,8 @@ impl<'a> DatasetWaits<'a> {
     /// Returns the distinct datasets of the workers that could run a session's scans of a corpus in its place.
     fn peers(&self, session: SessionId, corpus: &Corpus) -> Vec<&'a WorkerDatasets> {
         let can_replace = |peer: &SessionId| {
-            self.formats.can_run(*peer, corpus, None) && (self.fleet.of(*peer).yara_x || !self.fleet.of(session).yara_x)
+            self.formats.can_run(*peer, corpus, None)
+                && self.fleet.of(*peer).rule_support() >= self.fleet.of(session).rule_support()
         };
         let mut peers = Vec::new();
         for (tenant, pools) in self.pools.get_or_init(|| self.group_sessions()) {

@@ -122,6 +122,7 @@ impl State {
             state: state.unwrap_or(RulesetState::Active),
             feed: Some(FeedRevision { source: feed.spec.source.to_string(), revision: revision.clone() }),
             engine: feed.spec.engine,
+            conventions: feed.spec.conventions,
             by: None,
         };
         let id = self.put_ruleset(&key, push, events)?;

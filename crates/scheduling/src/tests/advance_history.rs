@@ -45,5 +45,15 @@ fn extend(ruleset: &Ruleset, rng: &mut Rng) -> Command {
     units.extend(rng.one_in(3).then_some(digest));
     units.sort();
     let (key, corpora, priority) = (ruleset.key.clone(), ruleset.corpora.clone(), ruleset.priority);
-    Command::PutRuleset { key, digest, units, corpora, source_bytes: 1, priority, engine: Engine::Libyara, by: None }
+    Command::PutRuleset {
+        key,
+        digest,
+        units,
+        corpora,
+        source_bytes: 1,
+        priority,
+        engine: Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
+        by: None,
+    }
 }

@@ -419,6 +419,7 @@ pub(super) fn push(key: &str, units: &[&str], corpora: CorpusSelection) -> Comma
         source_bytes: 100,
         priority: Priority::default(),
         engine: Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
         by: None,
     }
 }

@@ -183,6 +183,7 @@ impl Leader {
                     object_versions: identities,
                     compares: false,
                     containers: true,
+                    conventions: true,
                 },
             );
         }
@@ -344,6 +345,7 @@ pub(super) fn push(rng: &mut Rng) -> Command {
         source_bytes: u64::from(mask),
         priority,
         engine: types::Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
         by: None,
     }
 }

@@ -106,6 +106,7 @@ impl World {
             source_bytes: 100,
             priority: Priority::default(),
             engine: Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         });
     }

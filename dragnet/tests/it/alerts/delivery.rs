@@ -94,7 +94,10 @@ fn destinations_apply_their_own_format_and_filter() {
     eventually("the notice about the cap arrives", || receiver.requests("/slack").len() == 4);
     let slack = receiver.requests("/slack");
     assert!(slack[3].body.contains("Held back 1 finding of rule needle"), "{slack:#?}");
-    assert!(slack[0].body.contains("thread: 4") && slack[1].body.contains("&lt;!channel&gt;"), "{slack:#?}");
+    assert!(
+        slack[0].body.contains("thread: 4 (by &lt;!here&gt;)") && slack[1].body.contains("&lt;!channel&gt;"),
+        "{slack:#?}"
+    );
     assert!(slack.iter().all(|request| !request.body.contains("<!channel>")));
 
     let (findings, unscanned): (Vec<_>, Vec<_>) =

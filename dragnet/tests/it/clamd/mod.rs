@@ -2,6 +2,7 @@
 
 mod files;
 mod identity;
+mod names;
 mod policy;
 
 use std::{

@@ -164,6 +164,7 @@ async fn files_wait_for_a_ruleset_that_was_paused_before_their_corpus_was_added(
         source_bytes: 1,
         priority: scheduling::Priority::default(),
         engine: types::Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
         by: None,
     });
     fleet.set_state(RulesetId(2), RulesetState::Paused);

@@ -284,6 +284,7 @@ mod tests {
             source_bytes: 1,
             priority: scheduling::Priority::default(),
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         };
         commit(&mut state, push);

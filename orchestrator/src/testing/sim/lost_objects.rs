@@ -97,6 +97,7 @@ fn push(version: u64) -> Command {
         source_bytes: 1,
         priority,
         engine: types::Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
         by: None,
     }
 }

@@ -71,6 +71,7 @@ async fn create_work(cluster: Arc<Cluster>, member: u64) {
                         source_bytes: 1,
                         priority,
                         engine: types::Engine::Libyara,
+                        conventions: types::Conventions::Dragnet,
                         by: None,
                     },
                     None,

@@ -272,6 +272,7 @@ impl World {
                     source_bytes: 1,
                     priority: priority[usize::try_from(self.rng.below(4)).unwrap()],
                     engine: types::Engine::Libyara,
+                    conventions: types::Conventions::Dragnet,
                     by: None,
                 }
             }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use engine::FileVars;
-use rules::{Precondition, TextVariable, Units};
+use rules::{InternalVariable, Precondition, TextVariable, Units};
 use types::{Digest, Lock as _};
 
 /// The inputs of some units, other than the content.
@@ -32,6 +32,18 @@ impl Uses {
                 "filename" | "extension" => uses.name = true,
                 "owner" => uses.owner = true,
                 _ => uses.unique = true,
+            }
+        }
+        for variable in InternalVariable::ALL.into_iter().filter(|variable| rules::mentions(text, &[variable.name()])) {
+            match variable {
+                InternalVariable::ThorFileType => {}
+                InternalVariable::Known => uses.name = true,
+                InternalVariable::HostOwner => uses.owner = true,
+                // The directories decide whether a name has escapes.
+                InternalVariable::HostDirectory
+                | InternalVariable::HostPrefix
+                | InternalVariable::HostName
+                | InternalVariable::HostExtension => uses.unique = true,
             }
         }
         uses

@@ -119,6 +119,7 @@ fn finding(finding: Finding) -> ScanFinding {
         severity: ::findings::severity(&finding).map(|severity| severity.to_lowercase()),
         severity_level: ::findings::severity_level(&finding).map(Into::into),
         indicator: ::findings::indicator(&finding).map(|(value, _)| value),
+        author: finding.author(),
         ruleset: finding.ruleset,
         version: finding.version,
         namespace: finding.namespace,

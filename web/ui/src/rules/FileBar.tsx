@@ -7,6 +7,7 @@ import type { Schemas } from "../api/client";
 import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
 import { Button, ConfirmDialog, Dialog, ErrorNotice, Field, IconButton, Menu, Text } from "../ui";
+import { ConventionsSelect } from "./conventions";
 import { EngineSelect } from "./engine";
 import { applyChanges, type Change, type Source, sourcePath, withoutExtension } from "./sources";
 import type { Workspace } from "./workspace";
@@ -58,6 +59,12 @@ export function FileBar({ workspace, file, problems, comparing, onOpen, onLoad }
           Compare with v{deployed.version}
         </Button>
       )}
+      <ConventionsSelect
+        aria-label="Conventions"
+        title="Conventions: the meaning of filepath and the other built-in variables"
+        value={workspace.conventions}
+        onChange={workspace.setConventions}
+      />
       <EngineSelect aria-label="Engine" title="Engine" value={workspace.engine} onChange={workspace.setEngine} />
       <Menu label="File actions" className="button button-ghost button-icon" trigger={<Ellipsis />} items={items} />
       <input

@@ -11,6 +11,7 @@ import { NAME_INPUT, suggestName } from "../lib/names";
 import { useGo } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Button, Dialog, ErrorNotice, Field, Query, Segmented, Text } from "../ui";
+import { CONVENTIONS_HINT, ConventionsSelect, DEFAULT_CONVENTIONS } from "./conventions";
 import { useDrafts } from "./drafts";
 import { useFileDrop } from "./drop";
 import { DEFAULT_ENGINE, ENGINE_HINT, EngineSelect } from "./engine";
@@ -44,6 +45,7 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
   const [origin, setOrigin] = useState(from);
   const [typedName, setTypedName] = useState<string>();
   const [engine, setEngine] = useState(DEFAULT_ENGINE);
+  const [conventions, setConventions] = useState(DEFAULT_CONVENTIONS);
   const [example, setExample] = useState<{ name: string; sources: Source[] }>();
   const [hashes, setHashes] = useState("");
   const [error, setError] = useState<string>();
@@ -66,7 +68,13 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
     if ([...(rulesets.data ?? []), ...drafts].some((ruleset) => ruleset.name === name)) {
       return setError(`A ruleset or draft named ${name} already exists. Choose another name.`);
     }
-    store({ name, baseVersion: 0, changes: sources, engine: engine === DEFAULT_ENGINE ? undefined : engine });
+    store({
+      name,
+      baseVersion: 0,
+      changes: sources,
+      engine: engine === DEFAULT_ENGINE ? undefined : engine,
+      conventions: conventions === DEFAULT_CONVENTIONS ? undefined : conventions,
+    });
     go(`/rules/${name}`);
   }
 
@@ -87,6 +95,9 @@ export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin
           </Field>
           <Field label="Engine" hint={ENGINE_HINT}>
             <EngineSelect value={engine} onChange={setEngine} />
+          </Field>
+          <Field label="Conventions" hint={CONVENTIONS_HINT}>
+            <ConventionsSelect value={conventions} onChange={setConventions} />
           </Field>
         </div>
         <div className="row">

@@ -4,6 +4,7 @@ import { useEffect, useState } from "react";
 
 import { api, ApiError, type Schemas, unwrap } from "../api/client";
 import { useTenant } from "../session/tenant";
+import type { Conventions } from "./conventions";
 import type { Engine } from "./engine";
 import { withoutGeneratedRules } from "./hashList";
 import type { Source } from "./sources";
@@ -16,7 +17,7 @@ const RETRY_MS = 3000;
 export interface Check {
   /** The latest result, which may be for earlier sources. */
   result?: Schemas["RuleCheck"];
-  /** True if `result` is for the present sources and engine. */
+  /** True if `result` is for the present sources, engine and conventions. */
   current: boolean;
   /** The reason why the present sources could not be checked. */
   error?: Error;
@@ -25,9 +26,10 @@ export interface Check {
 interface Input {
   sources: Source[];
   engine: Engine;
+  conventions: Conventions;
 }
 
-export function useCheck({ sources, engine }: Input): Check {
+export function useCheck({ sources, engine, conventions }: Input): Check {
   const { tenant } = useTenant();
   const [checked, setChecked] = useState<Input & { result: Schemas["RuleCheck"] }>();
   const [failed, setFailed] = useState<Input & { error: Error }>();
@@ -39,12 +41,21 @@ export function useCheck({ sources, engine }: Input): Check {
     let timer = setTimeout(check, DEBOUNCE_MS + mebibytes * DEBOUNCE_MS_PER_MIB);
     async function check() {
       try {
-        const request = { params: { path: { tenant } }, body: { sources: sent, engine }, signal: abort.signal };
+        const request = {
+          params: { path: { tenant } },
+          body: { sources: sent, engine, conventions },
+          signal: abort.signal,
+        };
         const result = await unwrap(api.POST("/tenants/{tenant}/rules/check", request));
-        setChecked({ sources, engine, result: result.ok ? { ...result, rules: result.rules + omittedRules } : result });
+        setChecked({
+          sources,
+          engine,
+          conventions,
+          result: result.ok ? { ...result, rules: result.rules + omittedRules } : result,
+        });
       } catch (error) {
         if (abort.signal.aborted || !(error instanceof Error)) return;
-        setFailed({ sources, engine, error });
+        setFailed({ sources, engine, conventions, error });
         if (!rejected(error)) timer = setTimeout(check, RETRY_MS);
       }
     }
@@ -52,9 +63,10 @@ export function useCheck({ sources, engine }: Input): Check {
       clearTimeout(timer);
       abort.abort();
     };
-  }, [tenant, sources, engine]);
+  }, [tenant, sources, engine, conventions]);
 
-  const isPresent = (input: Input | undefined) => input?.sources === sources && input.engine === engine;
+  const isPresent = (input: Input | undefined) =>
+    input?.sources === sources && input.engine === engine && input.conventions === conventions;
   const current = isPresent(checked);
   return {
     result: checked?.result,

@@ -90,24 +90,33 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
           <Text value={problem} />
         </Notice>
       ))}
-      {findings.map(({ rule, indicator, ruleset, severity_level, member, matches, matches_truncated }, index) => (
-        <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
-          <summary className="row">
-            <Severity level={severity_level} />
-            <strong className="truncate">
-              <Text value={indicator ?? rule} truncate />
-            </strong>
-            <span className="muted spacer truncate">{member && <Text value={member.path.join(" › ")} truncate />}</span>
-            <span className="muted">{ruleset}</span>
-          </summary>
-          <div className="scan-matches stack">
-            <MatchList
-              matches={matches.map((match) => ({ ...match, offset: match.match_offset, hex: match.data_hex }))}
-              truncated={matches_truncated}
-            />
-          </div>
-        </details>
-      ))}
+      {findings.map(
+        ({ rule, indicator, ruleset, severity_level, member, author, matches, matches_truncated }, index) => (
+          <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
+            <summary className="row">
+              <Severity level={severity_level} />
+              <strong className="truncate">
+                <Text value={indicator ?? rule} truncate />
+              </strong>
+              <span className="muted spacer truncate">
+                {member && <Text value={member.path.join(" › ")} truncate />}
+              </span>
+              <span className="muted">{ruleset}</span>
+            </summary>
+            <div className="scan-matches stack">
+              {author && (
+                <span className="muted small">
+                  Rule by <Text value={author} />
+                </span>
+              )}
+              <MatchList
+                matches={matches.map((match) => ({ ...match, offset: match.match_offset, hex: match.data_hex }))}
+                truncated={matches_truncated}
+              />
+            </div>
+          </details>
+        ),
+      )}
     </>
   );
 }

@@ -1,6 +1,6 @@
 //! The engine of ruleset versions and feeds, and the workers that may run YARA-X.
 
-use types::{CorpusSelection, Digest, Engine, FeedSource, FeedSpec};
+use types::{Conventions, CorpusSelection, Digest, Engine, FeedSource, FeedSpec, RuleSupport};
 
 use crate::{
     Capabilities, Command, FeedCommand, FeedUpdate, YARA_X_FORMAT,
@@ -49,7 +49,8 @@ fn older_workers_run_only_the_libyara_rulesets() {
     assert_eq!(job.targets(), [target(libyara, None, 1)]);
     scenario.finish(&job);
     assert_eq!(scenario.grant_to("older"), None);
-    assert!(scenario.state.needs_yara_x(corpus, yara_x) && !scenario.state.needs_yara_x(corpus, libyara));
+    let needed = [yara_x, libyara].map(|ruleset| scenario.state.needed_support(corpus, ruleset));
+    assert_eq!(needed, [RuleSupport::YaraX, RuleSupport::Libyara]);
 
     upgrade(&mut scenario, "newer");
     assert_eq!(scenario.grant_to("older"), None);
@@ -88,4 +89,27 @@ fn yara_x_lease_of_an_older_worker_is_detected() {
     scenario.accept(push_yara_x("rules"));
     let job = scenario.grant("older", scan(corpus, 0, &[target(rules, None, 2)]));
     assert!(scenario.planner.lacks_engine_for(&scenario.state, job.lease));
+}
+
+#[test]
+fn only_the_newest_workers_run_rulesets_with_thors_conventions() {
+    let (mut scenario, _, plain) = Scenario::with_segments(1);
+    let mut command = push("new", &["for THOR"], CorpusSelection::All);
+    if let Command::PutRuleset { conventions, .. } = &mut command {
+        *conventions = Conventions::Thor;
+    }
+    assert_eq!(command.format(), crate::CONVENTIONS_FORMAT);
+    scenario.accept(command);
+    let thor = scenario.state.ruleset_id(&ruleset_key("new")).unwrap();
+    upgrade(&mut scenario, "older");
+    let job = scenario.grant_to("older").unwrap();
+    assert_eq!(job.targets(), [target(plain, None, 1)]);
+    scenario.finish(&job);
+    assert_eq!(scenario.grant_to("older"), None);
+
+    let session = scenario.session("newer");
+    let newest = Capabilities { yara_x: true, conventions: true, ..Capabilities::default() };
+    scenario.planner.set_capabilities(session, newest);
+    assert_eq!(scenario.grant_to("older"), None);
+    assert_eq!(scenario.grant_to("newer").unwrap().targets(), [target(thor, None, 1)]);
 }

@@ -99,6 +99,7 @@ fn rejects_malformed_names_and_sources() {
             source_bytes: u64::MAX,
             priority: Default::default(),
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));

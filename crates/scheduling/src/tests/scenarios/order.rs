@@ -44,11 +44,22 @@ fn sweep_gets_one_in_eight_grants() {
 /// Pushes a ruleset with `priority` that selects only `corpus`.
 fn push_with(scenario: &mut Scenario, key: &str, corpus: &str, priority: Priority) {
     let corpora = CorpusSelection::Named([Name::new(corpus).unwrap()].into());
-    let Command::PutRuleset { key, digest, units, corpora, source_bytes, engine, .. } = push(key, &["a"], corpora)
+    let Command::PutRuleset { key, digest, units, corpora, source_bytes, engine, conventions, .. } =
+        push(key, &["a"], corpora)
     else {
         panic!("expected PutRuleset");
     };
-    scenario.commit(Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, by: None });
+    scenario.commit(Command::PutRuleset {
+        key,
+        digest,
+        units,
+        corpora,
+        source_bytes,
+        priority,
+        engine,
+        conventions,
+        by: None,
+    });
 }
 
 #[test]

@@ -412,6 +412,10 @@ fn completeness_condition(
                     );
                     no(reason::RULES_HELD, message)
                 }
+                _ if running.iter().any(|it| it.hunt.needs_conventions) => {
+                    let message = "files are pending, but all workers are too old for THOR's conventions; upgrade the ScanWorkers";
+                    no(reason::SCANNING, message.to_owned())
+                }
                 _ if running.iter().any(|it| it.hunt.needs_yara_x) => {
                     let message =
                         "files are pending, but all workers are too old to run YARA-X; upgrade the ScanWorkers";

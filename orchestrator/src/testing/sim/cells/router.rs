@@ -82,6 +82,7 @@ impl Router {
             source_bytes: 1,
             priority,
             engine: types::Engine::Libyara,
+            conventions: types::Conventions::Dragnet,
             by: None,
         };
         for event in self.write(&key.tenant, command).await.unwrap_or_default() {

@@ -136,7 +136,10 @@ impl<'a> Event<'a> {
     /// Returns a human-readable, one-line title without control characters.
     pub(crate) fn title(&self) -> String {
         match self.change {
-            Some(change) => format!("Triage ({}): {}", change.state.in_words(), self.body_title()),
+            Some(change) => match change.transition() {
+                Some(transition) => format!("Finding {transition}: {}", self.body_title()),
+                None => format!("Triage ({}): {}", change.state.in_words(), self.body_title()),
+            },
             None => self.body_title(),
         }
     }

@@ -37,9 +37,16 @@ pub struct TriageChange {
     pub user: String,
     /// Number of further findings that the same request changed, and that get no message of their own.
     pub others: u64,
+    /// The code of the reason why the finding ended or returned, such as `rule_changed`. `None` for a user's decision.
+    pub reason: Option<&'static str>,
 }
 
 impl TriageChange {
+    /// Returns "ended" or "returned", or `None` for a user's decision.
+    pub(crate) fn transition(&self) -> Option<&'static str> {
+        self.reason.map(|_| if self.state == TriageState::New { "returned" } else { "ended" })
+    }
+
     pub(crate) fn decision(&self, at: Timestamp) -> Decision<'_> {
         Decision { state: self.state, note: &self.note, assignee: &self.assignee, user: &self.user, at }
     }

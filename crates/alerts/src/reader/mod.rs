@@ -1,5 +1,6 @@
 //! Reads the alerts of outbox entries from object storage.
 
+mod ended;
 mod items;
 mod plan;
 mod selection;
@@ -59,7 +60,7 @@ impl Reader {
         each: &mut (dyn FnMut(Vec<Item>) + Send),
     ) -> Result<(), ReadError> {
         if !plan.triage.is_empty() {
-            each(Box::pin(triage::read(host, plan)).await?);
+            each(Box::pin(triage::read(self, host, plan)).await?);
             return Ok(());
         }
         let mut reads: FuturesOrdered<BoxFuture<'_, _>> =

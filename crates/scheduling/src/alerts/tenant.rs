@@ -9,7 +9,7 @@ use super::{
     Cursor, Destination, HuntKey, Lane, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress,
     SegmentHistory, TriageEntry, is_default,
 };
-use crate::{Approval, FindingsObject, Rejection, VerdictCounts, cell::MAX_LEASE_FLOOR};
+use crate::{Approval, FindingsObject, Pin, Rejection, VerdictCounts, cell::MAX_LEASE_FLOOR};
 
 /// Maximum value of the counters in an imported outbox. It leaves room to increment them without overflow.
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
@@ -103,6 +103,11 @@ impl Alerts {
             history.objects().map(move |object| (&hunt.ruleset, &hunt.corpus, segment, object))
         });
         queued.chain(replaced)
+    }
+
+    /// Returns the findings objects that the events of ended and returned findings need, possibly with duplicates.
+    pub(crate) fn event_objects(&self) -> impl Iterator<Item = &Pin> {
+        self.outbox.triage_entries().filter_map(|(_, entry)| Some(&entry.origin.as_ref()?.object))
     }
 
     /// Returns the manifests that must be kept for alerts, possibly with duplicates.
@@ -332,7 +337,8 @@ impl Alerts {
                 return Err("a destination does not match the outbox".to_owned());
             }
         }
-        if self.objects().any(|(.., object)| object.lease.index >= MAX_LEASE_FLOOR) {
+        let mut leases = self.objects().map(|(.., it)| it.lease).chain(self.event_objects().map(|it| it.lease));
+        if leases.any(|lease| lease.index >= MAX_LEASE_FLOOR) {
             return Err("a lease in the outbox is out of range".to_owned());
         }
         self.destinations.values().try_for_each(|it| {

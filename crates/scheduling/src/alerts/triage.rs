@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 use types::{DestinationSpec, Name, Timestamp};
 
 use super::outbox::BYTES_PER_WEIGHT;
-use crate::{TriageChange, triage::MAX_TRIAGE_BATCH};
+use crate::{EventOrigin, TriageChange, triage::MAX_TRIAGE_BATCH};
 
 /// The log format that introduced [`DestinationSpec::triage`].
 pub const TRIAGE_EVENTS_FORMAT: u32 = 13;
 
-/// The changes of one triage command, or a part of a replay.
+/// The changes of one triage command, a part of a replay, or findings that ended or returned together.
 ///
 /// It yields one event for each finding of each change, in that order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +20,9 @@ pub struct TriageEntry {
     pub changes: Vec<TriageChange>,
     /// The only destination of a replayed entry. `None` unless this is a replay.
     pub replay_for: Option<Name>,
+    /// Set if the findings ended or returned. Their stored triage has not changed then. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<EventOrigin>,
 }
 
 impl TriageEntry {
@@ -31,7 +34,8 @@ impl TriageEntry {
             match entries.last_mut().filter(|_| findings <= room) {
                 Some(last) => last.changes.push(change),
                 None => {
-                    entries.push(Self { at, changes: vec![change], replay_for: Some(destination.clone()) });
+                    let replay_for = Some(destination.clone());
+                    entries.push(Self { at, changes: vec![change], replay_for, origin: None });
                     room = MAX_TRIAGE_BATCH;
                 }
             }
@@ -42,7 +46,10 @@ impl TriageEntry {
 
     /// Returns whether this entry may produce events for the given destination.
     pub fn is_for(&self, name: &Name, spec: &DestinationSpec) -> bool {
-        spec.triage && self.replay_for.as_ref().is_none_or(|only| only == name)
+        let object = self.origin.as_ref().map(|origin| &origin.object);
+        spec.triage
+            && self.replay_for.as_ref().is_none_or(|only| only == name)
+            && object.is_none_or(|object| spec.selects_hunt(&object.ruleset, &object.corpus))
     }
 
     /// Returns the number of events before a destination's filter is applied.
@@ -52,7 +59,9 @@ impl TriageEntry {
 
     /// Returns the entry's relative size in memory, in the unit of [`OutboxEntry`](super::OutboxEntry).
     pub(crate) fn weight(&self) -> u64 {
-        1 + (self.changes.iter().map(TriageChange::estimated_size).sum::<usize>() / BYTES_PER_WEIGHT) as u64
+        let changes = self.changes.iter().map(TriageChange::estimated_size).sum::<usize>() as u64;
+        let origin = self.origin.as_ref().map_or(0, |origin| 150 + origin.files.len() * 2);
+        1 + (changes + origin) / BYTES_PER_WEIGHT as u64
     }
 
     /// Returns every stored time.

@@ -115,7 +115,8 @@ impl Model {
         let replaced = new.alerts.history.values().flat_map(|row| &row.replaced).map(|(object, _)| object);
         let leases = with_findings.map(|row| row.lease).chain(queued.chain(replaced).map(|object| object.lease));
         let pinned = new.triage.tenants.values().flat_map(|rows| rows.pins.values()).map(|pin| pin.lease);
-        let above_findings = leases.chain(pinned).map(|lease| lease.index + 1).max().unwrap_or(0);
+        let compared = copy.0.objects_of_effects().map(|object| object.lease);
+        let above_findings = leases.chain(pinned).chain(compared).map(|lease| lease.index + 1).max().unwrap_or(0);
         self.cell.lease_offset = self.cell.lease_offset.max(lease_floor).max(above_findings);
         let events = new.corpora.keys().map(|corpus| Event::CorpusPut { corpus: *corpus, created: true }).collect();
         (self.corpora_created, self.rulesets_created) = (new.corpora_created, new.rulesets_created);
@@ -145,6 +146,7 @@ impl Model {
         self.prefixes.extend(new.prefixes);
         self.triage.tenants.extend(new.triage.tenants);
         self.triage.chains.extend(new.triage.chains);
+        self.triage.effects.extend(new.triage.effects);
         self.triage.tokens.extend(new.triage.tokens);
         self.alerts.tenants.extend(new.alerts.tenants);
         self.alerts.history.extend(new.alerts.history);

@@ -30,6 +30,7 @@ pub(super) struct TriageTables {
     pub(super) tenants: BTreeMap<Tenant, TriageRows>,
     pub(super) has_lifecycle: bool,
     pub(super) chains: BTreeMap<Tenant, Chains>,
+    pub(super) effects: BTreeMap<Tenant, super::effects::EffectsRow>,
     pub(super) tokens: BTreeMap<(Tenant, Digest), Token>,
 }
 
@@ -53,6 +54,7 @@ impl TriageTables {
         let mut tables = Self {
             is_enabled: state.format() >= TRIAGE_FORMAT,
             has_lifecycle: state.has_lifecycle(),
+            effects: super::effects::effects_rows(state),
             ..Self::default()
         };
         for tenant in state.tenants() {
@@ -66,6 +68,7 @@ impl TriageTables {
     pub(super) fn remove_tenant(&mut self, tenant: &Tenant) {
         self.tenants.remove(tenant);
         self.chains.remove(tenant);
+        self.effects.remove(tenant);
         self.tokens.retain(|(owner, _), _| owner != tenant);
     }
 }
@@ -268,7 +271,7 @@ impl Model {
             }
         }
         if let Some(alerts) = self.alerts.tenants.get_mut(&tenant).filter(|_| !reported.is_empty()) {
-            alerts.queue_triage(TriageEntry { at: self.now, changes: reported, replay_for: None });
+            alerts.queue_triage(TriageEntry { at: self.now, changes: reported, replay_for: None, origin: None });
         }
         if rows.revision > 0 {
             self.triage.tenants.insert(tenant, rows);

@@ -53,6 +53,7 @@ impl State {
             .chain(self.prefixes.allowed.keys())
             .chain(self.triage.keys())
             .chain(self.chains.keys())
+            .chain(self.effects.keys())
             .chain(self.tokens.keys())
             .chain(self.alerts.keys())
             .chain(self.feeds.keys())

@@ -141,6 +141,7 @@ impl State {
         self.update_coverage(id, |ruleset, current, coverage, corpus| {
             coverage.copy_results(layout, (merged, lease), &result_of(results, ruleset), current, corpus);
         });
+        sources.iter().for_each(|source| self.queue_expiry(id, *source, false));
         let omitted = layout.omitted();
         self.drop_segments(id, &sources, omitted.into(), layout.source_bytes() - segment.bytes);
         let sources = u32::try_from(sources.len()).unwrap_or(u32::MAX);

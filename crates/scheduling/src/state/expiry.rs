@@ -38,6 +38,7 @@ impl State {
         let descriptors = || expired.iter().filter_map(|segment| corpus.segment(*segment));
         let files = descriptors().map(|segment| u64::from(segment.files)).sum();
         let bytes = descriptors().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+        expired.iter().for_each(|segment| self.queue_expiry(id, *segment, true));
         self.forget_segment_history(id, &expired);
         self.drop_segments(id, &expired, files, bytes);
         let segments = u32::try_from(expired.len()).unwrap_or(u32::MAX);

@@ -40,6 +40,8 @@ impl State {
                 ruleset.versions.windows(2).filter(|pair| is_old(pair[1].put_at)).map(|pair| (*id, pair[0].number));
             versions.extend(superseded.filter(|version| !referenced.contains(version)));
         }
+        let being_compared = self.rulesets_being_compared();
+        versions.retain(|(id, _)| !being_compared.contains(id));
         (!hunts.is_empty() || !versions.is_empty()).then_some(Command::DeleteExpired { hunts, versions })
     }
 
@@ -83,6 +85,7 @@ impl State {
             if let Some(ruleset) = self.rulesets.get_mut(id) {
                 Arc::make_mut(ruleset).versions.retain(|stored| !versions.contains(&stored.number));
             }
+            self.prune_records(*id);
         }
         for ((_, ruleset), coverage) in &mut self.coverage {
             for version in deleted.get(ruleset).into_iter().flatten() {
@@ -95,6 +98,7 @@ impl State {
 
     /// Deletes all of a ruleset's results in a corpus. The hunt must have no running scan.
     pub(super) fn delete_hunt(&mut self, corpus: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
+        self.queue_hunt(corpus, ruleset, &crate::ReplacementCause::HuntDeleted);
         if let Some(deleted) = self.coverage.remove(&(corpus, ruleset)) {
             self.uncover_after_deletion(corpus, &deleted);
         }

@@ -82,6 +82,7 @@ impl State {
                         self.fail(lease, corpus, segment, target, archives::WRONG_SETTING, false, events);
                     }
                     Ok(()) => {
+                        self.queue_scan(lease, corpus, segment, target, done);
                         let mut plan = self.apply_comparison(lease, corpus, segment, target, done);
                         plan.skips_identities = was_identified && self.has_shown(corpus, target.ruleset, segment);
                         self.queue_alerts(lease, corpus, segment, target, done, plan);

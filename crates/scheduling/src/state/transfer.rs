@@ -33,6 +33,7 @@ impl State {
             feeds,
             policies,
             chains,
+            effects,
             // Derived from the fields above.
             corpus_ids: _,
             ruleset_ids: _,
@@ -75,6 +76,7 @@ impl State {
             feeds: feeds.get(tenant).cloned(),
             policy: policies.get(tenant).cloned(),
             chains: chains.get(tenant).cloned(),
+            effects: effects.get(tenant).cloned(),
         };
         TenantState(Contents { format: contents.required_format(), ..contents })
     }
@@ -114,9 +116,11 @@ impl State {
             feeds,
             policy,
             chains,
+            effects,
         } = copy;
         self.triage.extend(triage.clone().map(|triage| (tenant.clone(), triage)));
         self.chains.extend(chains.clone().map(|chains| (tenant.clone(), chains)));
+        self.effects.extend(effects.clone().map(|effects| (tenant.clone(), effects)));
         self.tokens.extend(tokens.clone().map(|tokens| (tenant.clone(), tokens)));
         self.alerts.extend(alerts.clone().map(|alerts| (tenant.clone(), alerts)));
         self.feeds.extend(feeds.clone().map(|feeds| (tenant.clone(), feeds)));
@@ -176,6 +180,7 @@ impl State {
             feeds,
             policies,
             chains,
+            effects,
             // Owned by the cluster.
             now: _,
             last_node: _,
@@ -210,5 +215,6 @@ impl State {
         feeds.remove(tenant);
         policies.remove(tenant);
         chains.remove(tenant);
+        effects.remove(tenant);
     }
 }

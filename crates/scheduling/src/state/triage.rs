@@ -69,6 +69,7 @@ impl State {
     fn change_triage(&mut self, mut command: UpdateTriage, keeps_history: bool) -> Result<(), Rejection> {
         let (chains, triage) = (self.chains(&command.tenant), self.triage(&command.tenant));
         let silent = chains.map(|it| it.retarget(&mut command, &|id| Some(triage?.get(id)?.state))).unwrap_or_default();
+        let kept = self.kept_among(&command.tenant, &command.findings);
         // Pruning forgets the triage of findings that no longer exist. As an event, that would reopen their tickets.
         let alerts = self.alerts.get_mut(&command.tenant).filter(|alerts| alerts.wants_triage() && !command.forget);
         let triage = self.triage.entry(command.tenant.clone()).or_insert_with(|| Arc::new(Triage::new(self.now)));
@@ -85,8 +86,9 @@ impl State {
             }
         }
         if let Some(alerts) = alerts.filter(|_| !changes.is_empty()) {
-            Arc::make_mut(alerts).append_triage(TriageEntry { at: self.now, changes, replay_for: None });
+            Arc::make_mut(alerts).append_triage(TriageEntry { at: self.now, changes, replay_for: None, origin: None });
         }
+        self.queue_resets(&command.tenant, kept);
         Ok(())
     }
 

@@ -14,6 +14,7 @@ impl Contents {
         self.share.check()?;
         self.triage.iter().try_for_each(|triage| triage.check())?;
         self.chains.iter().try_for_each(|chains| chains.check())?;
+        self.effects.iter().try_for_each(|effects| effects.check())?;
         if self.tokens.as_ref().is_some_and(|tokens| !(1..=MAX_TOKENS).contains(&tokens.len())) {
             return Err("the number of tokens is out of range".to_owned());
         }

@@ -83,6 +83,9 @@ impl Contents {
         let earlier_triage = earlier.and_then(|it| it.triage.as_deref());
         let pins = self.pins().filter(|pin| !earlier_triage.is_some_and(|triage| triage.has_pin(pin)));
         objects.extend(pins.map(|pin| TenantObject::Findings(pin.attempt(&self.tenant))));
+        let copied: BTreeSet<_> = earlier.into_iter().flat_map(Self::objects_of_effects).collect();
+        let compared = self.objects_of_effects().filter(|object| !copied.contains(object));
+        objects.extend(compared.map(|object| TenantObject::Findings(object.attempt(&self.tenant))));
         objects.sort_unstable();
         objects.dedup();
         objects

@@ -7,7 +7,7 @@ use types::Timestamp;
 use super::{Decision, Pin, Triage, TriageState};
 
 /// The user of the decisions that scans cause.
-const SYSTEM_USER: &str = "dragnet";
+pub(crate) const SYSTEM_USER: &str = "dragnet";
 
 /// The cause of a new decision. Findings with the same cause share it, so that a bulk note still counts once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{Tenant, Timestamp};
 
-pub(crate) use handover::Handover;
+pub(crate) use handover::{Handover, SYSTEM_USER};
 pub use pins::{MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings};
 pub use table::Triage;
 

@@ -72,7 +72,7 @@ pub(super) struct LiveSet<'a> {
     /// The sources of ruleset versions, and of revisions that feeds hold for review.
     rulesets: BTreeSet<Digest>,
     report_records: BTreeSet<(Tenant, Digest)>,
-    /// The findings that alerts need, by tenant, ruleset and lease.
+    /// The findings that alerts and the effects of versions need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
     /// The keys of the objects that hold findings on which work has started.
     pinned: BTreeSet<String>,
@@ -102,6 +102,7 @@ impl<'a> LiveSet<'a> {
         for (tenant, triage) in state.all_triage() {
             live.pinned.extend(triage.pins().map(|(pin, _)| pins::key(tenant, pin)));
         }
+        live.for_alerts.extend(state.objects_of_effects().map(|(tenant, it)| (tenant, &it.ruleset, it.lease)));
         for (tenant, alerts) in state.all_alerts() {
             live.manifests.extend(alerts.manifests());
             live.for_alerts.extend(alerts.objects().map(|(ruleset, _, _, object)| (tenant, ruleset, object.lease)));

@@ -1,0 +1,30 @@
+//! Decides whether a finding was open when it ended.
+
+use super::EndedFinding;
+use crate::{Decision, lifecycle::Chains};
+
+/// A tenant's triage and chains.
+pub(crate) struct Inbox<'a> {
+    /// Returns a finding's current decision.
+    pub(crate) decision: &'a dyn Fn(u128) -> Option<&'a Decision>,
+    /// The revision of the latest decision, or 0.
+    pub(crate) revision: u64,
+    pub(crate) chains: Option<&'a Chains>,
+}
+
+impl Inbox<'_> {
+    pub(super) fn is_started(&self, finding: u128) -> bool {
+        (self.decision)(finding).is_some_and(Decision::is_started)
+    }
+
+    pub(super) fn is_closed(&self, finding: u128) -> bool {
+        (self.decision)(finding).is_some_and(Decision::is_closed)
+    }
+
+    /// Returns whether the inbox listed a finding, or would have without suppressions. An earlier version of an item is
+    /// listed only if work on it has started.
+    pub(super) fn was_open(&self, &EndedFinding { id, is_gone, .. }: &EndedFinding) -> bool {
+        let is_latest = self.chains.and_then(|chains| chains.get(id)).is_none_or(|chain| chain.head() == id);
+        !self.is_closed(id) && (!is_gone || is_latest || self.is_started(id))
+    }
+}

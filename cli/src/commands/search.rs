@@ -66,7 +66,7 @@ pub struct Args {
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Format {
+pub(super) enum Format {
     /// A table for spreadsheets
     Csv,
     /// The same rows as JSON objects
@@ -209,7 +209,7 @@ impl Printer {
 }
 
 /// Formats a match as its path, followed by the offset and the bytes of its first occurrence.
-fn describe(found: &SearchMatch) -> String {
+pub(super) fn describe(found: &SearchMatch) -> String {
     let member = found.member.as_ref().map_or(String::new(), |member| format!("{MEMBER_SEPARATOR}{member}"));
     let first = found.occurrences.iter().min_by_key(|occurrence| occurrence.offset);
     let first = first.map_or(String::new(), |first| {

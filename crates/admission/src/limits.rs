@@ -35,7 +35,8 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(140);
 const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
-const PUSHES: [&str; 5] = [
+const PUSHES: [&str; 6] = [
+    "/dragnet.v1.Queries/StartQuery",
     "/dragnet.v1.Scan/PutRuleset",
     "/dragnet.v1.Rules/Save",
     "/dragnet.v1.Batch/Write",

@@ -27,7 +27,7 @@ pub fn ensure_exists<'a>(
     })
 }
 
-/// Like [`ensure_exists`], but also accepts a report that is not listed as a ruleset.
+/// Like [`ensure_exists`], but also accepts a report or a query, which is not listed as a ruleset.
 pub fn ensure_exists_or_report<'a>(
     cluster: &'a Cluster,
     ruleset: Option<&'a Name>,
@@ -36,7 +36,7 @@ pub fn ensure_exists_or_report<'a>(
     Box::pin(async move {
         let result = ensure_exists(cluster, ruleset, corpus).await;
         if let Err(Error::NoSuchRuleset(name)) = &result
-            && cluster.report(name).await.is_ok()
+            && (cluster.report(name).await.is_ok() || cluster.query(name).await.is_ok())
         {
             return ensure_exists(cluster, None, corpus).await;
         }

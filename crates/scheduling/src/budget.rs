@@ -55,7 +55,7 @@ pub struct WithheldRule {
 }
 
 /// A change to the read plans of a ruleset. It is rejected unless the ruleset is active at `version`. An approval is
-/// also accepted for a report whose search is finished.
+/// also accepted for a report or a query whose search is finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BudgetCommand {
     pub key: RulesetKey,

@@ -32,7 +32,7 @@ struct CorpusList {
 impl FindingsList {
     pub(crate) fn new(state: &State, tenant: &Tenant) -> Self {
         let corpora = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(|(id, corpus)| {
-            // A report's objects are added when it is first activated.
+            // A report's objects are added when it is first activated, and a query's when it is deployed.
             let listed = state.coverage_of(id).filter(|(id, _)| !state.ruleset(*id).is_some_and(Ruleset::is_hidden));
             let hunts = listed.map(|(ruleset, it)| (ruleset, it.findings_map().clone())).collect();
             let carried = state.coverage_of(id).map(|(ruleset, it)| (ruleset, it.ended.carried().clone())).collect();

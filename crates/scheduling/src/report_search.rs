@@ -1,11 +1,14 @@
-//! The progress of a report's search: the files that it has yet to cover, and the moment at which it can stop.
+//! The progress of a report's or a query's search: the files that it has yet to cover, and when it can stop.
 
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
 use types::{ArchiveProblem, CorpusId, Exception, RuleFailures, RulesetId, SegmentOrdinal};
 
-use crate::{Corpus, Coverage, ReadStage, ReportChange, ReportCommand, Ruleset, RulesetState, State};
+use crate::{
+    Command, Corpus, Coverage, QueryChange, QueryCommand, ReadStage, ReportChange, ReportCommand, Ruleset,
+    RulesetState, State,
+};
 
 /// The problems that make an archive count as unreadable, because members that could be opened lack their findings.
 const SCAN_PROBLEMS: [ArchiveProblem; 4] = [
@@ -34,7 +37,7 @@ pub struct SearchGaps {
     pub rule_failures: RuleFailures,
 }
 
-/// Decides when the searches of inactive reports are finished. Only the leader has one.
+/// Decides when the searches of queries and inactive reports are finished. Only the leader has one.
 ///
 /// Files may arrive without a pause, so a search does not wait for those that are stored after it was first noticed.
 #[derive(Debug, Default)]
@@ -45,9 +48,9 @@ pub struct ReportSearches {
 
 impl ReportSearches {
     /// Returns a command for each search that is finished. Runs in O(rulesets), plus a few bitmap operations per search.
-    pub fn due(&mut self, state: &State) -> Vec<ReportCommand> {
+    pub fn due(&mut self, state: &State) -> Vec<Command> {
         let (mut horizons, mut due) = (BTreeMap::new(), Vec::new());
-        for (id, ruleset) in state.rulesets().filter(|(_, it)| it.is_inactive_report()) {
+        for (id, ruleset) in state.rulesets().filter(|(_, it)| it.is_silent()) {
             if ruleset.state != RulesetState::Active {
                 continue;
             }
@@ -60,7 +63,7 @@ impl ReportSearches {
             if state.has_search_work(id, ruleset, |corpus| own.get(&(id, corpus)).copied()) {
                 horizons.extend(own);
             } else {
-                due.push(ReportCommand { key: ruleset.key.clone(), change: ReportChange::Finish });
+                due.push(finish(ruleset));
             }
         }
         self.horizons = horizons;
@@ -68,8 +71,20 @@ impl ReportSearches {
     }
 }
 
+/// Returns the command that ends a search.
+fn finish(ruleset: &Ruleset) -> Command {
+    let key = ruleset.key.clone();
+    match &ruleset.query {
+        Some(query) => {
+            let change = QueryChange::Finish { created_at: query.created_at };
+            Command::Query(Box::new(QueryCommand { key, change }))
+        }
+        None => Command::Report(Box::new(ReportCommand { key, change: ReportChange::Finish })),
+    }
+}
+
 impl State {
-    /// Returns whether a report has files to scan that need neither an approval nor a repair of their corpus.
+    /// Returns whether a search has files to scan that need neither an approval nor a repair of their corpus.
     pub fn is_searching(&self, id: RulesetId) -> bool {
         let running = self.ruleset(id).filter(|ruleset| ruleset.state == RulesetState::Active);
         running.is_some_and(|ruleset| self.has_search_work(id, ruleset, |_| None))

@@ -215,7 +215,7 @@ impl State {
         self.hunts_where(|_| true)
     }
 
-    /// Like [`Self::hunts_where`], but as users see them: without inactive reports, and with unstarted hunts.
+    /// Like [`Self::hunts_where`], but as users see them: without silent rulesets, and with unstarted hunts.
     pub fn listed_hunts(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
         let mut hunts: Vec<_> = self.hunts_where(&is_wanted).collect();
         for (id, ruleset) in
@@ -224,7 +224,7 @@ impl State {
             hunts.extend(self.corpora().filter_map(|corpus| self.unstarted_hunt(corpus, id, ruleset)));
         }
         hunts.sort_by_key(|it| (it.corpus_id, it.ruleset_id));
-        hunts.into_iter().filter(|it| !self.ruleset(it.ruleset_id).is_some_and(Ruleset::is_inactive_report))
+        hunts.into_iter().filter(|it| !self.ruleset(it.ruleset_id).is_some_and(Ruleset::is_silent))
     }
 
     /// Returns the hunt that a paused ruleset will start in a corpus when it is resumed.
@@ -311,7 +311,7 @@ impl State {
         let mut rule_failures = RuleFailures::default();
         for (corpus, _) in self.corpora().filter(|(_, corpus)| tenant.is_none_or(|own| corpus.key.tenant == *own)) {
             for (ruleset, coverage) in self.coverage_of(corpus) {
-                let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_inactive_report());
+                let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_silent());
                 if let Some(hunt) = ruleset.and_then(|ruleset| coverage.hunt(ruleset.current().number)) {
                     rule_failures.add(&hunt.rule_failures);
                 }

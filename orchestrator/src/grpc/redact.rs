@@ -27,7 +27,7 @@ impl Redactor {
 
     /// Returns whether a ruleset's rules are hidden. A ruleset that `state` lacks may be a report too.
     fn hides(self, state: &State, key: &RulesetKey) -> bool {
-        self.is_viewer && (state.ruleset_id(key).is_none() || state.report(key).is_some())
+        self.is_viewer && (state.ruleset_id(key).is_none() || state.report(key).is_some() || state.query(key).is_some())
     }
 
     /// Returns whether a ruleset's results are withheld altogether, even from a request that names it.

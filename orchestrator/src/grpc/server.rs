@@ -8,11 +8,11 @@ use protocol::{
         alerts_server::AlertsServer, approvals_server::ApprovalsServer, batch_server::BatchServer,
         cluster_server::ClusterServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
         files_server::FilesServer, on_demand_server::OnDemandServer, policy_server::PolicyServer,
-        raft_server::RaftServer, receipts_server::ReceiptsServer, reports_server::ReportsServer,
-        retention_server::RetentionServer, rules_server::RulesServer, scan_server::ScanServer,
-        search_server::SearchServer, storage_server::StorageServer, tables_server::TablesServer,
-        tenancies_server::TenanciesServer, tokens_server::TokensServer, triage_server::TriageServer,
-        users_server::UsersServer, worker_server::WorkerServer,
+        queries_server::QueriesServer, raft_server::RaftServer, receipts_server::ReceiptsServer,
+        reports_server::ReportsServer, retention_server::RetentionServer, rules_server::RulesServer,
+        scan_server::ScanServer, search_server::SearchServer, storage_server::StorageServer,
+        tables_server::TablesServer, tenancies_server::TenanciesServer, tokens_server::TokensServer,
+        triage_server::TriageServer, users_server::UsersServer, worker_server::WorkerServer,
     },
 };
 use scheduling::Phase;
@@ -81,6 +81,7 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
         .add_service(InterceptedService::new(service!(RulesServer, rules), addressee()))
         .add_service(InterceptedService::new(service!(ReportsServer, reports), addressee()))
+        .add_service(InterceptedService::new(service!(QueriesServer, queries), addressee()))
         .add_service(InterceptedService::new(search, addressee()))
         .add_service(InterceptedService::new(service!(DiscoveryServer, discovery), addressee()))
         .add_service(InterceptedService::new(tenancies, addressee()))

@@ -1,6 +1,6 @@
-//! Pauses inactive reports once their search is finished, so that they add nothing to the scans of new files.
+//! Pauses queries and inactive reports once their search is finished, so that they add nothing to the scans of new files.
 
-use scheduling::{Command, ReportSearches};
+use scheduling::ReportSearches;
 
 use crate::{
     cluster::Replica,
@@ -16,9 +16,9 @@ pub(crate) async fn step(
     pass: &mut Pass,
 ) -> Result<(), Failure> {
     for command in replica.view.read(|state| searches.due(state)) {
-        let report = command.key.clone();
-        if pass.check(proposer.propose(Command::Report(Box::new(command)), None).await).is_some() {
-            tracing::info!(%report, "report search finished");
+        let Some(ruleset) = command.searching_ruleset().cloned() else { continue };
+        if pass.check(proposer.propose(command, None).await).is_some() {
+            tracing::info!(%ruleset, "search finished");
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ fn receipts(state: &State) -> Vec<Value> {
         })
     };
     let has_receipt = |hunt: &scheduling::HuntView| {
-        hunt.state != scheduling::HuntState::Superseded && !state.ruleset(hunt.ruleset_id).unwrap().is_inactive_report()
+        hunt.state != scheduling::HuntState::Superseded && !state.ruleset(hunt.ruleset_id).unwrap().is_silent()
     };
     state.hunts().filter(has_receipt).map(receipt).collect()
 }

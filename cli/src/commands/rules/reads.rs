@@ -54,7 +54,13 @@ pub(super) async fn approve(Approve { name, version, corpus }: Approve, ctx: &mu
         };
         ctx.out.line(format!("approved in {}: {what}", approved.corpus))?;
     }
-    let watch = if ctx.cluster.report(&name).await.is_ok() { "report show" } else { "hunt watch" };
+    let watch = if ctx.cluster.report(&name).await.is_ok() {
+        "report show"
+    } else if ctx.cluster.query(&name).await.is_ok() {
+        "rules query show"
+    } else {
+        "hunt watch"
+    };
     ctx.out.line(format!("{name} version {added} runs them; to watch: dragnet {watch} {name}"))
 }
 

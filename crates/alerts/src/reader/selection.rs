@@ -7,7 +7,7 @@ use std::{collections::HashSet, sync::Arc};
 use findings::{Chains, Finding, FindingId, Lifecycle};
 use scheduling::{OutboxEntry, State};
 use types::{
-    Tenant,
+    RulesetKey, Tenant,
     lifecycle::{AlertPlan, Due, IDENTITY_NAMESPACE, Notify},
 };
 
@@ -38,8 +38,16 @@ impl Selection {
         finding: &Finding,
     ) -> Option<Selected> {
         let plan = entry.plan.as_deref();
+        if plan.is_some_and(|plan| plan.carried.binary_search(&finding.file).is_ok()) {
+            return None;
+        }
         match self {
             Self::Result { known, state, tenant } => {
+                let skips_query_rules = plan.is_some_and(|plan| plan.skips_query_rules);
+                if skips_query_rules && state.as_ref().is_some_and(|state| is_query_rule(state, tenant, entry, finding))
+                {
+                    return None;
+                }
                 if let Some(due) = plan.and_then(|plan| find_due(plan, id)) {
                     return Some(Selected::of(due));
                 }
@@ -49,8 +57,7 @@ impl Selection {
                 (!is_skipped).then(|| Selected { lifecycle: lifecycle(), previous: None })
             }
             Self::Replay { state, tenant } => {
-                let is_carried = plan.is_some_and(|plan| plan.carried.binary_search(&finding.file).is_ok());
-                (!is_carried).then(|| Selected { lifecycle: lifecycle_of(state, tenant, id), previous: None })
+                Some(Selected { lifecycle: lifecycle_of(state, tenant, id), previous: None })
             }
         }
     }
@@ -82,6 +89,13 @@ fn silent_continuation(state: &State, tenant: &Tenant, id: FindingId) -> Option<
     let chain = state.chain(tenant, finding)?;
     let is_silent = chain.head() == finding && chain.links.iter().all(|link| link.alert != Some(finding));
     if is_silent { lifecycle_of(state, tenant, id) } else { None }
+}
+
+/// Returns whether a finding's rule was part of the query that was deployed quietly as the entry's ruleset.
+fn is_query_rule(state: &State, tenant: &Tenant, entry: &OutboxEntry, finding: &Finding) -> bool {
+    let key = RulesetKey { tenant: tenant.clone(), name: entry.ruleset.clone() };
+    let quiet = state.ruleset_id(&key).and_then(|id| state.ruleset(id)?.quiet_deployment.as_ref());
+    quiet.is_some_and(|quiet| quiet.rules.contains(&finding.rule))
 }
 
 fn find_due(plan: &AlertPlan, id: FindingId) -> Option<&Due> {

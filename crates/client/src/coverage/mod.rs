@@ -104,6 +104,13 @@ impl Coverage {
         self.0.sort_by_key(|gap| (gap.permanent, gap.kind));
     }
 
+    /// Replaces the action of each gap for whose kind `action` returns one.
+    pub(crate) fn replace_actions(&mut self, action: impl Fn(GapKind) -> Option<String>) {
+        for gap in &mut self.0 {
+            gap.action = action(gap.kind).or(gap.action.take());
+        }
+    }
+
     /// Returns the gaps that are not permanent.
     pub fn open_gaps(&self) -> impl Iterator<Item = &Gap> {
         self.iter().filter(|gap| !gap.permanent)

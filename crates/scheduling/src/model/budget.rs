@@ -41,7 +41,8 @@ impl Model {
         command.check().map_err(|what| malformed(&what))?;
         let BudgetCommand { key, version, change } = command;
         let (&id, row) = self.rulesets.iter().find(|(_, row)| row.key == key).ok_or(Rejection::UnknownRuleset)?;
-        let may_be_paused = row.report.is_some() && matches!(change, BudgetChange::Approve { .. });
+        let is_search = row.report.is_some() || row.query.is_some();
+        let may_be_paused = is_search && matches!(change, BudgetChange::Approve { .. });
         if self.current(id) != version || !(may_be_paused || row.state == RulesetState::Active) {
             return Err(Rejection::StaleVersion);
         }

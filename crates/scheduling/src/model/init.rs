@@ -26,7 +26,9 @@ impl Model {
         let mut model = Self { now: state.now(), nodes: last_node.max(1) - 1, corpora_created, ..Self::default() };
         for (id, ruleset) in state.rulesets() {
             let (key, corpora, report) = (ruleset.key.clone(), ruleset.corpora.clone(), ruleset.report.clone());
-            model.rulesets.insert(id, RulesetRow { key, state: ruleset.state, corpora, report });
+            let (query, quiet_deployment) = (ruleset.query.clone(), ruleset.quiet_deployment.clone());
+            let row = RulesetRow { key, state: ruleset.state, corpora, report, query, quiet_deployment };
+            model.rulesets.insert(id, row);
             for version in &ruleset.versions {
                 let is_current = version.number == ruleset.current().number;
                 let units = if is_current { ruleset.units().to_vec() } else { Vec::new() };

@@ -29,7 +29,7 @@ impl Model {
     ) {
         let (corpus, _, segment) = key;
         let tenant = self.corpora[&corpus].key.tenant.clone();
-        if !self.alerts.tenants.contains_key(&tenant) || self.is_inactive_report(key.1) {
+        if !self.alerts.tenants.contains_key(&tenant) || self.is_silent(key.1) {
             return;
         }
         let mut history = self.alerts.history.remove(&key).unwrap_or_default();
@@ -58,7 +58,8 @@ impl Model {
         let mut entry = OutboxEntry { findings, previous, live, ..self.empty_entry(key, version) };
         let specs = self.alerts.tenants[&tenant].destinations.values().map(|row| &row.spec);
         let specs: Vec<_> = specs.filter(|spec| spec.selects_hunt(&entry.ruleset, &entry.corpus)).collect();
-        if specs.iter().any(|spec| spec.unscanned) {
+        plan.skips_query_rules = self.completes_quiet_search(key);
+        if specs.iter().any(|spec| spec.unscanned) && !plan.skips_query_rules {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
         let activated = self.rulesets[&key.1].report.as_ref().and_then(|report| report.active_since);
@@ -97,7 +98,7 @@ impl Model {
     pub(super) fn remember_segment_exceptions(&mut self, key: SegmentKey) {
         let excepted = self.result_row(key).map(|row| hunts::unscanned(&row.done)).unwrap_or_default();
         let is_alerted = self.alerts.tenants.contains_key(&self.corpora[&key.0].key.tenant);
-        if !excepted.is_empty() && is_alerted && !self.is_inactive_report(key.1) {
+        if !excepted.is_empty() && is_alerted && !self.is_silent(key.1) {
             self.alerts.history.entry(key).or_default().discarded = excepted;
         }
     }
@@ -106,20 +107,13 @@ impl Model {
         let row = self.destination(key)?.clone();
         let mut entries = Vec::new();
         for segment @ (corpus, ruleset, _) in self.results.keys().copied() {
-            let Some(last) = self.last_result(segment) else { continue };
-            let excepted = self.result_row(segment).into_iter().flat_map(|row| hunts::unscanned(&row.done));
-            let unscanned = excepted.filter(|it| row.spec.unscanned && it.1 != Exception::Gone).collect();
-            let (findings, replay_for) = (self.findings_object(segment), Some(key.name.clone()));
-            let version = self.findings_version(segment).unwrap_or(last.version);
-            let entry = OutboxEntry { findings, replay_for, ..self.empty_entry(segment, version) };
-            let entry = self.with_unscanned(corpus, entry, unscanned);
+            let Some(entry) = self.current_entry(segment, row.spec.unscanned) else { continue };
             if self.corpora[&corpus].key.tenant == key.tenant
                 && !self.has_ended(corpus, ruleset)
-                && !self.is_inactive_report(ruleset)
+                && !self.is_silent(ruleset)
                 && row.spec.selects_hunt(&entry.ruleset, &entry.corpus)
-                && (findings.is_some() || !entry.unscanned.is_empty())
             {
-                entries.push(entry);
+                entries.push(OutboxEntry { replay_for: Some(key.name.clone()), ..entry });
             }
         }
         let findings = entries.iter().map(|entry| entry.findings.map_or(0, |it| u64::from(it.findings))).sum();
@@ -144,6 +138,32 @@ impl Model {
             self.destination(key)?.replay_from = Some(first);
         }
         Ok(Event::ReplayQueued { findings })
+    }
+
+    /// Queues the alerts for all current results of a deployed query.
+    pub(super) fn queue_current_findings(&mut self, ruleset: RulesetId) {
+        let owner = self.rulesets[&ruleset].key.clone();
+        for key in self.results.keys().copied().filter(|key| key.1 == ruleset).collect::<Vec<_>>() {
+            let Some(rows) = self.alerts.tenants.get(&owner.tenant) else { return };
+            let specs = rows.destinations.values().map(|row| &row.spec);
+            let corpus = &self.corpora[&key.0].key.name;
+            let specs: Vec<_> = specs.filter(|spec| spec.selects_hunt(&owner.name, corpus)).collect();
+            let entry = self.current_entry(key, specs.iter().any(|spec| spec.unscanned));
+            let Some(entry) = entry.filter(|_| !specs.is_empty()) else { continue };
+            let rows = self.alerts.tenants.entry(owner.tenant.clone()).or_default();
+            rows.lanes[Lane::Retroactive as usize].push(entry);
+            rows.drop_overflow(Lane::Retroactive);
+        }
+    }
+
+    /// Returns the entry for a segment's current result, unless it has nothing to report.
+    fn current_entry(&self, key: SegmentKey, with_unscanned: bool) -> Option<OutboxEntry> {
+        let version = self.findings_version(key).unwrap_or(self.last_result(key)?.version);
+        let excepted = self.result_row(key).into_iter().flat_map(|row| hunts::unscanned(&row.done));
+        let unscanned = excepted.filter(|it| with_unscanned && it.1 != Exception::Gone).collect();
+        let entry = OutboxEntry { findings: self.findings_object(key), ..self.empty_entry(key, version) };
+        let entry = self.with_unscanned(key.0, entry, unscanned);
+        (entry.findings.is_some() || !entry.unscanned.is_empty()).then_some(entry)
     }
 
     /// Returns a segment's visible findings.

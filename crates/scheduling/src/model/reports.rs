@@ -16,13 +16,17 @@ impl Model {
         self.rulesets.get_mut(&id).expect("the ruleset exists").report = Some(report);
     }
 
-    pub(super) fn is_inactive_report(&self, id: RulesetId) -> bool {
-        self.rulesets[&id].report.as_ref().is_some_and(|report| report.active_since.is_none())
+    pub(super) fn is_silent(&self, id: RulesetId) -> bool {
+        let row = &self.rulesets[&id];
+        row.query.is_some() || row.report.as_ref().is_some_and(|report| report.active_since.is_none())
     }
 
-    /// Returns the rejection for a command that treats a report as an ordinary ruleset.
+    /// Returns the rejection for a command that treats a report or a query as an ordinary ruleset.
     pub(super) fn misused_report(&self, command: &Command) -> Option<Rejection> {
         let key = command.plain_ruleset()?;
+        if self.find_query(key).is_some() {
+            return Some(Rejection::IsQuery { name: key.name.clone() });
+        }
         self.find_report(key).map(|_| Rejection::IsReport { name: key.name.clone() })
     }
 
@@ -50,7 +54,7 @@ impl Model {
                 }
                 Ok(events)
             }
-            (ReportChange::Delete, _) => Ok(self.delete_report(id)),
+            (ReportChange::Delete, _) => Ok(self.delete_ruleset(id)),
             (ReportChange::Record { created_at, previous, record }, _) => {
                 if (created_at, previous) == (report.created_at, report.record.map(|it| it.digest)) {
                     self.set_report(id, Report { record: Some(record), ..report });
@@ -91,7 +95,7 @@ impl Model {
         Ok(events)
     }
 
-    fn delete_report(&mut self, id: RulesetId) -> Vec<Event> {
+    pub(super) fn delete_ruleset(&mut self, id: RulesetId) -> Vec<Event> {
         let mut events = Vec::new();
         for corpus in self.corpora.keys().copied().filter(|it| self.has_hunted(*it, id)).collect::<Vec<_>>() {
             events.extend(self.end_leases(|work| {

@@ -11,11 +11,11 @@ use crate::{BudgetChange, BudgetCommand, Corpus, Coverage, Event, ReadStage, Rej
 const MAX_DEFERRAL_MS: u64 = 3_600_000;
 
 impl State {
-    /// Returns the corpora in which a ruleset is active, each with the ruleset's coverage. For a report, that includes
-    /// the corpora of a finished search, whose held rules can still be approved.
+    /// Returns the corpora in which a ruleset is active, each with the ruleset's coverage. For a report or a query, that
+    /// includes the corpora of a finished search, whose held rules can still be approved.
     pub fn hunted_corpora(&self, id: RulesetId) -> impl Iterator<Item = (CorpusId, &Corpus, &Coverage)> {
         let ruleset = self.ruleset(id);
-        let ruleset = ruleset.filter(|it| it.state == RulesetState::Active || it.report.is_some());
+        let ruleset = ruleset.filter(|it| it.state == RulesetState::Active || it.is_search());
         let hunted = self.corpora().filter(move |(_, corpus)| ruleset.is_some_and(|it| selects(it, corpus)));
         hunted.filter_map(move |(corpus_id, corpus)| Some((corpus_id, corpus, self.coverage(corpus_id, id)?)))
     }
@@ -61,8 +61,8 @@ impl State {
         let BudgetCommand { key, version, change } = command;
         let id = self.ruleset_id(&key).ok_or(Rejection::UnknownRuleset)?;
         let ruleset = self.ruleset(id).ok_or(Rejection::UnknownRuleset)?;
-        let approves_report = ruleset.report.is_some() && matches!(change, BudgetChange::Approve { .. });
-        if ruleset.current().number != version || (ruleset.state != RulesetState::Active && !approves_report) {
+        let approves_search = ruleset.is_search() && matches!(change, BudgetChange::Approve { .. });
+        if ruleset.current().number != version || (ruleset.state != RulesetState::Active && !approves_search) {
             return Err(Rejection::StaleVersion);
         }
         let BudgetChange::Decide { corpus, plan } = change else {
@@ -98,7 +98,7 @@ impl State {
         let by = if let BudgetChange::Approve { by, .. } = change { Some(by) } else { None };
         let ruleset = self.rulesets.get_mut(&id).map(Arc::make_mut).ok_or(Rejection::UnknownRuleset)?;
         let version = ruleset.repeat_version(by, self.now);
-        ruleset.state = RulesetState::Active; // an approval restarts the search of a report
+        ruleset.state = RulesetState::Active; // an approval restarts the search of a report or a query
         self.reset_attempts(id);
         self.open_coverage();
         for (corpus, plan) in plans {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use types::{
-    CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, Name, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
+    CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
     Timestamp, lifecycle::AlertPlan,
 };
 
@@ -14,7 +14,7 @@ use crate::{
     alerts::SegmentHistory,
 };
 
-/// A hunt whose tenant has at least one alert destination, and whose ruleset is not an inactive report.
+/// A hunt whose tenant has at least one alert destination, and whose ruleset is not silent.
 struct AlertedHunt<'a> {
     key: HuntKey,
     corpus: &'a Corpus,
@@ -44,6 +44,10 @@ impl State {
         let live = hunt.coverage.is_fresh(segment);
         let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
+        let ruleset = self.ruleset(target.ruleset);
+        let is_quiet = ruleset.is_some_and(|it| it.completes_quiet_search(hunt.corpus, hunt.coverage, segment));
+        let unscanned = if is_quiet { Vec::new() } else { unscanned };
+        let plan = AlertPlan { skips_query_rules: is_quiet, ..plan };
         let plan = (findings.is_some() && plan != AlertPlan::default()).then(|| Arc::new(plan));
         let entry =
             hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, plan, ..it });
@@ -133,7 +137,23 @@ impl State {
         let hunts = self.coverage.keys().filter(|it| self.owner_of(it.0) == Some(&key.tenant) && !self.has_ended(**it));
         let hunts = hunts.filter_map(|(corpus, ruleset)| self.alerted_hunt(*corpus, *ruleset));
         let selected = hunts.filter(|hunt| spec.selects_hunt(&hunt.key.ruleset, &hunt.key.corpus));
-        selected.flat_map(|hunt| hunt.replay(&key.name, spec.unscanned)).collect()
+        let entries = selected.flat_map(|hunt| hunt.current_entries(spec.unscanned));
+        entries.map(|entry| OutboxEntry { replay_for: Some(key.name.clone()), ..entry }).collect()
+    }
+
+    /// Queues the alerts for all current results of a ruleset that has been silent until now.
+    pub(super) fn queue_current_findings(&mut self, ruleset: RulesetId) {
+        let Some(tenant) = self.ruleset(ruleset).map(|ruleset| ruleset.key.tenant.clone()) else { return };
+        let mut entries = Vec::new();
+        for hunt in self.corpora().filter_map(|(corpus, _)| self.alerted_hunt(corpus, ruleset)) {
+            let is_wanted =
+                |entry: &OutboxEntry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec));
+            entries.extend(hunt.current_entries(hunt.wants_unscanned()).into_iter().filter(is_wanted));
+        }
+        let Some(alerts) = self.alerts_mut(&tenant) else { return };
+        for entry in entries {
+            alerts.append(Lane::Retroactive, entry);
+        }
     }
 
     fn alerted_hunt(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<AlertedHunt<'_>> {
@@ -142,7 +162,7 @@ impl State {
         }
         let (coverage, corpus) = (self.coverage(corpus, ruleset)?, self.corpus(corpus)?);
         let alerts = self.alerts(&corpus.key.tenant)?;
-        let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_inactive_report())?;
+        let ruleset = self.ruleset(ruleset).filter(|ruleset| !ruleset.is_silent())?;
         let key = HuntKey { ruleset: ruleset.key.name.clone(), corpus: corpus.key.name.clone() };
         Some(AlertedHunt { key, corpus, coverage, alerts, now: self.now })
     }
@@ -181,7 +201,8 @@ impl AlertedHunt<'_> {
         })
     }
 
-    fn replay(&self, destination: &Name, with_unscanned: bool) -> Vec<OutboxEntry> {
+    /// Returns an entry for each segment's current result.
+    fn current_entries(&self, with_unscanned: bool) -> Vec<OutboxEntry> {
         let coverage = self.coverage;
         let mut segments: RoaringBitmap = coverage.findings().map(|(segment, _)| segment.0).collect();
         segments.extend(coverage.excepted().map(|(segment, _)| segment.0));
@@ -193,7 +214,7 @@ impl AlertedHunt<'_> {
             let plan = (!carried.is_empty()).then(|| Arc::new(AlertPlan { carried, ..AlertPlan::default() }));
             Some(OutboxEntry { plan, ..self.entry(segment, version, findings, sorted(unscanned))? })
         });
-        entries.map(|entry| OutboxEntry { replay_for: Some(destination.clone()), ..entry }).collect()
+        entries.collect()
     }
 
     fn wants_unscanned(&self) -> bool {

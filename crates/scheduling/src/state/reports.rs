@@ -61,11 +61,12 @@ impl State {
         times
     }
 
-    /// Rejects a command that treats a report as an ordinary ruleset.
+    /// Rejects a command that treats a report or a query as an ordinary ruleset.
     pub(super) fn check_not_report(&self, command: &Command) -> Result<(), Rejection> {
-        match command.plain_ruleset().filter(|key| self.report(key).is_some()) {
-            Some(key) => Err(Rejection::IsReport { name: key.name.clone() }),
-            None => Ok(()),
+        match command.plain_ruleset() {
+            Some(key) if self.report(key).is_some() => Err(Rejection::IsReport { name: key.name.clone() }),
+            Some(key) if self.query(key).is_some() => Err(Rejection::IsQuery { name: key.name.clone() }),
+            Some(_) | None => Ok(()),
         }
     }
 
@@ -91,7 +92,7 @@ impl State {
                 self.set_ruleset_state(&key, RulesetState::Paused, events)?;
             }
             ReportChange::Finish if !is_active => self.set_ruleset_state(&key, RulesetState::Paused, events)?,
-            ReportChange::Delete => self.delete_report(id, &key, events),
+            ReportChange::Delete => self.delete_ruleset(id, &key, events),
             ReportChange::Record { created_at, previous, record } => self.update_report(id, |report| {
                 if report.created_at == created_at && report.record.map(|it| it.digest) == previous {
                     report.record = Some(record);
@@ -146,8 +147,8 @@ impl State {
         }
     }
 
-    /// Removes a report. Its ID is never reused, because workers use IDs as cache keys.
-    fn delete_report(&mut self, id: RulesetId, key: &RulesetKey, events: &mut Vec<Event>) {
+    /// Removes a report or a query. Its ID is never reused, because workers use IDs as cache keys.
+    pub(super) fn delete_ruleset(&mut self, id: RulesetId, key: &RulesetKey, events: &mut Vec<Event>) {
         let corpora: Vec<CorpusId> = self.coverage.keys().filter(|hunt| hunt.1 == id).map(|hunt| hunt.0).collect();
         for corpus in corpora {
             self.end_scans(corpus, id, events);

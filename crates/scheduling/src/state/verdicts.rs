@@ -23,7 +23,7 @@ impl State {
 
     fn gating_hunt(&self, id: CorpusId, corpus: &Corpus, name: &Name) -> GatingHunt {
         let key = RulesetKey { tenant: corpus.key.tenant.clone(), name: name.clone() };
-        let ruleset = self.ruleset_id(&key);
+        let ruleset = self.ruleset_id(&key).filter(|_| self.query(&key).is_none());
         let obstacle = match ruleset.and_then(|id| self.ruleset(id)).map(|it| (it.state, selects(it, corpus))) {
             None => Some("does not exist"),
             Some((_, false)) => Some("does not select the corpus"),

@@ -31,6 +31,10 @@ pub struct AlertPlan {
     pub unchanged: Vec<u8>,
     /// Whether a report has already shown the findings in [`IDENTITY_NAMESPACE`].
     pub skips_identities: bool,
+    /// Whether to skip the rules of the query that became the ruleset, because its existing matches must not alert.
+    /// Added in log format 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_query_rules: bool,
     /// The files that a replay omits, sorted. Their findings all had later versions when it was requested.
     pub carried: Vec<u32>,
 }

@@ -180,7 +180,7 @@ impl Indexer<'_> {
         let lists = look_ups.lists();
         self.storage.replica.view.read(|state| {
             let lists: Vec<_> = lists.iter().filter_map(|key| state.ruleset(state.ruleset_id(key)?)).collect();
-            let has_list = |corpus: &Corpus| lists.iter().any(|it| it.report.is_none() && state.hunts_in(it, corpus));
+            let has_list = |corpus: &Corpus| lists.iter().any(|it| !it.is_search() && state.hunts_in(it, corpus));
             let wanted = state.corpora().filter(|(id, corpus)| {
                 (corpus.wants_hash_index() || (corpus.wants_hash_index_for_lists() && has_list(corpus)))
                     && state.is_corpus_active(*id)

@@ -20,7 +20,19 @@ use crate::jobs::{Failure, Pass};
 const INTERVAL: Duration = Duration::from_secs(3600);
 
 impl Retention {
-    /// Deletes replaced objects if there is a report, or a corpus has had a merge, a catalog or a hash index. Leader only.
+    /// Lets objects that are written from now on be deleted as replaced. After a failure, they may wait for retention.
+    pub(crate) async fn prepare_for_replacements(&self) {
+        let marked = async {
+            self.storage.await_adoption().await?;
+            merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await
+        };
+        if let Err(error) = Box::pin(marked).await {
+            tracing::warn!(%error, "failed to store the first backup mark");
+        }
+    }
+
+    /// Deletes replaced objects if there is a report or has been a query, or if a corpus has had a merge, a catalog or a
+    /// hash index. Leader only.
     pub(crate) async fn delete_replaced(&self, pass: &mut Pass) -> Result<(), Failure> {
         let replaces = |corpus: &Corpus| {
             corpus.compaction.merges > 0
@@ -28,7 +40,9 @@ impl Retention {
                 || corpus.hash_index.revision() > 0
         };
         if self.replica.view.read(|state| {
-            state.corpora().any(|(_, corpus)| replaces(corpus)) || state.rulesets().any(|(_, it)| it.report.is_some())
+            state.corpora().any(|(_, corpus)| replaces(corpus))
+                || state.rulesets().any(|(_, it)| it.report.is_some())
+                || state.may_have_had_queries()
         }) {
             let marked = merges::ensure_first_mark(&self.storage.store, &self.replica.identity.cluster_id).await;
             Box::pin(self.collect_replaced()).await.map_err(Status::from)?;

@@ -4,6 +4,7 @@ mod changes;
 pub(crate) mod long_changes;
 mod outbound;
 mod policy;
+mod queries;
 
 use std::{
     sync::{

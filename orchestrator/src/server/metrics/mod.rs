@@ -147,6 +147,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
 fn archives(state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
     let mut totals = ArchiveTotals::default();
     let active = state.hunts().filter(|hunt| matches!(hunt.state, HuntState::Running | HuntState::CaughtUp));
+    let active = active.filter(|hunt| state.query(&hunt.ruleset).is_none());
     active.for_each(|hunt| totals.merge(&hunt.archives));
     out.gauge("archives", "Stored archives that were opened, summed over active hunts", totals.files)?;
     let files = |problem| totals.problems.get(&problem).copied().unwrap_or(0);

@@ -23,7 +23,12 @@ const THEMES = [
 ] as const;
 
 /** The sections of the pages whose paths do not start with that of a section. */
-const PARENT_SECTIONS: Record<string, string> = { "/files": "/findings", "/host": "/hosts", "/related": "/search" };
+const PARENT_SECTIONS: Record<string, string> = {
+  "/files": "/findings",
+  "/host": "/hosts",
+  "/queries": "/search",
+  "/related": "/search",
+};
 
 interface SidebarProps {
   session: Schemas["Session"];

@@ -1,4 +1,4 @@
-// Finds the stored files that contain a string or a byte sequence.
+// Finds the stored files that contain a string or a byte sequence, or that match rules.
 
 import "./search.css";
 
@@ -9,6 +9,9 @@ import { useState } from "react";
 import { useForm } from "../lib/form";
 import { useUrlParams } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
+import { EMPTY_DRAFT, looksLikeRules, useQueryDraft } from "../queries/draft";
+import { QueryForm } from "../queries/QueryForm";
+import { QueryList } from "../queries/QueryList";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, EmptyState, Field, Page, Segmented } from "../ui";
 import { SearchResults } from "./SearchResults";
@@ -16,6 +19,7 @@ import { SearchResults } from "./SearchResults";
 const KINDS = [
   { value: "text", label: "Text" },
   { value: "hex", label: "Hex" },
+  { value: "rules", label: "YARA" },
 ];
 
 interface Values {
@@ -28,6 +32,20 @@ interface Values {
 }
 
 export function SearchPage() {
+  const [params, update] = useUrlParams();
+  if (!params.has("rules")) return <PatternSearch />;
+  const choose = (kind: string) => kind === "rules" || update({ rules: null, hex: kind === "hex" ? "1" : null });
+  return (
+    <Page title="Search">
+      <QueryForm>
+        <Segmented label="Kind of pattern" value="rules" options={KINDS} onChange={choose} />
+      </QueryForm>
+      <QueryList />
+    </Page>
+  );
+}
+
+function PatternSearch() {
   const [params, update] = useUrlParams();
   const [run, setRun] = useState(0);
   const hex = params.has("hex");
@@ -64,9 +82,13 @@ export function SearchPage() {
           run={run}
         />
       ) : (
-        <EmptyState icon={TextSearch} title="Find files by their content">
-          Every result is verified by reading the file. A content index helps from about 8 characters or 16 bytes.
-        </EmptyState>
+        <>
+          <EmptyState icon={TextSearch} title="Find files by their content">
+            Enter text or bytes, or paste YARA rules. Every result is verified by reading the file. A content index
+            helps from about 8 characters or 16 bytes.
+          </EmptyState>
+          <QueryList />
+        </>
       )}
     </Page>
   );
@@ -81,6 +103,13 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
     setShown(JSON.stringify(applied));
     set(applied);
   }
+  const [, update] = useUrlParams();
+  const [, setDraft] = useQueryDraft();
+  function openEditor(rules?: string) {
+    if (rules) setDraft({ ...EMPTY_DRAFT, text: rules, corpora: values.corpus ? [values.corpus] : [] });
+    update({ rules: "1", q: null });
+  }
+
   const hex = values.kind === "hex";
   return (
     <form
@@ -88,7 +117,8 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
       role="search"
       onSubmit={(event) => {
         event.preventDefault();
-        onSubmit(hex ? { ...values, wide: false, nocase: false, exact: false } : values);
+        if (looksLikeRules(values.pattern)) openEditor(values.pattern);
+        else onSubmit(hex ? { ...values, wide: false, nocase: false, exact: false } : values);
       }}
     >
       <Field label="Pattern">
@@ -99,6 +129,13 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
           autoComplete="off"
           placeholder={hex ? "6a 40 68 00 30 ?? 00" : "evil.example.com"}
           {...text("pattern")}
+          // An input would drop the line breaks, which end comments.
+          onPaste={(event) => {
+            const pasted = event.clipboardData.getData("text");
+            if (!looksLikeRules(pasted)) return;
+            event.preventDefault();
+            openEditor(pasted);
+          }}
         />
       </Field>
       <Field label="Corpus">
@@ -113,7 +150,12 @@ function SearchForm({ applied, onSubmit }: { applied: Values; onSubmit: (values:
         Search
       </Button>
       <div className="search-options row">
-        <Segmented label="Kind of pattern" value={values.kind} options={KINDS} onChange={(kind) => set({ kind })} />
+        <Segmented
+          label="Kind of pattern"
+          value={values.kind}
+          options={KINDS}
+          onChange={(kind) => (kind === "rules" ? openEditor() : set({ kind }))}
+        />
         {!hex && <Checkbox label="Ignore case" {...flag("nocase")} />}
         {!hex && <Checkbox label="Also UTF-16" {...flag("wide")} />}
         {!hex && <Checkbox label="Do not refang" {...flag("exact")} />}

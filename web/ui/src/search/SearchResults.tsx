@@ -149,7 +149,6 @@ function Matches({ matches, request }: { matches: Schemas["SearchMatch"][]; requ
 }
 
 function MatchRow({ match, showsHost }: { match: Schemas["SearchMatch"]; showsHost: boolean }) {
-  const [first] = match.occurrences;
   return (
     <tr>
       <MatchFile match={match} />
@@ -159,6 +158,17 @@ function MatchRow({ match, showsHost }: { match: Schemas["SearchMatch"]; showsHo
         </td>
       )}
       <td className="muted">{match.corpus}</td>
+      <MatchOccurrence match={match} />
+      <MatchIdentity match={match} />
+    </tr>
+  );
+}
+
+/** The cells with the offset and the bytes of a match's first occurrence. */
+export function MatchOccurrence({ match }: { match: Schemas["SearchMatch"] }) {
+  const [first] = match.occurrences;
+  return (
+    <>
       <td className="num mono muted">{first && `0x${first.offset.toString(16)}`}</td>
       <td className="search-occurrence">
         {first?.wide_text ? (
@@ -167,13 +177,12 @@ function MatchRow({ match, showsHost }: { match: Schemas["SearchMatch"]; showsHo
           first && <Text value={first.text} mono truncate />
         )}
       </td>
-      <MatchIdentity match={match} />
-    </tr>
+    </>
   );
 }
 
 /** The header cell of a match's row, which links to the file or member. */
-export function MatchFile({ match }: { match: Schemas["SearchMatch"] }) {
+export function MatchFile({ match, children }: { match: Schemas["SearchMatch"]; children?: ReactNode }) {
   const { corpus, path, member, omitted_members } = match;
   return (
     <th scope="row" className="fill">
@@ -183,6 +192,7 @@ export function MatchFile({ match }: { match: Schemas["SearchMatch"] }) {
       >
         <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
       </Link>
+      {children}
       {omitted_members > 0 && (
         <div className="muted small">Not listed: {plural(omitted_members, "more matching member")} of this archive</div>
       )}

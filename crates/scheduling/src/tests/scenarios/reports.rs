@@ -86,7 +86,7 @@ impl Scenario {
     }
 
     /// Like [`Scenario::scan_next`], but checks that the reference model agrees.
-    fn search_next(&mut self, outcome: &AttemptResult) {
+    pub(super) fn search_next(&mut self, outcome: &AttemptResult) {
         let job = self.grant_to("scanner").expect("a segment is pending");
         commit(self, Command::SettleAttempt { lease: job.lease, results: job.results(outcome) });
     }
@@ -110,10 +110,10 @@ impl Scenario {
     }
 
     /// Finishes the searches that are due, and returns their number.
-    fn finish_searches(&mut self, searches: &mut ReportSearches) -> usize {
+    pub(super) fn finish_searches(&mut self, searches: &mut ReportSearches) -> usize {
         let due = searches.due(&self.state);
         for command in &due {
-            commit(self, Command::Report(Box::new(command.clone())));
+            commit(self, command.clone());
         }
         due.len()
     }

@@ -1,0 +1,130 @@
+//! Queries: rules that search the stored files once, without alerts, and that can then be deployed as a ruleset.
+
+mod matches;
+mod query;
+
+use futures::future::BoxFuture;
+use protocol::{
+    ConvertError, MAX_MESSAGE_BYTES,
+    v1::{self, queries_client::QueriesClient},
+};
+use types::{Digest, Name};
+
+pub use self::{
+    matches::{Match, MatchPage, MatchReader},
+    query::{Query, QueryCounts, QueryState},
+};
+use crate::{Cluster, Result, cluster::PUSH_TIMEOUT};
+
+/// The name of a new query, which is also that of the ruleset that it can become.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// The given name, or else that of the first rule. A number is appended if it is taken.
+    Suggested(Option<Name>),
+    /// The start fails if the name is taken.
+    Exact(Name),
+    /// The given name, or else that of the first rule. Another query of that name is deleted.
+    Replacing(Option<Name>),
+}
+
+impl Cluster {
+    /// Starts a query with an encoded artifact, in `corpora` or in all. If the name has a query with the same sources
+    /// and corpora, refreshes that one.
+    pub fn start_query(&self, naming: Naming, artifact: Vec<u8>, corpora: Vec<String>) -> BoxFuture<'_, Result<Query>> {
+        Box::pin(async move {
+            let (name, on_conflict) = match naming {
+                Naming::Suggested(name) => (name, v1::NameConflict::Number),
+                Naming::Exact(name) => (Some(name), v1::NameConflict::Unspecified),
+                Naming::Replacing(name) => (name, v1::NameConflict::Replace),
+            };
+            let timeout = PUSH_TIMEOUT + protocol::ruleset_allowance(artifact.len());
+            let request = v1::StartQueryRequest {
+                tenant: self.tenant().to_string(),
+                name: name.map(|name| name.to_string()).unwrap_or_default(),
+                artifact,
+                corpora,
+                on_conflict: on_conflict.into(),
+            };
+            let call = |channel, request: v1::StartQueryRequest| async move {
+                QueriesClient::new(channel).start_query(request).await
+            };
+            let query = self.call_new_service_with_timeout(timeout, "start the query", request, call).await?;
+            Ok(Query::from_wire(query)?)
+        })
+    }
+
+    /// Lists the tenant's queries, newest first.
+    pub fn queries(&self) -> BoxFuture<'_, Result<Vec<Query>>> {
+        Box::pin(async move {
+            let request = v1::ListQueriesRequest { tenant: self.tenant().to_string() };
+            let call = |channel, request: v1::ListQueriesRequest| async move {
+                QueriesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_queries(request).await
+            };
+            let response: v1::ListQueriesResponse = self.call_new_service("list the queries", request, call).await?;
+            Ok(response.queries.into_iter().map(Query::from_wire).collect::<Result<_, ConvertError>>()?)
+        })
+    }
+
+    /// Returns a query with the progress and the gaps of its search.
+    pub fn query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
+        Box::pin(async move {
+            let request = v1::GetQueryRequest { key: Some(self.key(name)) };
+            let call = |channel, request: v1::GetQueryRequest| async move {
+                QueriesClient::new(channel).get_query(request).await
+            };
+            Ok(Query::from_wire(self.call_new_service("open the query", request, call).await?)?)
+        })
+    }
+
+    /// Stops a query's search, and keeps its results.
+    pub fn cancel_query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
+        Box::pin(async move { changed(self.change_query(name, v1::QueryAction::Cancel, "cancel the query").await?) })
+    }
+
+    /// Searches the files that a query has not covered, including those that it could not read.
+    pub fn refresh_query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
+        Box::pin(async move { changed(self.change_query(name, v1::QueryAction::Refresh, "refresh the query").await?) })
+    }
+
+    /// Deletes a query with its results.
+    pub fn delete_query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.change_query(name, v1::QueryAction::Delete, "delete the query").await.map(drop) })
+    }
+
+    /// Makes a query an active ruleset, unless its sources no longer have this `digest`. `alert_existing` decides
+    /// whether its matches in existing files cause alerts.
+    pub fn deploy_query<'a>(
+        &'a self,
+        name: &'a Name,
+        digest: Digest,
+        alert_existing: bool,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let digest = digest.as_bytes().to_vec();
+            let request = v1::DeployQueryRequest { key: Some(self.key(name)), digest, alert_existing };
+            let call = |channel, request: v1::DeployQueryRequest| async move {
+                QueriesClient::new(channel).deploy_query(request).await
+            };
+            let v1::DeployQueryResponse {} =
+                self.call_new_service_with_timeout(PUSH_TIMEOUT, "deploy the query", request, call).await?;
+            Ok(())
+        })
+    }
+
+    async fn change_query(
+        &self,
+        name: &Name,
+        action: v1::QueryAction,
+        operation: &str,
+    ) -> Result<v1::ChangeQueryResponse> {
+        let request = v1::ChangeQueryRequest { key: Some(self.key(name)), action: action.into() };
+        let call = |channel, request: v1::ChangeQueryRequest| async move {
+            QueriesClient::new(channel).change_query(request).await
+        };
+        self.call_new_service(operation, request, call).await
+    }
+}
+
+fn changed(response: v1::ChangeQueryResponse) -> Result<Query> {
+    Ok(Query::from_wire(response.query.ok_or_else(ConvertError::missing("query"))?)?)
+}

@@ -1,0 +1,119 @@
+//! Queries in the reference model.
+
+use std::sync::Arc;
+
+use types::{CorpusId, RulesetId, RulesetKey};
+
+use super::{Model, RulesetRow, SegmentKey, commands::malformed};
+use crate::{
+    Event, ExistingMatches, MAX_QUERIES, NewQuery, QUERY_LIFETIME_MS, Query, QueryChange, QueryCommand,
+    QuietDeployment, Rejection, RescanScope, RulesetState, Work,
+};
+
+impl Model {
+    pub(super) fn find_query(&self, key: &RulesetKey) -> Option<(RulesetId, Query)> {
+        self.rulesets.iter().find(|(_, row)| row.key == *key).and_then(|(id, row)| Some((*id, row.query.clone()?)))
+    }
+
+    fn query_row(&mut self, id: RulesetId) -> &mut RulesetRow {
+        self.rulesets.get_mut(&id).expect("the ruleset exists")
+    }
+
+    /// Returns whether a segment's next result sends no alerts for the rules of a quietly deployed query.
+    pub(super) fn completes_quiet_search(&self, key @ (corpus, ruleset, segment): SegmentKey) -> bool {
+        let Some(quiet) = &self.rulesets[&ruleset].quiet_deployment else { return false };
+        let is_incomplete = match self.result_row(key) {
+            None => !self.is_fresh(key) || self.corpora[&corpus].discovery.first_listed.contains(&segment),
+            Some(row) => {
+                let plan = self.hunts.get(&(corpus, ruleset, row.version)).and_then(|hunt| hunt.read_plan.as_deref());
+                row.lacks_rules && plan.is_some_and(|plan| plan.withheld_since <= quiet.version)
+            }
+        };
+        is_incomplete && self.results_since(corpus, ruleset) < quiet.at
+    }
+
+    pub(super) fn apply_query(&mut self, command: QueryCommand) -> Result<Vec<Event>, Rejection> {
+        command.check().map_err(|what| malformed(&what))?;
+        let QueryCommand { key, change } = command;
+        let (id, query) = match (self.find_query(&key), &change) {
+            (Some(found), _) => found,
+            (None, QueryChange::Start { query, .. }) => return self.create_query(key, query.clone()),
+            (None, QueryChange::Finish { .. } | QueryChange::Expire) => return Ok(Vec::new()),
+            (None, _) => return Err(Rejection::UnknownQuery),
+        };
+        let is_running = self.rulesets[&id].state == RulesetState::Active;
+        let current = self.current_row(id).version.digest;
+        let changed = Query { changed_at: self.now, is_cancelled: change == QueryChange::Cancel, ..query.clone() };
+        match change {
+            QueryChange::Start { query: new, replace }
+                if new.digest != current || new.corpora != self.rulesets[&id].corpora =>
+            {
+                if !replace {
+                    return Err(Rejection::QueryExists { name: key.name });
+                }
+                let mut events = self.delete_ruleset(id);
+                events.extend(self.create_query(key, new)?);
+                Ok(events)
+            }
+            QueryChange::Start { .. } | QueryChange::Refresh => {
+                self.query_row(id).query = Some(changed);
+                let mut events = self.set_ruleset_state(&key, RulesetState::Active)?;
+                self.open_hunts();
+                for corpus in self.queried_corpora(id) {
+                    events.extend(self.rescan(corpus, id, &RescanScope::Incomplete));
+                }
+                Ok(events)
+            }
+            QueryChange::Cancel if is_running => {
+                let mut events = Vec::new();
+                for corpus in self.queried_corpora(id) {
+                    events.extend(self.end_leases(|work| {
+                        work.corpus() == corpus
+                            && matches!(work, Work::Scan { targets, .. } if targets.iter().any(|it| it.ruleset == id))
+                    }));
+                }
+                self.query_row(id).query = Some(changed);
+                events.extend(self.set_ruleset_state(&key, RulesetState::Paused)?);
+                Ok(events)
+            }
+            QueryChange::Finish { created_at } if is_running && created_at == query.created_at => {
+                self.query_row(id).query = Some(changed);
+                self.set_ruleset_state(&key, RulesetState::Paused)
+            }
+            QueryChange::Deploy { digest, .. } if digest != current => Err(Rejection::QueryReplaced),
+            QueryChange::Deploy { existing, .. } => {
+                self.query_row(id).query = None;
+                if let ExistingMatches::Quiet { rules } = existing {
+                    let quiet = QuietDeployment { at: self.now, version: self.current(id), rules: Arc::new(rules) };
+                    self.query_row(id).quiet_deployment = Some(quiet);
+                } else {
+                    self.queue_current_findings(id);
+                }
+                self.set_ruleset_state(&key, RulesetState::Active)
+            }
+            QueryChange::Delete => Ok(self.delete_ruleset(id)),
+            QueryChange::Expire if !is_running && query.changed_at.plus_ms(QUERY_LIFETIME_MS) <= self.now => {
+                Ok(self.delete_ruleset(id))
+            }
+            QueryChange::Cancel | QueryChange::Finish { .. } | QueryChange::Expire => Ok(Vec::new()),
+        }
+    }
+
+    fn queried_corpora(&self, id: RulesetId) -> Vec<CorpusId> {
+        self.corpora.keys().copied().filter(|corpus| self.selects(id, *corpus)).collect()
+    }
+
+    fn create_query(&mut self, key: RulesetKey, query: NewQuery) -> Result<Vec<Event>, Rejection> {
+        if self.rulesets.values().any(|row| row.key == key) || self.alerts.feeds.contains_key(&key) {
+            return Err(Rejection::NameTaken { name: key.name });
+        }
+        let queries = self.rulesets.values().filter(|row| row.key.tenant == key.tenant && row.query.is_some());
+        if queries.count() >= MAX_QUERIES {
+            return Err(Rejection::TooManyQueries);
+        }
+        let mark = Query::new(&query, self.now);
+        let events = self.put_ruleset(key, query.into_push())?;
+        self.query_row(RulesetId(self.rulesets_created)).query = Some(mark);
+        Ok(events)
+    }
+}

@@ -1,0 +1,54 @@
+import { compilerStatus, editor, replaceSource } from "./support/editor";
+import { deployQuery, FILES, pasteIntoSearch, RULE, STRICTER_RULE } from "./support/queries";
+import { checkNarrow, expect, newTenant, test } from "./support/test";
+
+test("goes from a pasted rule to a deployed one, and shows what an edit loses", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "endpoints", FILES);
+  await signIn({ role: "analyst", tenant, path: "/search" });
+  const inbox = async () => (await (await page.request.get(`/api/v1/tenants/${tenant}/findings`)).json()).total;
+
+  await pasteIntoSearch(page, RULE.replace("2 of them", "2 of thm"));
+  await expect(editor(page)).toContainText("Script_Downloader");
+  await expect(compilerStatus(page)).toContainText("1 error");
+  await expect(page.getByRole("button", { name: "Run query" })).toBeDisabled();
+  await replaceSource(page, RULE.replace("2 of them", "all of them and false"));
+  await expect(compilerStatus(page)).toContainText("1 rule compiles");
+  await checkAccessibility();
+  await checkNarrow(page);
+  await page.getByRole("button", { name: "Run query" }).click();
+  await expect(page.getByText("Not seen", { exact: true })).toBeVisible();
+
+  await page.getByRole("button", { name: "Edit" }).click();
+  await expect(page.getByLabel("Name")).toHaveValue("script-downloader");
+  await replaceSource(page, RULE);
+  await editor(page).press("ControlOrMeta+Enter");
+  const files = page.getByRole("table", { name: "Matches" }).getByRole("rowheader");
+  await expect(files).toHaveCount(7);
+  await expect(page).toHaveURL(/\/queries\/script-downloader/);
+  await page.reload();
+  await expect(page.getByRole("group", { name: "Matching files" })).toContainText("of 47 searched");
+  await expect(page.getByRole("group", { name: "Expires" })).toContainText("in 7d");
+  await checkAccessibility();
+  await files.getByRole("link").first().click();
+  await expect(page.getByText("There are no findings for this content")).toBeVisible();
+  await page.goBack();
+  expect(await inbox()).toBe(0);
+
+  await deployQuery(page);
+  await expect.poll(inbox).toBe(7);
+  await expect(editor(page)).toContainText("2 of them");
+  await replaceSource(page, STRICTER_RULE);
+  await page.getByRole("button", { name: "Deploy" }).click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog).toContainText(/loses 3 open findings/i);
+  await expect(dialog.getByText("sync.ps1")).toHaveCount(3);
+
+  await page.goto("/queries/script-downloader");
+  await expect(page.getByText("script-downloader is deployed")).toBeVisible();
+});

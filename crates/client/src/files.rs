@@ -11,7 +11,7 @@ use protocol::{
 use tonic::{Code, Streaming};
 use types::{Digest, FileStrings};
 
-use crate::{Cluster, Error, Result, locate::member_sha256, next_message};
+use crate::{Cluster, Error, ErrorKind, Result, locate::member_sha256, next_message};
 
 /// Timeout for the first response. The leader's own timeouts add up to 110 s.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
@@ -79,8 +79,26 @@ impl Cluster {
 
     /// Starts to download a stored file. A worker is reserved until the download ends or is dropped.
     pub fn download_file(&self, file: v1::StoredFile) -> BoxFuture<'_, Result<Download>> {
+        self.download(Some(file), None)
+    }
+
+    /// Fails if the caller may not download files. The cluster records the denial.
+    pub(crate) async fn require_download(&self) -> Result<()> {
+        // The leader authorizes a request before it rejects it for naming no file.
+        match self.download(None, None).await {
+            Err(error) if error.kind() != ErrorKind::InvalidInput => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Starts to download a stored file or its `member`. A leader of release 0.6 sends the file in either case.
+    pub(crate) fn download(
+        &self,
+        file: Option<v1::StoredFile>,
+        member: Option<v1::WantedMember>,
+    ) -> BoxFuture<'_, Result<Download>> {
         Box::pin(async move {
-            let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file: Some(file) };
+            let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file, member };
             let response = self.call(READ_TIMEOUT, |channel| {
                 let request = request.clone();
                 async move { FilesClient::new(channel).download(request).await }
@@ -112,6 +130,11 @@ pub struct Download {
 }
 
 impl Download {
+    /// Returns the size of the whole content in bytes.
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
     /// Returns the next bytes, or `None` once the file is complete. After an error, discard all earlier bytes.
     pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first) = self.first.take() {

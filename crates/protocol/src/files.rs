@@ -18,6 +18,22 @@ const ROW_BYTES: u64 = 16;
 pub const MAX_READ_BYTES: u32 = 64 << 10;
 /// Maximum size of one chunk of a download.
 pub const DOWNLOAD_CHUNK_BYTES: usize = 256 << 10;
+/// Maximum size of the names in the path of a member to download.
+pub const MAX_MEMBER_PATH_BYTES: usize = 64 << 10;
+
+/// The texts that follow a file's path in a `NOT_FOUND` error. Clients tell the causes apart by them, so they must not
+/// be reworded. Some are followed by details.
+pub mod missing {
+    pub const NOT_LISTED: &str = "is not in corpus";
+    pub const DELETED: &str = "was deleted";
+    pub const CHANGED_OR_DELETED: &str = "has changed or was deleted";
+    pub const MODIFIED: &str = "has changed since it was listed";
+    pub const OTHER_CONTENT: &str = "no longer has the requested SHA-256";
+    pub const NO_SUCH_MEMBER: &str = "has no member with the requested SHA-256";
+    pub const TOO_LARGE: &str = "is larger than its corpus's limit";
+    pub const MEMBER_TOO_LARGE: &str = "has a member that is larger than its corpus's limit";
+    pub const TOO_SLOW: &str = "is a container that is too large to inspect within the time limit";
+}
 
 impl v1::ByteRange {
     /// Returns the window that shows a match with its context.
@@ -39,6 +55,16 @@ impl v1::StoredFile {
     /// Returns the SHA-256 that the file must have.
     pub fn digest(&self) -> Result<Digest, ConvertError> {
         digest("file.sha256", &self.sha256)
+    }
+}
+
+impl v1::WantedMember {
+    /// Validates the message, and returns the SHA-256 that the member must have.
+    pub fn digest(&self) -> Result<Digest, ConvertError> {
+        if self.path.iter().map(|name| name.len() + 1).sum::<usize>() > MAX_MEMBER_PATH_BYTES {
+            return Err(ConvertError::TooHigh { field: "member.path", max: MAX_MEMBER_PATH_BYTES as u64 });
+        }
+        digest("member.sha256", &self.sha256)
     }
 }
 

@@ -47,6 +47,6 @@ pub use schema::{
     HitLocation, IndicatorResult, ReportAnswer, ReportCounts, ReportHost, ReportMatch, ReportPlace, ReportProgress,
     ReportSummary, UnsearchedHost,
 };
-pub use sightings::{Sighting, SightingQuery, Sightings, sightings};
+pub use sightings::{MAX_SIGHTINGS, Sighting, SightingQuery, Sightings, first_sightings, sightings};
 pub use suppressions::{ReportDismissal, dismiss};
 pub use types::report::{Grade, HitKind};

@@ -175,7 +175,7 @@ pub struct IndicatorResult {
     pub place_count: u64,
     /// Whether there are so many places that the counts and times cover only some of them.
     pub place_count_capped: bool,
-    /// Sorted by grade. Within a grade, existing files come before gone ones.
+    /// Sorted by grade. Within a grade, existing files come before gone ones. `list_indicator_places` has all of them.
     pub places: Vec<ReportPlace>,
     /// Number of hosts, including those that are not listed.
     pub host_count: u64,

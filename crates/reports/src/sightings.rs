@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 
 use crate::{Error, Grade, GradeSchema, HitKind, HitKindSchema};
 
-const MAX_ITEMS: usize = 200;
+/// Number of hits that are listed by default.
+pub const MAX_SIGHTINGS: usize = 200;
 
 /// Selects hits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub enum SightingQuery {
 /// The hits that reports have recorded. An empty list does not mean that the files were searched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Sightings {
-    /// Up to 200 hits, best first.
+    /// The hits, best first.
     pub items: Vec<Sighting>,
     /// Number of hits, including those that are not listed.
     pub total: u64,
@@ -68,14 +69,20 @@ pub struct Sighting {
     pub first_seen: Option<Timestamp>,
 }
 
-/// Returns the hits that `query` selects. Fails only if it is empty or the caller is refused; other failures are notes.
+/// Returns the best 200 hits that `query` selects, as [`first_sightings`] does.
 pub async fn sightings(cluster: &Cluster, query: &SightingQuery) -> Result<Sightings, Error> {
+    first_sightings(cluster, query, MAX_SIGHTINGS).await
+}
+
+/// Returns the best `limit` hits that `query` selects. Fails only if it is empty or the caller is refused; other
+/// failures are notes.
+pub async fn first_sightings(cluster: &Cluster, query: &SightingQuery, limit: usize) -> Result<Sightings, Error> {
     match cluster.recorded_hits(query.to_request()?).await {
-        Ok(hits) => Ok(Sightings::new(hits)),
+        Ok(hits) => Ok(Sightings::new(hits, limit)),
         Err(error) if matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied) => {
             Err(error.into())
         }
-        Err(error) => Ok(Sightings::new(RecordedHits::failed(&error))),
+        Err(error) => Ok(Sightings::new(RecordedHits::failed(&error), limit)),
     }
 }
 
@@ -96,12 +103,12 @@ impl SightingQuery {
 }
 
 impl Sightings {
-    fn new(hits: RecordedHits) -> Self {
+    fn new(hits: RecordedHits, limit: usize) -> Self {
         let mut items: Vec<_> =
             hits.graded().filter_map(|(report, hit, grade)| Sighting::new(report, hit, grade)).collect();
         items.sort_by_key(|it| (it.grade, it.evidence, it.first_seen.is_none(), it.first_seen));
         let total = items.len() as u64;
-        items.truncate(MAX_ITEMS);
+        items.truncate(limit);
         Self { items, total, notes: hits.notes }
     }
 }
@@ -141,8 +148,8 @@ mod tests {
             ..Default::default()
         };
         let report = |hits| v1::ReportHits { hits, is_current: true, ..Default::default() };
-        let reports = vec![report(vec![hit("possible"); MAX_ITEMS]), report(vec![hit("strong")])];
-        let Sightings { items, total, notes } = Sightings::new(RecordedHits::new(reports));
+        let reports = vec![report(vec![hit("possible"); MAX_SIGHTINGS]), report(vec![hit("strong")])];
+        let Sightings { items, total, notes } = Sightings::new(RecordedHits::new(reports), MAX_SIGHTINGS);
         assert_eq!((items[0].grade, items.len(), total, notes.len()), (Grade::Strong, 200, 201, 0));
     }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //!  inspect ── the file as standard input ──► this program, sandboxed like a scanner
 //!          ◄── socket: request, response ──►
+//!          ◄── second socket: an extracted member
 //! ```
 //!
 //! Each request starts a new process, so that one file cannot affect the result for another.
@@ -22,7 +23,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     process::Command,
     time::timeout,
 };
@@ -37,6 +38,8 @@ pub(crate) const SUBCOMMAND: &str = "--inspect-file";
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
 /// Extra time allowed on top of [`Request::time_limit`] for the inspector process to start, hash the file and respond.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// Size of the buffer through which an extracted member is copied.
+const COPY_BUFFER_BYTES: usize = 256 << 10;
 
 /// A request to inspect a file or one of its archive members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,6 +61,8 @@ pub struct Request {
     pub member_path: Vec<String>,
     /// Whether to report [`Details`].
     pub details: bool,
+    /// Number of members that precede those in [`Details::members`].
+    pub skipped_members: u64,
     /// Whether to report the file's type and headers.
     pub format: bool,
     /// The offset from which to report a page of strings, if any.
@@ -111,8 +116,10 @@ pub struct Details {
     pub sha1: [u8; 20],
     /// The unpacking report. `None` if unpacking is disabled or the content is not an archive.
     pub archive: Option<ArchiveReport>,
-    /// The first members of the archive.
+    /// The members that follow [`Request::skipped_members`], up to a limit.
     pub members: Vec<Member>,
+    /// Whether further members follow `members`.
+    pub has_more_members: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -136,22 +143,47 @@ pub enum Error {
 /// If the process crashes or hangs, a second one omits the format, so that a fault in its parsers does not cost the
 /// rest of the report. [`FileFormat::error`] then gives the reason.
 pub async fn inspect(launcher: &Launcher, file: &File, request: &Request) -> Result<Outcome, Error> {
-    let failure = match run(launcher, file, request).await {
+    let failure = match run(launcher, file, request, None).await {
         Err(failure @ (Error::Crashed { .. } | Error::TimedOut)) if request.format => failure,
         result => return result,
     };
-    let mut outcome = run(launcher, file, &Request { format: false, ..request.clone() }).await?;
+    let mut outcome = run(launcher, file, &Request { format: false, ..request.clone() }, None).await?;
     if let Outcome::Inspected(report) = &mut outcome {
         report.format = Some(FileFormat { error: Some(failure.to_string()), ..FileFormat::default() });
     }
     Ok(outcome)
 }
 
-async fn run(launcher: &Launcher, file: &File, request: &Request) -> Result<Outcome, Error> {
+/// Like [`inspect`], but also writes the first [`Request::max_member_bytes`] of the requested member to `destination`.
+///
+/// The hash of `file` is not checked. The caller must verify the member's, because the process may be compromised.
+pub async fn extract(launcher: &Launcher, file: &File, request: &Request, destination: File) -> Result<Outcome, Error> {
+    let (content, child_end) = UnixStream::pair()?;
+    content.set_nonblocking(true)?;
+    let content = tokio::net::UnixStream::from_std(content)?;
+    let copy = async move {
+        let mut content = BufReader::with_capacity(COPY_BUFFER_BYTES, content.take(request.max_member_bytes));
+        let mut destination = tokio::fs::File::from_std(destination);
+        tokio::io::copy_buf(&mut content, &mut destination).await?;
+        Ok::<_, Error>(destination.flush().await?)
+    };
+    let (outcome, ()) = tokio::try_join!(run(launcher, file, request, Some(child_end)), copy)?;
+    Ok(outcome)
+}
+
+/// Runs one process. If there is a `content` socket, the process writes the requested member to it.
+async fn run(
+    launcher: &Launcher,
+    file: &File,
+    request: &Request,
+    content: Option<UnixStream>,
+) -> Result<Outcome, Error> {
     let (socket, child_end) = UnixStream::pair()?;
     // Without the file, the inspector reports the containers that need it.
     let spill = request.has_containers().then(tempfile::tempfile).and_then(Result::ok);
     wire::send_file(socket.as_fd(), spill).map_err(io::Error::from)?;
+    let content = content.map(|content| File::from(OwnedFd::from(content)));
+    wire::send_file(socket.as_fd(), content).map_err(io::Error::from)?;
     socket.set_nonblocking(true)?;
     let mut socket = tokio::net::UnixStream::from_std(socket)?;
     let mut child = Command::new(&launcher.executable)

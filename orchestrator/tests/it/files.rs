@@ -68,7 +68,7 @@ async fn read(cluster: &Cluster, range: v1::ContentRange) -> Result<v1::InspectF
 async fn download(cluster: &Cluster) -> Result<Streaming<v1::FileChunk>, Status> {
     let file = v1::StoredFile { corpus: "files".to_owned(), sha256: vec![0; 32], ..Default::default() };
     let mut client = FilesClient::new(cluster.dialer.channel(cluster.address(0)).unwrap());
-    Ok(client.download(v1::DownloadFileRequest { tenant: String::new(), file: Some(file) }).await?.into_inner())
+    Ok(client.download(v1::DownloadFileRequest { file: Some(file), ..Default::default() }).await?.into_inner())
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Inspects or sends one stored file, if it is listed in its corpus and still has the expected SHA-256.
+//! Inspects or sends one stored file or archive member, if the file is listed in its corpus and the content still has
+//! the expected SHA-256.
 
 use std::{
     fs::File,
@@ -7,10 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use corpus::FileEntry;
-use download::Allocation;
+use corpus::{FileEntry, Presence};
+use download::{Allocation, memfd};
 use protocol::{
-    files::DOWNLOAD_CHUNK_BYTES,
+    files::{DOWNLOAD_CHUNK_BYTES, missing},
     v1::{self, read_file_order::Action, scan_done_report::Result as Outcome, scan_report::Report},
 };
 use scanner::{Launcher, content::MAX_UNSIZED_BYTES, inspector};
@@ -56,11 +57,11 @@ enum Failure {
 
 impl Failure {
     fn changed() -> Self {
-        Self::Missing("no longer has the requested SHA-256".to_owned())
+        Self::Missing(missing::OTHER_CONTENT.to_owned())
     }
 
     fn too_slow() -> Self {
-        Self::Missing("is a container that is too large to inspect within the time limit".to_owned())
+        Self::Missing(missing::TOO_SLOW.to_owned())
     }
 }
 
@@ -88,7 +89,10 @@ pub(super) async fn execute(
             Action::Read(range) => file.inspect(runner, launcher, Parts::of_range(&range)?).await,
             Action::DownloadCredits(credits) => {
                 sender.credits.add_permits(credits as usize);
-                file.download(&sender).await
+                match order.member {
+                    Some(member) => Box::pin(file.download_member(runner, launcher, member, &sender)).await,
+                    None => file.download(&sender).await,
+                }
             }
         }
     };
@@ -101,9 +105,11 @@ pub(super) async fn execute(
 }
 
 /// The parts of a file to report. See [`inspector::Request`] for the fields.
+#[derive(Default)]
 struct Parts {
     member: Option<Digest>,
     details: bool,
+    skipped_members: u64,
     format: bool,
     strings_from: Option<u64>,
     windows: Vec<Range<u64>>,
@@ -114,6 +120,7 @@ impl Parts {
         Ok(Self {
             member: inspection.member().map_err(|error| chain(&error))?,
             details: inspection.details,
+            skipped_members: inspection.skipped_members,
             format: inspection.format,
             strings_from: inspection.strings.then_some(0),
             windows: inspection.windows.iter().map(|range| window(range.offset, range.length)).collect(),
@@ -124,6 +131,7 @@ impl Parts {
         Ok(Self {
             member: range.member().map_err(|error| chain(&error))?,
             details: false,
+            skipped_members: 0,
             format: false,
             strings_from: range.strings.then_some(range.offset),
             windows: (!range.strings).then(|| window(range.offset, range.length)).into_iter().collect(),
@@ -165,6 +173,16 @@ async fn open_entry(
     opened.await.map_err(|error| OpenError::Transient(chain(&error)))?.map(|open| (open.file, None))
 }
 
+/// Finds out whether a file that no longer matches its listing was changed or deleted.
+async fn explain_gone(source: &Origin, entry: &FileEntry) -> Failure {
+    let predicate = match source.look_up(vec![entry.key.clone()], Vec::new()).await.as_deref() {
+        Ok([Presence::Present(_)]) => missing::MODIFIED,
+        Ok([Presence::Absent]) => missing::DELETED,
+        Ok(_) | Err(_) => missing::CHANGED_OR_DELETED,
+    };
+    Failure::Missing(predicate.to_owned())
+}
+
 impl OpenFile {
     async fn open(
         runner: &Runner,
@@ -174,16 +192,16 @@ impl OpenFile {
     ) -> Result<Self, Failure> {
         let sha256 = stored.digest().map_err(|error| chain(&error))?;
         let found = find_path(runner, &corpus, &stored.path, stored.segment, candidates).await?;
-        let missing = || Failure::Missing(format!("is not in corpus {} at present", corpus.key.name));
-        let (source, entry) = found.ok_or_else(missing)?;
+        let not_listed = || Failure::Missing(format!("{} {} at present", missing::NOT_LISTED, corpus.key.name));
+        let (source, entry) = found.ok_or_else(not_listed)?;
         let others = candidates.map_or(&[][..], |it| &it.ordinals[..]).iter().copied();
         let likely_segments = stored.segment.into_iter().chain(others).take(MAX_LIKELY_SEGMENTS).collect();
         let opened = open_entry(&corpus, &source, &entry).await;
         match opened {
             Ok((file, _allocation)) => Ok(Self { corpus, source, entry, file, sha256, likely_segments, _allocation }),
-            Err(OpenError::Outcome(Exception::Gone)) => Err(Failure::Missing("has changed or was deleted".to_owned())),
+            Err(OpenError::Outcome(Exception::Gone)) => Err(Box::pin(explain_gone(&source, &entry)).await),
             Err(OpenError::Outcome(Exception::TooLarge)) => {
-                Err(Failure::Missing(format!("is larger than its corpus's limit of {} bytes", corpus.max_file_bytes)))
+                Err(Failure::Missing(format!("{} of {} bytes", missing::TOO_LARGE, corpus.max_file_bytes)))
             }
             Err(OpenError::Outcome(_)) => Err("the worker cannot open it; check its permissions".to_owned().into()),
             Err(OpenError::Transient(reason)) => Err(reason.into()),
@@ -191,17 +209,26 @@ impl OpenFile {
     }
 
     async fn inspect(&self, runner: &Runner, launcher: &Launcher, parts: Parts) -> Result<Outcome, Failure> {
-        let Parts { member, details, format, strings_from, windows } = parts;
+        let member = parts.member;
         let member_path = Box::pin(self.member_path(runner, member)).await.unwrap_or_default();
         let recorded = if member.is_none() { Box::pin(self.recorded_hashes(runner)).await } else { None };
+        let request = inspector::Request { recorded, member_path, ..self.request(runner, launcher, parts) };
+        let report = self.report_of(inspector::inspect(launcher, &self.file, &request).await)?;
+        let modified_at_ms = if member.is_none() { self.modified_at_ms() } else { None };
+        Ok(Outcome::Inspected(v1::InspectFileResponse { modified_at_ms, ..response(report) }))
+    }
+
+    fn request(&self, runner: &Runner, launcher: &Launcher, parts: Parts) -> inspector::Request {
+        let Parts { member, details, skipped_members, format, strings_from, windows } = parts;
         let name = self.entry.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-        let request = inspector::Request {
+        inspector::Request {
             sha256: self.sha256,
-            recorded,
+            recorded: None,
             name: String::from_utf8_lossy(name).into_owned(),
             encoding: self.source.object_reads(&self.entry).encoding,
             member,
             details,
+            skipped_members,
             format,
             strings_from,
             windows,
@@ -210,9 +237,12 @@ impl OpenFile {
             passwords: Arc::clone(&runner.passwords.borrow().passwords),
             time_limit: launcher.file_timeout,
             min_free_bytes: runner.buckets.temp_space().min_free_bytes(),
-            member_path,
-        };
-        let outcome = inspector::inspect(launcher, &self.file, &request).await;
+            member_path: Vec::new(),
+        }
+    }
+
+    /// Returns the report of an inspector that has just finished.
+    fn report_of(&self, outcome: Result<inspector::Outcome, inspector::Error>) -> Result<inspector::Report, Failure> {
         // The file could have changed after the inspector verified its hash, so check it again.
         if !self.source.is_unchanged(&self.entry, &self.file) {
             return Err(Failure::changed());
@@ -221,10 +251,7 @@ impl OpenFile {
             return Err(Failure::too_slow());
         }
         match outcome.map_err(|error| chain(&error))? {
-            inspector::Outcome::Inspected(report) => {
-                let modified_at_ms = if member.is_none() { self.modified_at_ms() } else { None };
-                Ok(Outcome::Inspected(v1::InspectFileResponse { modified_at_ms, ..response(*report) }))
-            }
+            inspector::Outcome::Inspected(report) => Ok(*report),
             inspector::Outcome::Changed => Err(Failure::changed()),
             inspector::Outcome::NoSuchMember(report) => Err(self.missing_member(&report)),
         }
@@ -260,7 +287,7 @@ impl OpenFile {
         Failure::Missing(match problems().find(|problem| *problem != ArchiveProblem::ContainerBytes) {
             _ if self.corpus.archives.is_none() => "is in a corpus with archive scanning off".to_owned(),
             Some(problem) => format!("could not be unpacked far enough to find the member: {problem}"),
-            None => "has no member with the requested SHA-256".to_owned(),
+            None => missing::NO_SUCH_MEMBER.to_owned(),
         })
     }
 
@@ -274,7 +301,42 @@ impl OpenFile {
     /// Sends the file to the leader. First reads the file once to verify its hash, so that a file that has already
     /// changed is not sent. For a container, that would take longer than the leader waits.
     async fn download(&self, sender: &ChunkSender) -> Result<Outcome, Failure> {
-        let size = if self.is_oversized() { self.entry.size } else { self.read_verified(None).await? };
+        let content = Content { file: Arc::clone(&self.file), sha256: self.sha256, listed_size: self.entry.size };
+        let size = if self.is_oversized() { self.entry.size } else { content.read_verified(None).await? };
+        content.send(sender, size).await
+    }
+
+    /// Unpacks one member into an anonymous file, and sends that to the leader.
+    async fn download_member(
+        &self,
+        runner: &Runner,
+        launcher: &Launcher,
+        member: v1::WantedMember,
+        sender: &ChunkSender,
+    ) -> Result<Outcome, Failure> {
+        let sha256 = member.digest().map_err(|error| chain(&error))?;
+        let parts = Parts { member: Some(sha256), ..Parts::default() };
+        let request = inspector::Request { member_path: member.path, ..self.request(runner, launcher, parts) };
+        let file = memfd::create(request.max_member_bytes).map_err(|error| chain(&error))?;
+        let destination = file.try_clone().map_err(|error| chain(&error))?;
+        let size = self.report_of(inspector::extract(launcher, &self.file, &request, destination).await)?.size;
+        if size > request.max_member_bytes {
+            return Err(Failure::Missing(missing::MEMBER_TOO_LARGE.to_owned()));
+        }
+        Content { file: Arc::new(file), sha256, listed_size: size }.send(sender, size).await
+    }
+}
+
+/// The bytes of a download.
+struct Content {
+    file: Arc<File>,
+    /// The expected hash, which has not been verified yet.
+    sha256: Digest,
+    listed_size: u64,
+}
+
+impl Content {
+    async fn send(&self, sender: &ChunkSender, size: u64) -> Result<Outcome, Failure> {
         if size == 0 {
             sender.send(v1::FileChunk::default()).await?;
         }
@@ -288,7 +350,7 @@ impl OpenFile {
     /// withheld if the hash differs.
     async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
         // The listed size of a pseudo-file is wrong, and its content may be endless.
-        let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);
+        let max_bytes = destination.map_or(self.listed_size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);
         let (mut hasher, mut offset) = (Sha256::new(), 0);
         loop {
             let data = self.read_chunk(offset).await?;
@@ -327,7 +389,8 @@ fn response(
 ) -> v1::InspectFileResponse {
     let (format, strings) = (format.map(Into::into), strings.map(Into::into));
     let response = v1::InspectFileResponse { size, windows, format, strings, ..Default::default() };
-    let Some(inspector::Details { md5, sha1, archive, members }) = details else { return response };
+    let Some(inspector::Details { md5, sha1, archive, members, has_more_members }) = details else { return response };
     let (archive, members) = (archive.map(Into::into), members.into_iter().map(Into::into).collect());
-    v1::InspectFileResponse { md5: md5.to_vec(), sha1: sha1.to_vec(), archive, members, ..response }
+    let has_more_members = Some(has_more_members);
+    v1::InspectFileResponse { md5: md5.to_vec(), sha1: sha1.to_vec(), archive, members, has_more_members, ..response }
 }

@@ -1,14 +1,19 @@
 //! Routes for hosts: their findings, their coverage, the hits of reports, and previews of host patterns.
 
-use client::hosts::{HostDetail, HostList, HostPreview, MAX_HOSTS};
+use client::hosts::{HostDetail, HostList, HostPreview, MAX_HOSTS, UnscannedPage};
 use corpus::GlobFilter;
-use reports::{SightingQuery, Sightings};
-use serde::Deserialize;
+use reports::{MAX_SIGHTINGS, Sighting, SightingQuery, Sightings};
+use serde::{Deserialize, Serialize};
 use types::{CorpusPatch, CorpusSpec, HostPattern};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use super::{corpora::corpus_url, findings};
+use super::{
+    common::{Page, page_size},
+    corpora::corpus_url,
+    findings,
+    page::{PageQuery, Pager, item_id},
+};
 use crate::{ApiError, AppState, Json, Path, Query, Scope};
 
 const DEFAULT_LIMIT: u32 = 1000;
@@ -17,6 +22,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(list_hosts))
         .routes(routes!(get_host))
+        .routes(routes!(list_host_unscanned_files))
         .routes(routes!(list_sightings))
         .routes(routes!(preview_hosts))
 }
@@ -30,6 +36,18 @@ struct HostQuery {
     /// Maximum number of hosts. Default: 1,000.
     #[param(minimum = 1, maximum = 100000)]
     limit: Option<u32>,
+    /// The `next_cursor` of the previous page.
+    cursor: Option<String>,
+}
+
+/// One page of hosts.
+#[derive(Serialize, ToSchema)]
+struct HostPage {
+    #[serde(flatten)]
+    list: HostList,
+    /// The `cursor` parameter that requests the next page, or null on the last page.
+    #[schema(required)]
+    next_cursor: Option<String>,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -50,6 +68,21 @@ struct SightingParams {
     sha256: Option<String>,
     /// The value of an indicator, which may be defanged, or the name of a YARA rule.
     value: Option<String>,
+    /// Maximum number of hits. Default: 200.
+    #[param(minimum = 1, maximum = 1000)]
+    limit: Option<u32>,
+    /// The `next_cursor` of the previous page.
+    cursor: Option<String>,
+}
+
+/// One page of the hits of reports.
+#[derive(Serialize, ToSchema)]
+struct SightingPage {
+    #[serde(flatten)]
+    list: Sightings,
+    /// The `cursor` parameter that requests the next page, or null on the last page.
+    #[schema(required)]
+    next_cursor: Option<String>,
 }
 
 /// A location, and the host patterns to try on it.
@@ -77,19 +110,22 @@ struct HostPreviewRequest {
     tag = "findings",
     params(HostQuery),
     responses(
-        (status = 200, description = "The hosts.", body = HostList),
-        (status = 409, description = "There are more than 100,000 hosts."),
+        (status = 200, description = "The hosts.", body = HostPage),
+        (status = 409, description = "There are more than 100,000 hosts, or the earlier pages have changed."),
     ),
 )]
-async fn list_hosts(scope: Scope, Query(query): Query<HostQuery>) -> Result<Json<HostList>, ApiError> {
+async fn list_hosts(scope: Scope, Query(query): Query<HostQuery>) -> Result<Json<HostPage>, ApiError> {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT) as usize;
     if !(1..=MAX_HOSTS).contains(&limit) {
         return Err(ApiError::invalid(format!("limit must be a number from 1 to {MAX_HOSTS}")));
     }
+    let pager = Pager::new(query.cursor.as_deref(), limit)?;
     let mut survey = scope.cluster().survey_hosts(None, true).await?;
     scope.cluster().add_host_reports(&mut survey).await;
     let findings = Box::pin(findings::by_host(&scope)).await?;
-    Ok(Json(survey.list(&findings, query.contains.as_deref().unwrap_or_default(), limit)))
+    let list = survey.list(&findings, query.contains.as_deref().unwrap_or_default(), pager.needed());
+    let Page { items, next_cursor } = pager.page(list.items, |host| item_id(&host.name))?;
+    Ok(Json(HostPage { list: HostList { items, ..list }, next_cursor }))
 }
 
 /// Get a host
@@ -111,9 +147,30 @@ async fn get_host(scope: Scope, Path(path): Path<HostPath>) -> Result<Json<HostD
     Ok(Json(survey.detail(&findings)))
 }
 
+/// List a host's unscanned files
+///
+/// Returns the files that some ruleset could not scan, or scanned only partly. A file that compaction moves between two
+/// requests may be listed twice.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/hosts/{host}/unscanned",
+    operation_id = "list_host_unscanned_files",
+    tag = "findings",
+    params(HostPath, PageQuery),
+    responses((status = 200, description = "One page of files.", body = UnscannedPage)),
+)]
+async fn list_host_unscanned_files(
+    scope: Scope,
+    Path(path): Path<HostPath>,
+    Query(page): Query<PageQuery>,
+) -> Result<Json<UnscannedPage>, ApiError> {
+    let limit = page_size(page.limit)?;
+    Ok(Json(scope.cluster().unscanned_files(&path.host, page.cursor.as_deref(), limit).await?))
+}
+
 /// List the hits of all reports
 ///
-/// Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of the parameters.
+/// Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of these three.
 /// Reads only the reports' records, and searches no file.
 #[utoipa::path(
     get,
@@ -121,9 +178,14 @@ async fn get_host(scope: Scope, Path(path): Path<HostPath>) -> Result<Json<HostD
     operation_id = "list_sightings",
     tag = "reports",
     params(SightingParams),
-    responses((status = 200, description = "The hits.", body = Sightings)),
+    responses(
+        (status = 200, description = "One page of hits.", body = SightingPage),
+        (status = 409, description = "The earlier pages have changed."),
+    ),
 )]
-async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> Result<Json<Sightings>, ApiError> {
+async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> Result<Json<SightingPage>, ApiError> {
+    let limit = if params.limit.is_some() { page_size(params.limit)? } else { MAX_SIGHTINGS };
+    let pager = Pager::new(params.cursor.as_deref(), limit)?;
     let query = match (params.host, params.sha256, params.value) {
         (Some(host), None, None) => SightingQuery::Host(host),
         (None, Some(sha256), None) => {
@@ -132,7 +194,10 @@ async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> R
         (None, None, Some(value)) => SightingQuery::Value(value),
         _ => return Err(ApiError::invalid("pass exactly one of host, sha256 and value")),
     };
-    Ok(Json(reports::sightings(scope.cluster(), &query).await?))
+    let list = reports::first_sightings(scope.cluster(), &query, pager.needed()).await?;
+    let id = |hit: &Sighting| item_id((&hit.report, &hit.indicator, &hit.corpus, &hit.path, &hit.member, &hit.sha256));
+    let Page { items, next_cursor } = pager.page(list.items, id)?;
+    Ok(Json(SightingPage { list: Sightings { items, ..list }, next_cursor }))
 }
 
 /// Preview the hosts of a location

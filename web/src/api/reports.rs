@@ -8,7 +8,7 @@ use axum::{
 use client::ErrorKind;
 use reports::{
     Extent, HitContext, HitContextRequest, LIMITS, NewReport, ReportAnswer, ReportDismissal, ReportDraft,
-    ReportExportFormat, ReportProgress, ReportSummary,
+    ReportExportFormat, ReportPlace, ReportProgress, ReportSummary,
 };
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -19,7 +19,11 @@ use utoipa_axum::{
     routes,
 };
 
-use super::documents::DocumentContent;
+use super::{
+    common::Page,
+    documents::DocumentContent,
+    page::{PageQuery, item_id},
+};
 use crate::{ApiError, AppState, Json, Path, Query, Scope, json_limit};
 
 /// Size limit for a new report: 8 MiB of text, as much again for its escapes, and 2 MiB for the names of the fields.
@@ -32,6 +36,30 @@ struct ReportPath {
     /// The report's name.
     #[param(value_type = String)]
     report: Name,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct IndicatorPath {
+    /// The report's name.
+    #[param(value_type = String)]
+    report: Name,
+    /// The indicator's `id` in the report's answer.
+    indicator: usize,
+}
+
+/// One page of the places of an indicator.
+#[derive(Serialize, ToSchema)]
+struct IndicatorPlacePage {
+    /// Sorted by grade. Within a grade, existing files come before gone ones.
+    items: Vec<ReportPlace>,
+    /// The `cursor` parameter that requests the next page, or null on the last page.
+    #[schema(required)]
+    next_cursor: Option<String>,
+    /// Number of places on all pages.
+    total: u64,
+    /// Whether the indicator has further places, which only `dragnet report export` lists.
+    capped: bool,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -68,6 +96,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(extract))
         .routes(routes!(list, create).layer(json_limit(MAX_BODY_BYTES)))
         .routes(routes!(get, delete))
+        .routes(routes!(places))
         .routes(routes!(progress))
         .routes(routes!(export))
         .routes(routes!(dismiss))
@@ -146,6 +175,37 @@ async fn get(scope: Scope, Path(path): Path<ReportPath>) -> Result<Json<ReportAn
 
 async fn answer(scope: &Scope, name: &Name, max_places: usize) -> Result<ReportAnswer, ApiError> {
     Ok(Box::pin(reports::answer(scope.cluster(), name, Extent { max_places, is_bounded: true })).await?)
+}
+
+/// List the places of an indicator
+///
+/// Returns the files and archive members that have the indicator. Each request runs the look-ups of the whole answer.
+#[utoipa::path(get, path = "/tenants/{tenant}/reports/{report}/indicators/{indicator}/places",
+    operation_id = "list_indicator_places", tag = "reports", params(IndicatorPath, PageQuery),
+    responses(
+        (status = 200, description = "One page of places", body = IndicatorPlacePage),
+        (status = 404, description = "There is no such report, or it does not search for such an indicator"),
+        (status = 409, description = "The earlier pages have changed"),
+    ))]
+async fn places(
+    scope: Scope,
+    Path(IndicatorPath { report, indicator }): Path<IndicatorPath>,
+    Query(page): Query<PageQuery>,
+) -> Result<Json<IndicatorPlacePage>, ApiError> {
+    let pager = page.pager()?;
+    let find = |answer: ReportAnswer| {
+        let result = answer.indicators.into_iter().find(|result| result.id == indicator);
+        result.ok_or_else(|| ApiError::not_found(format!("report {report} searches for no indicator {indicator}")))
+    };
+    let mut result = find(answer(&scope, &report, pager.needed()).await?)?;
+    if result.place_count_capped {
+        // The hash index has only the newest places of a common file. Without a limit, every segment is read.
+        result = find(answer(&scope, &report, 0).await?)?;
+    }
+    let id = |place: &ReportPlace| item_id((&place.corpus, &place.path, &place.member, place.sha256));
+    let Page { items, next_cursor } = pager.page(result.places, id)?;
+    let (total, capped) = (result.place_count, result.place_count_capped);
+    Ok(Json(IndicatorPlacePage { items, next_cursor, total, capped }))
 }
 
 /// Get the progress of a report's search

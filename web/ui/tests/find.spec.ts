@@ -187,6 +187,7 @@ test("the last response has the verdict and the gaps, and the counts add up", ()
     },
     gaps: [{ kind: "too_large", corpus: "files", count, hash_kind: null, permanent: true, message: "", action: null }],
     errors: [],
+    next_cursor: cursor,
     ignored: 0,
     left_out: [],
     warnings: [],

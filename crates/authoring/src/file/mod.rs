@@ -3,6 +3,7 @@
 //! Paths and member names are escaped for display, as in findings. Hashes and file contents are in hex.
 
 mod content;
+mod members;
 
 use client::{
     Cluster,
@@ -17,6 +18,7 @@ use types::{ArchiveReport, Digest, Member, Timestamp};
 use utoipa::ToSchema;
 
 pub use content::{FileBytes, FileFormat, FileProperty, FileString, FileStrings, FileTable};
+pub use members::FileMemberPage;
 
 /// A stored file, or an archive member inside one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -77,7 +79,7 @@ pub struct FileDetails {
 /// The contents of an archive, including nested archives.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct FileArchive {
-    /// The first members, in archive order. At most 1,000.
+    /// The first members, in archive order. At most 1,000; `list_file_members` has all of them.
     pub members: Vec<FileMember>,
     /// Number of members, including those that are not listed.
     pub total_members: u64,
@@ -109,6 +111,7 @@ impl FileDetails {
                 windows: vec![protocol::files::HEAD],
                 format: true,
                 strings: true,
+                skipped_members: 0,
             };
             cluster.inspect_file(file, inspection)
         };
@@ -117,8 +120,9 @@ impl FileDetails {
     }
 
     fn new(location: FileLocation, sha256: Digest, response: v1::InspectFileResponse) -> client::Result<Self> {
-        let v1::InspectFileResponse { size, md5, sha1, windows, archive, members, format, strings, modified_at_ms } =
-            response;
+        let v1::InspectFileResponse {
+            size, md5, sha1, windows, archive, members, format, strings, modified_at_ms, ..
+        } = response;
         Ok(Self {
             location: FileLocation { gone: false, deleted_at: None, ..location },
             size,

@@ -9,6 +9,7 @@ mod preview;
 mod report;
 #[cfg(test)]
 mod tests;
+mod unscanned;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +29,7 @@ pub use self::{
     hits::{HostReport, RecordedHits},
     preview::{HostPreview, PreviewedHost},
     report::{FindingsByHost, Host, HostDetail, HostFiles, HostFindings, HostList, HostStatus, HostUnscannedFile},
+    unscanned::UnscannedPage,
 };
 use crate::{
     Cluster, Error, Result,
@@ -56,7 +58,7 @@ pub struct Survey {
     /// The hosts that have files in a segment in which a rule failed on an unknown file.
     rule_failures: BTreeSet<String>,
     causes: BTreeMap<String, BTreeSet<Cause>>,
-    unscanned: Vec<HostUnscannedFile>,
+    unscanned: Vec<v1::HostUnscannedFile>,
     gaps: v1::AnswerCoverage,
     /// The reports that have hits on each host, best first. See [`Cluster::add_host_reports`].
     reports: BTreeMap<String, Vec<HostReport>>,
@@ -68,7 +70,7 @@ impl Survey {
     fn add(&mut self, message: v1::ListHostsResponse) -> Result<()> {
         self.corpora.extend(message.corpora);
         self.gaps.include(message.gaps.unwrap_or_default());
-        self.unscanned.extend(message.unscanned.into_iter().map(HostUnscannedFile::from));
+        self.unscanned.extend(message.unscanned);
         for v1::HostFileCounts { corpus, segment, host, scanned, pending, unscanned, has_rule_failures, causes } in
             message.counts
         {
@@ -117,13 +119,24 @@ impl Cluster {
     ///
     /// A bounded survey stops after 20 s, and reports the rest as a gap. Servers must set `is_bounded`.
     pub fn survey_hosts<'a>(&'a self, host: Option<&'a str>, is_bounded: bool) -> BoxFuture<'a, Result<Survey>> {
+        self.survey(host, is_bounded, v1::ListHostsRequest::default())
+    }
+
+    /// Like [`Self::survey_hosts`]. `page` selects the unscanned files to name.
+    fn survey<'a>(
+        &'a self,
+        host: Option<&'a str>,
+        is_bounded: bool,
+        page: v1::ListHostsRequest,
+    ) -> BoxFuture<'a, Result<Survey>> {
         Box::pin(async move {
             let name = host.map(corpus::parse_key);
             if name.as_ref().is_some_and(|name| name.is_empty() || name.len() > corpus::FileEntry::MAX_KEY_BYTES) {
                 return Err(Error::InvalidInput("the name of a host must have 1 to 4,095 bytes".to_owned()));
             }
             let mut survey = Survey { host: name.as_deref().map(display_key), ..Survey::default() };
-            let request = v1::ListHostsRequest { tenant: self.tenant().to_string(), host: name.unwrap_or_default() };
+            let request =
+                v1::ListHostsRequest { tenant: self.tenant().to_string(), host: name.unwrap_or_default(), ..page };
             let call = |channel, request: v1::ListHostsRequest| async move {
                 SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_hosts(request).await
             };

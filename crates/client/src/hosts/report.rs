@@ -118,7 +118,7 @@ pub struct HostList {
 pub struct HostDetail {
     #[serde(flatten)]
     pub host: Host,
-    /// Up to 100 of the files that `files.unscanned` counts.
+    /// Up to 100 of the files that `files.unscanned` counts. `list_host_unscanned_files` has all of them.
     pub unscanned_files: Vec<HostUnscannedFile>,
     /// The corpora that have no host pattern. Their files and findings are not counted.
     pub corpora_without_pattern: Vec<String>,
@@ -224,7 +224,7 @@ impl Survey {
             host: self.describe(self.host.as_deref().unwrap_or_default(), findings, &gaps),
             corpora_without_pattern: self.corpora_without_pattern(),
             has_patterns: self.has_patterns(),
-            unscanned_files: self.unscanned,
+            unscanned_files: self.unscanned.into_iter().map(HostUnscannedFile::from).collect(),
             gaps,
             report_notes: self.report_notes,
         }

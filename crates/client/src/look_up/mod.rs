@@ -90,14 +90,27 @@ impl Cluster {
         with_members: bool,
         options: &'a LookUpOptions,
     ) -> BoxFuture<'a, Result<PathReport>> {
+        Box::pin(async move { Ok(PathReport::new(self.find_path(text, with_members, options).await?, options)) })
+    }
+
+    /// Like [`Self::look_up_path`], but also lists the places beyond the limit that it found before it stopped. The
+    /// report is never truncated, so its cursor continues after them.
+    pub fn look_up_path_batch<'a>(
+        &'a self,
+        text: &'a str,
+        with_members: bool,
+        options: &'a LookUpOptions,
+    ) -> BoxFuture<'a, Result<PathReport>> {
         Box::pin(async move {
-            let text = corpus::parse_key(text.trim());
-            let query = if with_members { Query::PathOrMember(text) } else { Query::Path(text) };
-            Ok(PathReport::new(
-                self.look_up(query, PathMatch::Unspecified, options, options.place_limit()).await?,
-                options,
-            ))
+            let found = self.find_path(text, with_members, options).await?;
+            Ok(PathReport::new(found, &LookUpOptions { max_places: 0, ..options.clone() }))
         })
+    }
+
+    async fn find_path(&self, text: &str, with_members: bool, options: &LookUpOptions) -> Result<Found> {
+        let text = corpus::parse_key(text.trim());
+        let query = if with_members { Query::PathOrMember(text) } else { Query::Path(text) };
+        self.look_up(query, PathMatch::Unspecified, options, options.place_limit()).await
     }
 
     /// Finds the files and archive members that have any of 1 to 10,000 names, ignoring case and directories.

@@ -99,7 +99,7 @@ pub struct PathReport {
     pub gaps: Coverage,
     /// Existing files come before gone ones.
     pub places: Vec<FilePlace>,
-    /// Whether more files match than the limit allows. To see them, use a longer text or a higher limit.
+    /// Whether more files match than the limit allows.
     pub truncated: bool,
     /// Number of files that were not searched, because the look-up stopped early.
     pub remaining_files: u64,

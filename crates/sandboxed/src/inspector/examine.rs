@@ -1,9 +1,13 @@
 //! Examines a file's content to answer an inspection request. This module parses archives and executables, so it must
 //! run in the sandbox.
 
-use std::ops::{
-    ControlFlow::{Break, Continue},
-    Range,
+use std::{
+    io::Write as _,
+    ops::{
+        ControlFlow::{Break, Continue},
+        Range,
+    },
+    os::unix::net::UnixStream,
 };
 
 use archive::{Extras, Spill, Visited};
@@ -23,15 +27,16 @@ const MAX_MEMBERS: usize = 1_000;
 /// reached.
 const MAX_NAMES_BYTES: usize = 1 << 20;
 
-pub(super) fn examine(bytes: &[u8], request: &Request, spill: Option<SpillFile>) -> Outcome {
-    let is_verified_by_member = request.member.is_some() && request.is_oversized(bytes);
+/// Answers `request`. If there is a `sink`, also writes the requested member to it.
+pub(super) fn examine(bytes: &[u8], request: &Request, spill: Option<SpillFile>, sink: Option<UnixStream>) -> Outcome {
+    let is_verified_by_member = request.member.is_some() && (sink.is_some() || request.is_oversized(bytes));
     let all = request.details && request.member.is_none();
     let recorded = request.recorded.filter(|hashes| !all || hashes.is_complete());
     let hashes = recorded.or_else(|| (!is_verified_by_member).then(|| OnePass::hash(bytes, all, &|| ())));
     if hashes.is_some_and(|hashes| hashes.sha256 != request.sha256) {
         return Outcome::Changed;
     }
-    let examiner = Examiner { request, spill, deadline: Instant::now() + request.time_limit };
+    let examiner = Examiner { request, spill, sink, deadline: Instant::now() + request.time_limit };
     match request.member {
         Some(sha256) => examiner.find_member(bytes, sha256, &request.member_path),
         None => examiner.describe(bytes, &request.name, request.encoding, hashes),
@@ -41,6 +46,7 @@ pub(super) fn examine(bytes: &[u8], request: &Request, spill: Option<SpillFile>)
 struct Examiner<'r> {
     request: &'r Request,
     spill: Option<SpillFile>,
+    sink: Option<UnixStream>,
     deadline: Instant,
 }
 
@@ -53,6 +59,9 @@ impl Examiner<'_> {
             let Visited { path, content, .. } = member;
             if path.len() < hint.len() || Digest::of(content) != sha256 {
                 return Continue(());
+            }
+            if let Some(mut sink) = self.sink.as_ref() {
+                let _ = sink.write_all(content); // fails if the reader has stopped, which then knows the reason
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
             found = Some(self.describe(content, name, ContentEncoding::default(), None));
@@ -92,13 +101,20 @@ impl Examiner<'_> {
 
     fn details(&self, content: &[u8], name: &str, encoding: ContentEncoding, hashes: Option<ContentHashes>) -> Details {
         let (mut members, mut names_bytes) = (Vec::new(), 0);
+        let mut left_to_skip = self.request.skipped_members;
+        let mut has_more_members = false;
         let is_oversized = self.request.is_oversized(content);
         let mut archive = self.unpack(content, name, encoding, &[], &mut |Visited { path, content, .. }| {
-            if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
+            if left_to_skip > 0 {
+                left_to_skip -= 1;
+            } else if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
                 names_bytes += path.iter().map(String::len).sum::<usize>();
                 members.push(Member::new(path.to_vec(), content.len() as u64, Digest::of(content)));
-            } else if is_oversized {
-                return Break(ArchiveProblem::MemberLimit);
+            } else {
+                has_more_members = true;
+                if is_oversized {
+                    return Break(ArchiveProblem::MemberLimit);
+                }
             }
             Continue(())
         });
@@ -109,7 +125,7 @@ impl Examiner<'_> {
         }
         let hashes = hashes.unwrap_or_else(|| OnePass::hash(content, true, &|| ()));
         let (md5, sha1) = hashes.md5.zip(hashes.sha1).expect("all hashes are computed for details");
-        Details { md5, sha1, archive, members }
+        Details { md5, sha1, archive, members, has_more_members }
     }
 
     /// Unpacks `bytes`. Returns `None` if unpacking is disabled or `bytes` is not an archive.
@@ -156,6 +172,7 @@ mod tests {
             member: None,
             member_path: Vec::new(),
             details: true,
+            skipped_members: 0,
             format: false,
             strings_from: None,
             windows: vec![1..2, 2..9, u64::MAX - 1..u64::MAX],
@@ -168,7 +185,7 @@ mod tests {
     }
 
     fn report(content: &[u8], request: &Request) -> Report {
-        match examine(content, request, None) {
+        match examine(content, request, None, None) {
             Outcome::Inspected(report) => *report,
             other => panic!("{other:?}"),
         }
@@ -182,7 +199,7 @@ mod tests {
 
     #[test]
     fn other_content_is_not_described() {
-        assert_eq!(examine(b"abd", &request(b"abc"), None), Outcome::Changed);
+        assert_eq!(examine(b"abd", &request(b"abc"), None, None), Outcome::Changed);
     }
 
     #[test]
@@ -213,10 +230,22 @@ mod tests {
     }
 
     #[test]
+    fn member_list_continues_after_the_skipped_members() {
+        let bytes = archive(MAX_MEMBERS + 2);
+        let page = |skipped_members| report(&bytes, &Request { skipped_members, ..request(&bytes) }).details.unwrap();
+        assert!(page(1).has_more_members && !page(2).has_more_members);
+        let last: Vec<_> = page(MAX_MEMBERS as u64).members.iter().map(|member| member.sha256).collect();
+        assert_eq!(last, [Digest::of(b"1000"), Digest::of(b"1001")]);
+    }
+
+    #[test]
     fn member_is_found_by_hash_and_only_if_archives_are_opened() {
         let bytes = archive(3);
         let request = Request { member: Some(Digest::of(b"0002")), ..request(&bytes) };
         assert_eq!(report(&bytes, &request).windows[1], b"02");
-        assert!(matches!(examine(&bytes, &Request { archives: None, ..request }, None), Outcome::NoSuchMember(_)));
+        assert!(matches!(
+            examine(&bytes, &Request { archives: None, ..request }, None, None),
+            Outcome::NoSuchMember(_)
+        ));
     }
 }

@@ -6,7 +6,10 @@ mod strings;
 use std::{
     fs::File,
     io::{self, Read as _, Write as _},
-    os::{fd::AsFd as _, unix::net::UnixStream},
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::net::UnixStream,
+    },
     process::ExitCode,
     rc::Rc,
 };
@@ -37,6 +40,7 @@ pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
 fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Outcome, Box<dyn std::error::Error>> {
     scanner::die_with_parent()?;
     let spill = wire::receive_file(socket.as_fd())?;
+    let sink = wire::receive_file(socket.as_fd())?.map(|file| UnixStream::from(OwnedFd::from(file)));
     sandbox.enter_to_scan(false, spill.is_some())?;
     let mut encoded = Vec::new();
     socket.read_to_end(&mut encoded)?;
@@ -44,7 +48,7 @@ fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Ou
     let spill = spill.map(|file| SpillFile::new(Rc::new(file), request.min_free_bytes));
     let (size, mut buffer) = (u64::try_from(rustix::fs::fstat(file)?.st_size)?, Vec::new());
     if content::has_wrong_size(file, size)? {
-        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request, spill));
+        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request, spill, sink));
     }
-    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request, spill))?)
+    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request, spill, sink))?)
 }

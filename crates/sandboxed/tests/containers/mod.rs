@@ -92,6 +92,7 @@ pub(super) fn assert_inspector_finds_a_spilled_member_with_any_hint() {
             archives: Some(LIMITS),
             max_member_bytes: MAX_MEMBER_BYTES,
             min_free_bytes: 0,
+            skipped_members: 0,
             passwords: Arc::default(),
             time_limit: launcher().file_timeout,
         };

@@ -126,6 +126,7 @@ fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {
         archives: None,
         max_member_bytes: 0,
         min_free_bytes: 0,
+        skipped_members: 0,
         passwords: Arc::default(),
         time_limit: TIMEOUT,
     };

@@ -1,15 +1,21 @@
-//! Asks a worker for the details, strings or bytes of a file.
+//! Asks a worker for the details, members, strings or bytes of a file.
 //!
 //! Roles are not checked here, so that the cluster records a denial.
 
-use authoring::file::{FileBytes, FileDetails, FileStrings};
+use authoring::file::{FileBytes, FileDetails, FileMemberPage, FileStrings};
 use protocol::{files::MAX_READ_BYTES, v1};
 
 use super::{
     locate::{Content, location_in},
     types::{BytesQuery, FilePath, LocationQuery, StringsQuery},
 };
-use crate::{ApiError, Json, Path, Query, Scope};
+use crate::{
+    ApiError, Json, Path, Query, Scope,
+    api::{
+        common::{invalid_cursor, page_size},
+        page::PageQuery,
+    },
+};
 
 const DEFAULT_READ_BYTES: u32 = 4 << 10;
 
@@ -38,6 +44,34 @@ pub(super) async fn get_file_details(
     let read = |file: v1::StoredFile| FileDetails::read(cluster, sha256, vec![(location_in(&file, sha256), file)]);
     let (location, details) = Box::pin(Content::new(&scope, sha256, location)?.read(read)).await?;
     Ok(Json(FileDetails { location, ..details }))
+}
+
+/// List an archive's members
+///
+/// Includes the members of nested archives. A worker reads the file, and the read is recorded in the audit log.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/files/{sha256}/members",
+    operation_id = "list_file_members",
+    tag = "files",
+    params(FilePath, LocationQuery, PageQuery),
+    responses(
+        (status = 200, description = "One page of members", body = FileMemberPage),
+        (status = 404, description = "No stored file has this content any more"),
+        (status = 409, description = "The corpus is suspended, or no connected worker can list members"),
+    )
+)]
+pub(super) async fn list_file_members(
+    scope: Scope,
+    Path(path): Path<FilePath>,
+    Query(location): Query<LocationQuery>,
+    Query(page): Query<PageQuery>,
+) -> Result<Json<FileMemberPage>, ApiError> {
+    let (sha256, cluster, limit) = (path.digest()?, scope.cluster(), page_size(page.limit)?);
+    let skipped = page.cursor.map_or(Ok(0), |cursor| cursor.parse()).map_err(|_| invalid_cursor())?;
+    let read = |file: v1::StoredFile| FileMemberPage::read(cluster, file, sha256, skipped, limit);
+    let (_, members) = Box::pin(Content::new(&scope, sha256, location)?.read(read)).await?;
+    Ok(Json(members))
 }
 
 /// List a file's strings

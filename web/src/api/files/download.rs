@@ -11,11 +11,10 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use client::files::Download;
+use client::{files::Download, samples::ProtectedZip};
 use futures::{StreamExt as _, stream};
 use protocol::files::DOWNLOAD_CHUNK_BYTES;
 use tokio::{io::AsyncReadExt as _, task::spawn_blocking};
-use zip::{CompressionMethod, ZipWriter, unstable::write::FileOptionsExt as _, write::SimpleFileOptions};
 
 use super::{
     locate::Content,
@@ -23,10 +22,6 @@ use super::{
     types::{FileContent, FilePath, LocationQuery},
 };
 use crate::{ApiError, Path, Query, Scope};
-
-/// The customary ZIP password for malware samples. It is not secret. Encryption prevents accidental execution, and
-/// stops antivirus software from quarantining the file.
-const PASSWORD: &[u8] = b"infected";
 
 /// Download a file
 ///
@@ -64,21 +59,16 @@ pub(super) async fn download_file(
     Ok((headers, body(archive, permit, &scope)).into_response())
 }
 
-/// Writes the archive to `file`, and returns the rewound file and its length. Stored files are too small to need ZIP64.
-async fn write_archive(mut download: Download, sha256: Digest, file: File) -> Result<(File, u64), ApiError> {
-    let mut writer = on_disk(move || {
-        let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored);
-        let mut writer = ZipWriter::new(file);
-        // Unlike AES, the traditional encryption is supported by every tool that opens ZIP archives.
-        writer.start_file(sha256, options.unix_permissions(0o644).with_deprecated_encryption(PASSWORD)?)?;
-        Ok(Box::new(writer))
-    })
-    .await?;
+/// Writes the archive to `file`, and returns the rewound file and its length.
+async fn write_archive(mut download: Download, sha256: Digest, mut file: File) -> Result<(File, u64), ApiError> {
+    let mut zip = ProtectedZip::default();
+    let header = zip.start_entry(&sha256.to_string()).map_err(disk_error)?;
+    file = on_disk(move || file.write_all(&header).map(|()| file)).await?;
     while let Some(chunk) = download.next_chunk().await? {
-        writer = on_disk(move || writer.write_all(&chunk).map(|()| writer)).await?;
+        (file, zip) = on_disk(move || file.write_all(&zip.write(&chunk)?).map(|()| (file, zip))).await?;
     }
     on_disk(move || {
-        let mut file = writer.finish()?;
+        file.write_all(&zip.finish()?)?;
         file.rewind()?;
         let length = file.metadata()?.len();
         Ok((file, length))

@@ -7,6 +7,7 @@ mod content;
 mod context;
 mod download;
 mod locate;
+mod matches;
 mod password;
 mod quota;
 mod scan;
@@ -80,7 +81,9 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(content::get_file_details))
         .routes(routes!(content::get_file_strings))
         .routes(routes!(content::get_file_bytes))
+        .routes(routes!(content::list_file_members))
         .routes(routes!(download::download_file))
+        .routes(routes!(matches::download_query_matches))
         .routes(routes!(context::get_match_context))
         .routes(routes!(scan::scan_file))
         .routes(routes!(upload::upload_file))

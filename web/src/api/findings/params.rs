@@ -53,9 +53,14 @@ impl Params {
         self.take(name)?.ok_or_else(|| invalid(format!("{name} is required")))
     }
 
+    /// Removes the parameter `limit`. Text that is no number becomes 0, which no list accepts.
+    pub(super) fn take_limit(&mut self) -> Result<Option<u32>, ApiError> {
+        Ok(self.take::<String>("limit")?.map(|text| text.parse().unwrap_or(0)))
+    }
+
     /// Parses a filter with its sort order, and the pagination parameters `cursor` and `limit`.
     pub(super) fn into_page(mut self) -> Result<(Filter, Option<Cursor>, usize), ApiError> {
-        let limit = self.take::<String>("limit")?.map(|text| text.parse().unwrap_or(0));
+        let limit = self.take_limit()?;
         let PageParams { sort, cursor, limit } =
             PageParams { sort: self.take("sort")?, cursor: self.take("cursor")?, limit };
         let limit = limit.unwrap_or(DEFAULT_LIMIT);

@@ -301,7 +301,7 @@ pub(crate) struct FindingFacets {
     pub(crate) coverage: FindingsCoverage,
 }
 
-/// The 100 most frequent values of one field, most frequent first.
+/// The 100 most frequent values of one field, most frequent first. `list_facet_values` has all of them.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Facet {
     pub(crate) values: Vec<FacetValue>,

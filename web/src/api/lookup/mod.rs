@@ -2,10 +2,11 @@
 //!
 //! Searches use POST, because a query may be long, and should stay out of the logs of proxies.
 
+mod paths;
 mod types;
 
 use ::types::Name;
-use client::look_up::{FilePlace, LookUpOptions, MAX_TEXT_BYTES, PathReport, extract_hashes};
+use client::look_up::{FilePlace, LookUpOptions, MAX_TEXT_BYTES, extract_hashes};
 use indicators::SkippedReason;
 use tokio::task::spawn_blocking;
 use utoipa_axum::{
@@ -13,8 +14,7 @@ use utoipa_axum::{
     routes,
 };
 
-use self::types::{FileQuery, HashLookup, LookUpHashes, LookUpPaths};
-use super::common::page_size;
+use self::types::{FileQuery, HashLookup, LookUpHashes, LookUpPaths, PathLookup};
 use crate::{ApiError, AppState, Json, Query, Scope, json_limit};
 
 /// Size limit for a request with hashes. JSON needs up to 6 bytes for each byte of the text, and 64 KiB is left for the
@@ -48,25 +48,24 @@ async fn look_up_hashes(scope: Scope, Json(request): Json<LookUpHashes>) -> Resu
     let options = LookUpOptions { corpora, max_places, is_bounded: true, cursor };
     let report = scope.cluster().look_up_hashes(&hashes, &options).await?;
     let ignored = reading.skipped.iter().find(|it| it.reason == SkippedReason::WrongLength).map_or(0, |it| it.count);
-    Ok(Json(HashLookup { report, ignored, left_out: reading.left_out(), warnings: reading.warnings }))
+    let next_cursor = report.cursor.clone();
+    Ok(Json(HashLookup { report, next_cursor, ignored, left_out: reading.left_out(), warnings: reading.warnings }))
 }
 
 /// Look up paths
 ///
 /// Finds the stored files whose path contains a text, and the archive members whose name does, including deleted files.
-/// A request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
-/// SHA-256.
+/// A request stops at `limit` or after about 20 s; repeat it with `next_cursor` as `cursor` until that is null. The
+/// audit log records the text's SHA-256.
 #[utoipa::path(post, path = "/tenants/{tenant}/lookup/paths", operation_id = "look_up_paths", tag = "files",
     request_body = LookUpPaths,
     responses(
-        (status = 200, description = "The matching files", body = PathReport),
+        (status = 200, description = "The matching files", body = PathLookup),
         (status = 404, description = "A named corpus does not exist"),
-        (status = 409, description = "There is no corpus, a named corpus is suspended, or no worker can look up files"),
+        (status = 409, description = "No corpus or worker is available, or the earlier pages have changed"),
     ))]
-async fn look_up_paths(scope: Scope, Json(request): Json<LookUpPaths>) -> Result<Json<PathReport>, ApiError> {
-    let LookUpPaths { path, members, corpora, limit, cursor } = request;
-    let options = LookUpOptions { corpora, max_places: page_size(limit)?, is_bounded: true, cursor };
-    Ok(Json(scope.cluster().look_up_path(&path, members.unwrap_or(true), &options).await?))
+async fn look_up_paths(scope: Scope, Json(request): Json<LookUpPaths>) -> Result<Json<PathLookup>, ApiError> {
+    Ok(Json(paths::page(&scope, request).await?))
 }
 
 /// Look up one file

@@ -1,6 +1,6 @@
 //! Requests and responses of look-ups.
 
-use client::look_up::HashReport;
+use client::look_up::{HashReport, PathReport};
 use indicators::LeftOut;
 use serde::{Deserialize, Serialize};
 use types::Name;
@@ -20,7 +20,7 @@ pub(super) struct LookUpHashes {
     /// Maximum number of places to list for each hash, or 0 for all, which is slow for a common file. Default: 100.
     #[schema(value_type = Option<u64>, maximum = 4_294_967_295_u64)]
     pub(super) max_places: Option<u32>,
-    /// The `cursor` of the previous response.
+    /// The `next_cursor` of the previous response.
     pub(super) cursor: Option<String>,
 }
 
@@ -29,6 +29,9 @@ pub(super) struct LookUpHashes {
 pub(super) struct HashLookup {
     #[serde(flatten)]
     pub(super) report: HashReport,
+    /// The same as `cursor`, under the name that it has in all lists.
+    #[schema(required)]
+    pub(super) next_cursor: Option<String>,
     /// Number of long hexadecimal words that were not looked up, such as a SHA-512 or a truncated hash.
     pub(super) ignored: u64,
     /// Everything in the text that was not looked up, including those words. A report searches for domains, IP
@@ -54,8 +57,18 @@ pub(super) struct LookUpPaths {
     /// Maximum number of files to list. Default: 100.
     #[schema(minimum = 1, maximum = 1000)]
     pub(super) limit: Option<u32>,
-    /// The `cursor` of the previous response.
+    /// The `next_cursor` of the previous response.
     pub(super) cursor: Option<String>,
+}
+
+/// One page of a look-up by path.
+#[derive(Serialize, ToSchema)]
+pub(super) struct PathLookup {
+    #[serde(flatten)]
+    pub(super) report: PathReport,
+    /// The `cursor` that requests the next page, or null on the last page. It is also set if the page is `truncated`.
+    #[schema(required)]
+    pub(super) next_cursor: Option<String>,
 }
 
 /// Names one stored file.

@@ -9,12 +9,14 @@ import { useSteps } from "../find/steps";
 import { fileLink, fullPath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
-import { Badge, Card, Facts, Hash, Link, Notice, Text, Time } from "../ui";
+import { Badge, Card, Facts, Hash, Link, Notice, ShowMore, Text, Time } from "../ui";
 import { filePage } from "./links";
+import { type Content, useMembers } from "./queries";
 
 type Props = { file: Schemas["FileSummary"] };
 
 interface MembersCardProps extends Props {
+  content: Content;
   archive: Schemas["FileArchive"];
   /** The place from which the archive was read. */
   location: Schemas["FileLocation"];
@@ -22,11 +24,13 @@ interface MembersCardProps extends Props {
 
 const FIRST_LOCATIONS = 20;
 
-export function MembersCard({ file, archive, location }: MembersCardProps) {
+export function MembersCard({ file, content, archive, location }: MembersCardProps) {
+  const members = useMembers(content, archive);
+  const problems = members.pages?.at(-1)?.problems ?? archive.problems;
   const matched = new Map(file.findings.map((finding) => [finding.member?.sha256, finding]));
   return (
     <Card title="Archive members" flush>
-      {archive.problems.map((problem, index) => (
+      {problems.map((problem, index) => (
         <Notice key={index} tone="warning">
           <Text value={problem} />
         </Notice>
@@ -41,7 +45,7 @@ export function MembersCard({ file, archive, location }: MembersCardProps) {
             </tr>
           </thead>
           <tbody>
-            {archive.members.map(({ path, size, sha256 }, index) => {
+            {members.items.map(({ path, size, sha256 }, index) => {
               const finding = matched.get(sha256);
               return (
                 <tr key={index}>
@@ -63,7 +67,8 @@ export function MembersCard({ file, archive, location }: MembersCardProps) {
           </tbody>
         </table>
       </div>
-      <Omitted shown={archive.members.length} total={archive.total_members} noun="members" />
+      <Omitted shown={members.items.length} total={archive.total_members} noun="members" />
+      <ShowMore list={members} noun="members" />
     </Card>
   );
 }

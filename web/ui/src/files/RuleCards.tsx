@@ -1,9 +1,9 @@
 // The rules that matched a file, and the matches of the chosen one.
 
-import { useQuery } from "@tanstack/react-query";
 import { Braces } from "lucide-react";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { type MorePages, usePages } from "../api/pages";
 import { Coverage } from "../findings/Coverage";
 import { FilePath } from "../findings/FilePath";
 import { Presence } from "../findings/Presence";
@@ -13,7 +13,7 @@ import { formatCount } from "../lib/format";
 import { joinUrl, useUrlParams, withParams } from "../lib/url";
 import { ruleLink } from "../rules/links";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, Link, LinkButton, Severity, severityRank, Table } from "../ui";
+import { Badge, Card, Link, LinkButton, Severity, severityRank, ShowMore, Table } from "../ui";
 import { Omitted } from "./FileCards";
 import { MatchCard } from "./MatchCard";
 
@@ -31,7 +31,7 @@ const MAX_RULES = 200;
 
 export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
   const [params] = useUrlParams();
-  const rows = useRows(file);
+  const { rows, groups } = useRows(file);
   const chosen = rows.flatMap((row) => row.findings).find(({ id }) => id === params.get("finding"));
   const current = chosen ?? rows[0]?.findings[0];
   const inbox = current && (
@@ -70,6 +70,7 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
           <p className="card-body muted">There are no findings for this content.</p>
         )}
         <Omitted shown={rows.reduce((sum, row) => sum + row.count, 0)} total={file.total_findings} noun="findings" />
+        <ShowMore list={groups} noun="rules" />
       </Card>
       {current && <MatchCard finding={current} />}
     </>
@@ -77,19 +78,21 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
 }
 
 /** Returns the rows, most severe first. If the summary omits findings, the server groups them, so no rule is missed. */
-function useRows({ sha256, findings, total_findings }: Schemas["FileSummary"]): Row[] {
+function useRows({ sha256, findings, total_findings }: Schemas["FileSummary"]): { rows: Row[]; groups: MorePages } {
   const { tenant } = useTenant();
   const isPartial = total_findings > findings.length;
-  const params = { path: { tenant }, query: { sha256, gone: true, by: "rule" as const, limit: MAX_RULES } };
-  const groups = useQuery({
-    queryKey: [tenant, "findings", "groups", params.query],
-    queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/findings/groups", { params, signal })),
+  const groups = usePages({
+    queryKey: [tenant, "findings", "file-rules", sha256],
+    fetchPage: (cursor, signal) => {
+      const params = { path: { tenant }, query: { sha256, gone: true, by: "rule" as const, limit: MAX_RULES, cursor } };
+      return unwrap(api.GET("/tenants/{tenant}/findings/groups", { params, signal }));
+    },
     enabled: isPartial,
   });
   const rows =
-    isPartial && groups.data ? groups.data.items.map((group) => rowOf(group, findings)) : groupFindings(findings);
+    isPartial && groups.first ? groups.items.map((group) => rowOf(group, findings)) : groupFindings(findings);
   const rank = (row: Row) => severityRank(row.findings[0].severity_level);
-  return rows.toSorted((a, b) => rank(b) - rank(a));
+  return { rows: rows.toSorted((a, b) => rank(b) - rank(a)), groups };
 }
 
 function rowOf({ latest, count, states }: Schemas["FindingGroup"], findings: Finding[]): Row {

@@ -3,6 +3,7 @@
 import { keepPreviousData, useInfiniteQuery, useQuery } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { useRest } from "../api/pages";
 import { useTenant } from "../session/tenant";
 import type { StoredFile } from "./links";
 
@@ -22,6 +23,19 @@ export function useDetails({ sha256, source }: Content) {
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/files/{sha256}/details", { params, signal })),
     staleTime: Infinity,
     refetchOnWindowFocus: false,
+  });
+}
+
+/** Returns the members of an archive, of which the details have the first. */
+export function useMembers({ sha256, source }: Content, archive: Schemas["FileArchive"]) {
+  const { tenant } = useTenant();
+  return useRest(archive.members, archive.total_members, {
+    queryKey: [tenant, "files", "members", sha256, source],
+    fetchPage: (cursor, signal) => {
+      const params = { path: { tenant, sha256 }, query: { ...source, cursor, limit: 1000 } };
+      return unwrap(api.GET("/tenants/{tenant}/files/{sha256}/members", { params, signal }));
+    },
+    isCostly: true,
   });
 }
 

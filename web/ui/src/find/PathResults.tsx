@@ -18,10 +18,10 @@ export function PathResults({ text, run }: { text: string; run: number }) {
             <LookupStatus {...lookup} />
             {totals.truncated && (
               <Notice>
-                Only the first {plural(totals.places.length, "file")} are listed. Type more of the path to see others.
+                More than {plural(totals.places.length, "file")} match. Type more of the path to see fewer.
               </Notice>
             )}
-            {totals.places.length > 0 && <PlaceTable label="Paths" places={totals.places} />}
+            {totals.places.length > 0 && <PlaceTable label="Paths" places={totals.places} pages={lookup.more} />}
             {totals.places.length === 0 && totals.complete && (
               <Absence verdict={totals.verdict}>No path of a stored file or archive member contains this text.</Absence>
             )}

@@ -3,12 +3,13 @@
 import "./find.css";
 
 import type { Schemas } from "../api/client";
+import type { MorePages } from "../api/pages";
 import { filePage, unhashedFilePage } from "../files/links";
 import { FilePath } from "../findings/FilePath";
 import { GoneBadge } from "../findings/Presence";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes, formatCount } from "../lib/format";
-import { Badge, Link, Table, Time } from "../ui";
+import { Badge, Link, ShowMore, Table, Time } from "../ui";
 import { useSteps } from "./steps";
 
 type Place = Schemas["FilePlace"];
@@ -20,7 +21,8 @@ export const PLACE_TIMES = [
   { key: "deleted_at", label: "Gone since", meaning: "When Dragnet found the file excluded, deleted or changed" },
 ] as const;
 
-export function PlaceTable({ label, places }: { label: string; places: Place[] }) {
+/** `pages` loads the places that follow, once all of `places` are shown. */
+export function PlaceTable({ label, places, pages }: { label: string; places: Place[]; pages?: MorePages }) {
   const { shown, more } = useSteps(places);
   const showsHost = places.some(({ host }) => host);
   const times = PLACE_TIMES.filter(({ key }) => places.some((place) => place[key]));
@@ -62,7 +64,7 @@ export function PlaceTable({ label, places }: { label: string; places: Place[] }
           ))}
         </tbody>
       </Table>
-      {more}
+      {more || (pages && <ShowMore list={pages} noun="files" />)}
     </>
   );
 }

@@ -4,6 +4,7 @@ import { useInfiniteQuery, type UseInfiniteQueryResult } from "@tanstack/react-q
 import { useEffect, useMemo } from "react";
 
 import { api, unwrap } from "../api/client";
+import { morePages } from "../api/pages";
 import { useTenant } from "../session/tenant";
 import { combineHashes, distinctPlaces } from "./combine";
 
@@ -43,24 +44,26 @@ export function usePathLookup(path: string, run: number) {
       return unwrap(api.POST("/tenants/{tenant}/lookup/paths", { params: { path: { tenant } }, body, signal }));
     },
     initialPageParam: null as string | null,
-    getNextPageParam: (page) => page.cursor,
+    getNextPageParam: (page) => page.next_cursor,
     ...CACHING,
   });
   const pages = query.data?.pages;
+  // A page that ends at the time limit is continued at once, and a full one when the user asks.
+  const truncated = pages?.at(-1)?.truncated ?? false;
   const totals = pages && {
     places: distinctPlaces(pages.flatMap((page) => page.places)),
     verdict: pages.at(-1)?.verdict ?? "unknown",
     gaps: pages.at(-1)?.gaps ?? [],
-    truncated: pages.some((page) => page.truncated),
-    complete: !query.hasNextPage,
+    truncated,
+    complete: truncated || !query.hasNextPage,
   };
-  return { totals, ...useAllPages(query, pages?.length) };
+  return { totals, more: { ...morePages(query), hasMore: truncated }, ...useAllPages(query, pages?.length, truncated) };
 }
 
 /** Requests one page after another, until the last one or an error. `retry` continues after an error. */
-function useAllPages<T>(query: UseInfiniteQueryResult<T>, pages: number | undefined) {
+function useAllPages<T>(query: UseInfiniteQueryResult<T>, pages: number | undefined, isPaused = false) {
   const { error, hasNextPage, isFetching, fetchNextPage, refetch } = query;
-  const wantsMore = hasNextPage && !error && !isFetching;
+  const wantsMore = hasNextPage && !error && !isFetching && !isPaused;
   useEffect(() => {
     if (wantsMore) void fetchNextPage({ cancelRefetch: false });
   }, [wantsMore, fetchNextPage, pages]);

@@ -3,12 +3,13 @@
 import { type ReactNode, useId, useState } from "react";
 
 import type { Schemas } from "../api/client";
-import { formatCompact, formatCount } from "../lib/format";
+import { formatCompact } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Loading, Severity, severityRank, Text } from "../ui";
+import { Loading, Severity, severityRank, ShowMore, Text } from "../ui";
 import { AssigneeOptions } from "./AssigneeOptions";
-import { FACET_NAMES, type FacetName, FACETS, facetChanges, facetValues, toggled } from "./filter";
+import { FACET_NAMES, type FacetName, FACETS, facetChanges, facetValues, parseFilter, toggled } from "./filter";
+import { useFacetValues } from "./queries";
 import { ruleTitle } from "./RuleName";
 import { isState, STATE_NAMES, TriageState } from "./TriageState";
 
@@ -71,14 +72,14 @@ function Assignees() {
 }
 
 function Facet({ name, facets }: { name: FacetName; facets: Schemas["FindingFacets"] }) {
-  const facet = facets[name];
   const [params, update] = useUrlParams();
+  const list = useFacetValues(parseFilter(params), name, facets[name]);
+  const indicators = Object.assign({}, facets.indicators, ...(list.pages ?? []).map((page) => page.indicators));
   const [expanded, setExpanded] = useState(false);
   const selected = facetValues(params, name);
-  const counts = new Map(facet.values.map(({ value, count }) => [value, count]));
+  const counts = new Map(list.items.map(({ value, count }) => [value, count]));
   const values = ordered(name, [...new Set([...counts.keys(), ...selected])]);
   const shown = values.filter((value, index) => expanded || index < COLLAPSED_VALUES || selected.includes(value));
-  const unlisted = facet.distinct - facet.values.length;
   if (values.length === 0) return null;
 
   return (
@@ -105,14 +106,14 @@ function Facet({ name, facets }: { name: FacetName; facets: Schemas["FindingFace
             checked={selected.includes(value)}
             onChange={() => update(facetChanges(name, toggled(selected, value)))}
           />
-          {facetLabel(name, name === "rule" ? ruleTitle(value, facets.indicators) : value)}
+          {facetLabel(name, name === "rule" ? ruleTitle(value, indicators) : value)}
           <span className="facet-count num">
             {/* A pattern, or a value outside the most frequent ones, has no count. */}
             {counts.has(value) || name === "state" ? formatCompact(counts.get(value) ?? 0) : ""}
           </span>
         </label>
       ))}
-      {expanded && unlisted > 0 && <p className="facet-more">{formatCount(unlisted)} rarer values are not listed.</p>}
+      {expanded && <ShowMore list={list} noun="values" />}
       {(expanded || shown.length < values.length) && (
         <button type="button" className="facet-more" onClick={() => setExpanded(!expanded)}>
           {expanded ? "Show fewer" : `Show ${values.length - shown.length} more`}

@@ -3,10 +3,11 @@
 import { keepPreviousData, useMutation, useQuery } from "@tanstack/react-query";
 
 import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import { useRest } from "../api/pages";
 import { plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { toast } from "../ui";
-import type { Filter, GroupBy, Sort } from "./filter";
+import type { FacetName, Filter, GroupBy, Sort } from "./filter";
 import { STATES } from "./TriageState";
 
 export const PAGE_SIZE = 50;
@@ -49,6 +50,21 @@ export function useFacets(filter: Filter) {
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/findings/facets", { params, signal })),
     placeholderData: keepPreviousData,
     refetchInterval: pollInterval,
+  });
+}
+
+/** Returns the values of a facet, of which the counts of findings have the most frequent. */
+export function useFacetValues(filter: Filter, name: FacetName, facet: Schemas["Facet"]) {
+  const { tenant } = useTenant();
+  return useRest(facet.values, facet.distinct, {
+    queryKey: [tenant, "findings", "facet-values", name, filter],
+    fetchPage: (cursor, signal) => {
+      // There are only 4 states, so their next page is never requested.
+      const query = { ...filter, facet: name as Exclude<FacetName, "state">, cursor, limit: 500 };
+      return unwrap(
+        api.GET("/tenants/{tenant}/findings/facet-values", { params: { path: { tenant }, query }, signal }),
+      );
+    },
   });
 }
 

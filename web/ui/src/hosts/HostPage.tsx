@@ -12,9 +12,23 @@ import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { FindingTable } from "../overview/RecentFindings";
 import { Sightings } from "../reports/Sightings";
-import { Badge, Card, describe, EmptyState, Link, LinkButton, Notice, Page, Query, Stat, Table, Time } from "../ui";
+import {
+  Badge,
+  Card,
+  describe,
+  EmptyState,
+  Link,
+  LinkButton,
+  Notice,
+  Page,
+  Query,
+  ShowMore,
+  Stat,
+  Table,
+  Time,
+} from "../ui";
 import { NoPatterns, OtherCorpora } from "./HostsPage";
-import { useHost } from "./queries";
+import { useHost, useUnscannedFiles } from "./queries";
 import { HostBadges, STATUSES } from "./Status";
 
 type Props = { host: Schemas["HostDetail"] };
@@ -115,9 +129,12 @@ function Findings({ host: { name, status } }: Props) {
   );
 }
 
-function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
+function Unscanned({ host }: Props) {
+  const { name, files } = host;
+  const list = useUnscannedFiles(host);
+  const listed = list.items;
   const shown = files.unscanned > listed.length && (
-    <span className="muted num">{`${listed.length} of ${formatCount(files.unscanned)}`}</span>
+    <span className="muted num">{`${formatCount(listed.length)} of ${formatCount(files.unscanned)}`}</span>
   );
   return (
     <Card title="Not fully scanned" actions={shown} flush>
@@ -146,6 +163,7 @@ function Unscanned({ host: { name, files, unscanned_files: listed } }: Props) {
           ))}
         </tbody>
       </Table>
+      <ShowMore list={list} noun="files" />
     </Card>
   );
 }

@@ -6,6 +6,7 @@ import { useQuery } from "@tanstack/react-query";
 import { SearchX, Server } from "lucide-react";
 
 import type { Schemas } from "../api/client";
+import type { MorePages } from "../api/pages";
 import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
 import { inboxLink } from "../findings/filter";
@@ -25,6 +26,7 @@ import {
   Query,
   SearchInput,
   Severity,
+  ShowMore,
   Table,
   Text,
   Time,
@@ -36,15 +38,22 @@ import { HostBadges } from "./Status";
 export function HostsPage() {
   const [params, update] = useUrlParams();
   const search = params.get("q") ?? "";
-  const query = useHosts(search.trim());
+  const hosts = useHosts(search.trim());
+  const { first, items, query } = hosts;
   return (
     <Page
       title="Hosts"
-      meta={query.data?.has_patterns && <Badge>{formatCount(query.data.total)}</Badge>}
+      meta={first?.has_patterns && <Badge>{formatCount(first.total)}</Badge>}
       actions={<SearchInput label="Search hosts" value={search} onChange={(q) => update({ q }, { replace: true })} />}
     >
-      <Query query={query}>
-        {(list) => (list.has_patterns ? <Hosts list={list} isFiltered={search.trim() !== ""} /> : <NoPatterns />)}
+      <Query query={{ data: first, error: query.error, refetch: query.refetch }}>
+        {(list) =>
+          list.has_patterns ? (
+            <Hosts list={{ ...list, items }} pages={hosts} isFiltered={search.trim() !== ""} />
+          ) : (
+            <NoPatterns />
+          )
+        }
       </Query>
     </Page>
   );
@@ -59,8 +68,8 @@ export function NoPatterns() {
   );
 }
 
-function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: boolean }) {
-  const { items, total, gaps, corpora_without_pattern } = list;
+function Hosts({ list, pages, isFiltered }: { list: Schemas["HostList"]; pages: MorePages; isFiltered: boolean }) {
+  const { items, gaps, corpora_without_pattern } = list;
   return (
     <>
       <Gaps gaps={gaps} />
@@ -68,7 +77,7 @@ function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: bo
       <ReportNotes notes={list.report_notes} />
       <Card title="Most urgent first" flush>
         {items.length > 0 ? (
-          <HostTable hosts={items} />
+          <HostTable hosts={items} pages={pages} />
         ) : (
           <EmptyState
             icon={isFiltered ? SearchX : Server}
@@ -78,11 +87,6 @@ function Hosts({ list, isFiltered }: { list: Schemas["HostList"]; isFiltered: bo
           </EmptyState>
         )}
       </Card>
-      {total > items.length && (
-        <p className="muted small">
-          Only {formatCount(items.length)} of {plural(total, "host")} are listed. Search to find the others.
-        </p>
-      )}
       <OtherCorpora names={corpora_without_pattern} />
     </>
   );
@@ -115,7 +119,7 @@ export function OtherCorpora({ names }: { names: string[] }) {
   return <p className="muted small">Corpora without a host pattern are not included: {names.join(", ")}.</p>;
 }
 
-function HostTable({ hosts }: { hosts: Host[] }) {
+function HostTable({ hosts, pages }: { hosts: Host[]; pages: MorePages }) {
   const { shown, more } = useSteps(hosts);
   return (
     <>
@@ -136,7 +140,7 @@ function HostTable({ hosts }: { hosts: Host[] }) {
           ))}
         </tbody>
       </Table>
-      {more}
+      {more || <ShowMore list={pages} noun="hosts" />}
     </>
   );
 }

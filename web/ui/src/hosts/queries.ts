@@ -1,8 +1,9 @@
 // Reads the hosts. The cluster audits each read, so they are polled only while a scan is under way.
 
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { useQuery } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { usePages, useRest } from "../api/pages";
 import { useTenant } from "../session/tenant";
 
 export type Host = Schemas["Host"];
@@ -13,12 +14,26 @@ const isScanning = ({ files }: Host) => files.pending > 0;
 
 export function useHosts(contains: string) {
   const { tenant } = useTenant();
-  const params = { path: { tenant }, query: { contains: contains || undefined } };
-  return useQuery({
+  return usePages({
     queryKey: [tenant, "findings", "hosts", contains],
-    queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/hosts", { params, signal })),
-    placeholderData: keepPreviousData,
-    refetchInterval: ({ state }) => (state.data?.items.some(isScanning) ? REFRESH_MS : false),
+    fetchPage: (cursor, signal) => {
+      const params = { path: { tenant }, query: { contains: contains || undefined, cursor } };
+      return unwrap(api.GET("/tenants/{tenant}/hosts", { params, signal }));
+    },
+    keepPrevious: true,
+    refetchInterval: (pages) => (pages.some((page) => page.items.some(isScanning)) ? REFRESH_MS : false),
+  });
+}
+
+export function useUnscannedFiles({ name: host, files, unscanned_files }: Schemas["HostDetail"]) {
+  const { tenant } = useTenant();
+  return useRest(unscanned_files, files.unscanned, {
+    queryKey: [tenant, "findings", "host", host, "unscanned"],
+    fetchPage: (cursor, signal) => {
+      const params = { path: { tenant, host }, query: { cursor, limit: 500 } };
+      return unwrap(api.GET("/tenants/{tenant}/hosts/{host}/unscanned", { params, signal }));
+    },
+    isCostly: true,
   });
 }
 

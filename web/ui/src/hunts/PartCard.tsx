@@ -4,9 +4,10 @@ import { useInfiniteQuery } from "@tanstack/react-query";
 import { RotateCw } from "lucide-react";
 
 import { api, unwrap } from "../api/client";
+import { morePages } from "../api/pages";
 import { RecentFindings } from "../overview/RecentFindings";
 import { useTenant } from "../session/tenant";
-import { Button, Card, LinkButton, Notice, Query, Table, Text, toast } from "../ui";
+import { Button, Card, LinkButton, Notice, Query, ShowMore, Table, Text, toast } from "../ui";
 import { type Outcome, outcomeLabel, OUTCOMES } from "./outcomes";
 import { type Hunt, useRescan } from "./queries";
 
@@ -100,8 +101,6 @@ function Files({
     // The list follows the live count, but at a slower pace.
     refetchInterval: ({ state }) => state.data?.pages[0]?.total !== count && 2000,
   });
-  // Compaction can invalidate the cursor. Reloading the pages gets a new one.
-  const showMore = () => files.fetchNextPage().then((result) => (result.isError ? files.refetch() : result));
   return (
     <Query query={files}>
       {({ pages }) => (
@@ -131,13 +130,7 @@ function Files({
                 ))}
             </tbody>
           </Table>
-          {files.hasNextPage && (
-            <div className="table-more">
-              <Button busy={files.isFetchingNextPage} onClick={showMore}>
-                Show more files
-              </Button>
-            </div>
-          )}
+          <ShowMore list={morePages(files)} noun="files" />
         </>
       )}
     </Query>

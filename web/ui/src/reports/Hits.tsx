@@ -8,11 +8,12 @@ import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
 import { visible } from "../lib/text";
 import { useTenant } from "../session/tenant";
-import { Dialog, Link, Text, Time } from "../ui";
+import { Dialog, Link, ShowMore, Text, Time } from "../ui";
 import { DismissButton } from "./DismissButton";
 import { EVIDENCE, Fold, GRADE_NAMES, WEAK_GRADES } from "./grades";
 import { HitContext } from "./HitContext";
 import { indicatorName } from "./Indicator";
+import { usePlaces } from "./queries";
 
 type Result = Schemas["IndicatorResult"];
 type Place = Schemas["ReportPlace"];
@@ -69,7 +70,9 @@ function PlaceLink({ place: { corpus, path, member, sha256, host } }: { place: P
   );
 }
 
-export function HitsDialog({ report, result, onClose }: HitsProps & { onClose: () => void }) {
+export function HitsDialog({ report, result: first, onClose }: HitsProps & { onClose: () => void }) {
+  const list = usePlaces(report, first);
+  const result = { ...first, places: list.items };
   const { places, place_count, place_count_capped, hosts, host_count } = result;
   return (
     <Dialog title={visible(indicatorName(result))} onClose={onClose} wide>
@@ -94,6 +97,7 @@ export function HitsDialog({ report, result, onClose }: HitsProps & { onClose: (
           )
         );
       })}
+      <ShowMore list={list} noun="files" />
       {place_count > places.length && hosts.length > 0 && (
         <div className="row wrap" role="group" aria-label="Hosts">
           <span className="muted">Hosts:</span>

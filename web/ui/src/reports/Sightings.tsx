@@ -3,12 +3,13 @@
 import "./reports.css";
 
 import type { Schemas } from "../api/client";
+import { type MorePages, morePages } from "../api/pages";
 import { filePage, unhashedFilePage } from "../files/links";
 import { useSteps } from "../find/steps";
 import { FilePath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
-import { Badge, Button, Card, describe, Link, Notice, Table, Text, Time } from "../ui";
+import { Badge, Button, Card, describe, Link, Notice, ShowMore, Table, Text, Time } from "../ui";
 import { EVIDENCE, Fold, GRADE_NAMES, GRADE_TONES } from "./grades";
 import { Notes } from "./Indicator";
 import { reportPage, type SightingFilter, useSightings } from "./queries";
@@ -18,8 +19,9 @@ const FIRST_ROWS = 10;
 
 /** Renders nothing if every report was checked and none has a match. */
 export function Sightings({ filters }: { filters: SightingFilter[] }) {
-  const { data, error, refetch } = useSightings(filters);
-  if (error) {
+  const query = useSightings(filters);
+  const { data, error, refetch } = query;
+  if (error && !query.isFetchNextPageError) {
     const retry = (
       <Button size="small" onClick={() => refetch()}>
         Retry
@@ -38,7 +40,7 @@ export function Sightings({ filters }: { filters: SightingFilter[] }) {
     <>
       {items.length > 0 && (
         <Card title={TITLE} actions={<span className="muted num">{count}</span>} flush>
-          <SightingTable items={items} showsHost={filters.every(({ host }) => !host)} />
+          <SightingTable items={items} pages={morePages(query)} showsHost={filters.every(({ host }) => !host)} />
         </Card>
       )}
       <ReportNotes notes={notes} />
@@ -56,7 +58,13 @@ export function ReportNotes({ notes }: { notes: string[] }) {
   );
 }
 
-function SightingTable({ items, showsHost }: { items: Schemas["Sighting"][]; showsHost: boolean }) {
+interface SightingTableProps {
+  items: Schemas["Sighting"][];
+  pages: MorePages;
+  showsHost: boolean;
+}
+
+function SightingTable({ items, pages, showsHost }: SightingTableProps) {
   const { shown, more } = useSteps(items, FIRST_ROWS);
   return (
     <>
@@ -75,7 +83,7 @@ function SightingTable({ items, showsHost }: { items: Schemas["Sighting"][]; sho
           ))}
         </tbody>
       </Table>
-      {more}
+      {more || <ShowMore list={pages} noun="matches" />}
     </>
   );
 }

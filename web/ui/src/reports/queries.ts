@@ -1,9 +1,10 @@
 // Reads and changes reports through the API.
 
-import { queryOptions, useMutation, useQuery } from "@tanstack/react-query";
+import { queryOptions, useInfiniteQuery, useMutation, useQuery } from "@tanstack/react-query";
 import { useEffect } from "react";
 
 import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import { useRest } from "../api/pages";
 import { useTenant } from "../session/tenant";
 
 export type Answer = Schemas["ReportAnswer"];
@@ -30,22 +31,33 @@ export function reportsQuery(tenant: string) {
   });
 }
 
+type SightingQuery = SightingFilter & { cursor?: string };
+
 /** Returns the matches of all reports for each of `filters`. Each read is audited, so none is polled. */
 export function useSightings(filters: SightingFilter[]) {
   const { tenant, can } = useTenant();
-  return useQuery({
+  return useInfiniteQuery({
     queryKey: [tenant, "reports", filters],
-    queryFn: async ({ signal }): Promise<Schemas["Sightings"]> => {
-      const pages = [];
-      for (const query of filters) {
-        pages.push(
-          await unwrap(api.GET("/tenants/{tenant}/sightings", { params: { path: { tenant }, query }, signal })),
-        );
+    // A page has the next page of each filter that has one.
+    queryFn: async ({ pageParam: queries, signal }) => {
+      const lists = [];
+      const next: SightingQuery[] = [];
+      for (const query of queries) {
+        const params = { path: { tenant }, query };
+        const list = await unwrap(api.GET("/tenants/{tenant}/sightings", { params, signal }));
+        lists.push(list);
+        if (list.next_cursor) next.push({ ...query, cursor: list.next_cursor });
       }
+      return { lists, next };
+    },
+    initialPageParam: filters as SightingQuery[],
+    getNextPageParam: ({ next }) => (next.length > 0 ? next : null),
+    select: ({ pages }): Schemas["Sightings"] => {
+      const lists = pages.flatMap((page) => page.lists);
       return {
-        items: pages.flatMap(({ items }) => items),
-        total: pages.reduce((sum, { total }) => sum + total, 0),
-        notes: [...new Set(pages.flatMap(({ notes }) => notes))],
+        items: lists.flatMap(({ items }) => items),
+        total: (pages[0]?.lists ?? []).reduce((sum, { total }) => sum + total, 0),
+        notes: [...new Set(lists.flatMap(({ notes }) => notes))],
       };
     },
     enabled: can("Reports/ReadReportHits"),
@@ -109,5 +121,18 @@ export function useReportAction<Result>(
   return useMutation({
     mutationFn: () => send({ path: { tenant, report } }),
     onSuccess: () => queryClient.invalidateQueries({ queryKey: [tenant, "reports"] }),
+  });
+}
+
+/** Returns the places of an indicator, of which a report's answer has the first. */
+export function usePlaces(report: string, { id: indicator, places, place_count }: Schemas["IndicatorResult"]) {
+  const { tenant } = useTenant();
+  return useRest(places, place_count, {
+    queryKey: [tenant, "reports", report, "places", indicator],
+    fetchPage: (cursor, signal) => {
+      const params = { path: { tenant, report, indicator }, query: { cursor } };
+      return unwrap(api.GET("/tenants/{tenant}/reports/{report}/indicators/{indicator}/places", { params, signal }));
+    },
+    isCostly: true,
   });
 }

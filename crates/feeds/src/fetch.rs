@@ -31,6 +31,8 @@ pub struct Request<'a> {
     pub credentials: Option<&'a FeedCredentials>,
     /// The header whose value is the token of `credentials`.
     pub token_header: Option<&'a str>,
+    /// Whether the hash lists beside the rule files of a repository will be loaded, so that all of them are needed.
+    pub hash_lists: bool,
     /// The CAs to trust instead of the system's.
     pub ca_pem: Option<&'a str>,
     pub proxy: &'a Proxy,
@@ -110,6 +112,7 @@ mod tests {
                 source,
                 credentials: None,
                 token_header: None,
+                hash_lists: false,
                 ca_pem: None,
                 proxy: &proxy,
                 known: &[],

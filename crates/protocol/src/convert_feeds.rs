@@ -1,9 +1,10 @@
 //! Converts feed settings between Protobuf messages and `types`.
 
-use types::{CorpusSelection, FeedReport, FeedRevision, FeedSource, FeedSpec, Name};
+use types::{CorpusSelection, FeedReport, FeedRevision, FeedSource, FeedSpec, Name, Severity};
 
 use crate::{
     ConvertError,
+    convert_alerts::severity,
     convert_budget::read_budget,
     names, non_empty, read_budget_text,
     v1::{self, feed_settings::Source},
@@ -62,6 +63,9 @@ impl From<&FeedSpec> for v1::FeedSettings {
             engine: spec.engine.to_string(),
             read_budget: Some(read_budget_text(spec.read_budget)),
             selective_first: Some(spec.selective_first),
+            hold_losses: Some(spec.hold_losses),
+            hash_lists: Some(spec.hash_lists),
+            conventions: Some(spec.conventions.to_string()),
         }
     }
 }
@@ -71,6 +75,12 @@ impl v1::FeedSettings {
     pub fn known_good_corpus(&self) -> Result<Option<Name>, ConvertError> {
         let name = non_empty(self.known_good.clone()).map(Name::new).transpose();
         name.map_err(|source| ConvertError::Name { field: "known_good", source })
+    }
+
+    /// Returns whether the settings turn on an option that release 0.6 ignores.
+    pub fn has_rule_options(&self) -> bool {
+        let has_conventions = crate::conventions(self.conventions()).is_ok_and(|it| !it.is_default());
+        self.hold_losses() || self.hash_lists() || has_conventions
     }
 
     /// Converts these settings to a `FeedSpec`, using defaults for unset fields. The spec has no credentials. The
@@ -93,7 +103,17 @@ impl v1::FeedSettings {
             engine: crate::engine(&self.engine)?,
             read_budget: read_budget(self.read_budget.as_deref())?.flatten(),
             selective_first: self.selective_first.unwrap_or_default(),
+            hold_losses: self.hold_losses.unwrap_or_default(),
+            hash_lists: self.hash_lists.unwrap_or_default(),
+            conventions: crate::conventions(self.conventions.as_deref().unwrap_or_default())?,
         })
+    }
+}
+
+impl v1::Feed {
+    /// Returns the default severity of the feed's ruleset, if it has one.
+    pub fn default_level(&self) -> Result<Option<Severity>, ConvertError> {
+        severity("default_severity", self.default_severity)
     }
 }
 
@@ -121,6 +141,9 @@ mod tests {
             skip_invalid: true,
             read_budget: Some(types::ReadBudget::Share(2_500)),
             selective_first: true,
+            hold_losses: true,
+            hash_lists: true,
+            conventions: types::Conventions::Thor,
             engine: types::Engine::YaraX,
             definitions: vec!["owner=soc".to_owned()],
             ..FeedSpec::new(source)

@@ -183,6 +183,11 @@ pub fn is_other_rule_path(path: &str) -> bool {
     has_extension(Path::new(path), &OTHER_EXTENSIONS) && is_visible_path(path)
 }
 
+/// Like [`is_rule_path`], but for the extensions of files that may be hash lists.
+pub fn is_list_path(path: &str) -> bool {
+    has_extension(Path::new(path), &["csv", "tsv", "txt", "json", "md5", "sha1", "sha256"]) && is_visible_path(path)
+}
+
 /// Returns whether no part of a relative path is hidden or empty.
 pub fn is_visible_path(path: &str) -> bool {
     path.split('/').all(|name| !name.is_empty() && !name.starts_with('.'))

@@ -25,7 +25,7 @@ pub fn skipped_documents_file<'a>(paths: impl Iterator<Item = &'a str>) -> Optio
 
 /// Like [`skipped_links_file`], but for files beside rules that are named like hash lists, and too large to examine.
 pub fn skipped_lists_file<'a>(paths: impl Iterator<Item = &'a str>) -> Option<(&'static str, Vec<u8>)> {
-    let reason = "a file beside rule files is not loaded; if it is a hash list, give it its own feed";
+    let reason = "too large to examine; if it is a hash list, the feed's setting for hash lists loads it";
     Some(("dragnet-skipped-lists.yar", records(paths, reason)?))
 }
 

@@ -18,6 +18,8 @@ pub struct Bundle {
     /// Whether to skip files that cannot be loaded and rules that do not compile. Rules that depend on them are skipped
     /// too.
     pub skip_invalid: bool,
+    /// Whether to load the hash lists beside the rule files too.
+    pub hash_lists: bool,
     pub engine: Engine,
     /// The artifact that the files replace, as JSON. Rules that they break keep the form that it has. May be empty.
     pub running: String,

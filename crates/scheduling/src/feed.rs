@@ -14,6 +14,8 @@ use crate::{Approval, HeldReview, triage::check_user};
 
 /// The log format that introduced the token headers, queries and reports of feeds.
 pub const FEED_DETAILS_FORMAT: u32 = 13;
+/// The log format that introduced [rule options](FeedSpec::has_rule_options), and losses in reviews.
+pub const FEED_OPTIONS_FORMAT: u32 = 15;
 /// Maximum number of feeds per tenant. This crate's tests use a small value, so that random command sequences reach the
 /// limit.
 pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
@@ -152,6 +154,10 @@ impl Feed {
         self.blocked.as_ref()?.review.as_deref()
     }
 
+    pub(crate) fn needs_options_format(&self) -> bool {
+        self.spec.has_rule_options() || self.review().is_some_and(HeldReview::has_losses)
+    }
+
     /// Returns the report of the applied revision, if there is one.
     pub fn report(&self) -> Option<&FeedReport> {
         self.applied.as_ref()?.report.as_deref()
@@ -194,7 +200,7 @@ impl FeedCommand {
     /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         /// Estimated size of the encoded field names and numeric fields.
-        const FIXED_BYTES: usize = 256;
+        const FIXED_BYTES: usize = 320;
         let variable = match self {
             Self::Put { spec, by, .. } => estimated_spec_size(spec) + by.len(),
             Self::Approve { source, by, .. } => source.len() + by.len(),

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CorpusSelection, Engine, Name, ReadBudget, Sealed, TOKEN_PLACEHOLDER, check_header_name,
+    Conventions, CorpusSelection, Engine, Name, ReadBudget, Sealed, TOKEN_PLACEHOLDER, check_header_name,
     endpoint::{check_ca_pem, check_url},
 };
 
@@ -65,6 +65,16 @@ pub struct FeedSpec {
     /// The header in which the token is sent, in lower case. Added in log format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_header: Option<String>,
+    /// Whether an update is held for review if it loses findings or samples, or if that is unknown. Added in log
+    /// format 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold_losses: bool,
+    /// Whether the hash lists beside rule files are loaded too. Added in log format 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hash_lists: bool,
+    /// The meaning of the built-in variables in the rules. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Conventions::is_default")]
+    pub conventions: Conventions,
 }
 
 /// The origin of a ruleset version that came from a feed.
@@ -166,6 +176,9 @@ impl FeedSpec {
             read_budget: None,
             selective_first: false,
             token_header: None,
+            hold_losses: false,
+            hash_lists: false,
+            conventions: Conventions::default(),
         }
     }
 
@@ -177,6 +190,11 @@ impl FeedSpec {
     /// Returns whether the feed has a token header or a query, which need log format 13.
     pub fn has_header_or_query(&self) -> bool {
         self.token_header.is_some() || self.source.url().contains('?')
+    }
+
+    /// Returns whether the feed has a setting that needs log format 15.
+    pub fn has_rule_options(&self) -> bool {
+        self.hold_losses || self.hash_lists || !self.conventions.is_default()
     }
 
     /// Checks the form and size of every field. Error messages never quote the URL, which may hold a secret.

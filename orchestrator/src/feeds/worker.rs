@@ -1,4 +1,4 @@
-//! Uses a worker to compile a feed update and to test it on the known-good corpus.
+//! Uses a worker to compile a feed update, to test it on the known-good corpus, and to find its losses.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,7 +8,7 @@ use protocol::{
     v1::{self, compiled_feed, scan_done_report, scan_order},
 };
 use tonic::Status;
-use types::{CorpusId, FeedReport, FeedSpec, Name, Tenant};
+use types::{CorpusId, FeedReport, FeedSpec, Name, RulesetArtifact, RulesetKey, Tenant};
 
 use super::{Feeds, review::Matches};
 use crate::{
@@ -50,6 +50,7 @@ pub(super) async fn compile(
     let order = scan_order::Part::CompileFeed(v1::CompileFeedOrder {
         definitions: spec.definitions.clone(),
         skip_invalid: spec.skip_invalid,
+        hash_lists: spec.hash_lists,
         engine: spec.engine.to_string(),
         time_limit_ms: COMPILE_TIME_LIMIT.as_secs() * 1000,
         ..order
@@ -60,7 +61,10 @@ pub(super) async fn compile(
         .await
         .map_err(|status| rewrap(status, failed))?
     {
-        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result), report, lost_rules })) => {
+        (worker, scan_done_report::Result::Compiled(compiled)) if spec.hash_lists && !compiled.knows_hash_lists => {
+            Err(failed(&format!("worker {worker} is too old to load hash lists beside rules; upgrade it")))
+        }
+        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result), report, lost_rules, .. })) => {
             Ok((result, report.map(FeedReport::from), lost_rules))
         }
         (worker, _) => Err(orders::unexpected_result(&worker)),
@@ -87,6 +91,17 @@ pub(super) async fn matches(
     }
     let convert = |v1::RuleFindings { namespace, rule, findings }| RuleMatches { namespace, rule, findings };
     Ok(Matches { counts: result.findings.into_iter().map(convert).collect(), listed })
+}
+
+/// Runs an update on the findings and samples of the rules that it changes.
+pub(super) async fn compare(
+    feeds: &Feeds,
+    key: &RulesetKey,
+    update: &RulesetArtifact,
+) -> Result<v1::DraftComparison, Status> {
+    let failed = |reason: &str| Status::failed_precondition(format!("failed to check what the update loses: {reason}"));
+    let comparison = rule_test::compare_update(&feeds.dispatcher, &feeds.store, &feeds.replica, key, update);
+    Box::pin(comparison).await.map_err(|status| rewrap(status, failed))
 }
 
 /// Converts the failure of an order with `failed`. The status that a worker is starting stays unchanged, because the

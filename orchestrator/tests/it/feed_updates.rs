@@ -125,7 +125,7 @@ fn digest() -> Digest {
 }
 
 fn review(rules: Vec<v1::HeldRule>) -> Option<v1::HeldReview> {
-    Some(v1::HeldReview { digest: digest().as_bytes().to_vec(), rules, rules_omitted: 0 })
+    Some(v1::HeldReview { digest: digest().as_bytes().to_vec(), rules, ..v1::HeldReview::default() })
 }
 
 #[tokio::test]

@@ -21,8 +21,17 @@ static COMPILER: Semaphore = Semaphore::const_new(1);
 
 /// Compiles a feed's rules for the leader. An error means that the environment failed, not the rules.
 pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, String> {
-    let v1::CompileFeedOrder { files, includes, zip, definitions, skip_invalid, time_limit_ms, engine, running } =
-        order;
+    let v1::CompileFeedOrder {
+        files,
+        includes,
+        zip,
+        definitions,
+        skip_invalid,
+        time_limit_ms,
+        engine,
+        running,
+        hash_lists,
+    } = order;
     let engine = protocol::engine(&engine).map_err(|error| chain(&error))?;
     let by_path = |files: Vec<v1::FeedFile>| files.into_iter().map(|file| (file.path.into(), file.content)).collect();
     let files = if zip.is_empty() {
@@ -30,8 +39,14 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
     } else {
         Files::Zip(zip)
     };
-    let bundle =
-        Bundle { files, definitions, skip_invalid, engine, running: String::from_utf8(running).unwrap_or_default() };
+    let bundle = Bundle {
+        files,
+        definitions,
+        skip_invalid,
+        hash_lists,
+        engine,
+        running: String::from_utf8(running).unwrap_or_default(),
+    };
 
     let permit = COMPILER.acquire().await.map_err(|error| chain(&error))?;
     let started = Instant::now();
@@ -53,5 +68,5 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
         Err(error) => return Err(chain(&error)),
     };
     info!(elapsed = ?started.elapsed(), "feed compilation finished");
-    Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result), report, lost_rules }))
+    Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result), report, lost_rules, knows_hash_lists: true }))
 }

@@ -6,11 +6,12 @@ use anyhow::{Context as _, Result};
 use authoring::push::missing_corpora;
 use client::{
     Cluster,
+    default_severity::SeverityChange,
     feeds::{Credentials, Feed, FeedSettings, PutFeed, SavedFeed},
     names,
 };
 use rules::Definition;
-use types::{Engine, FeedSource, Name, mask_keys};
+use types::{Conventions, Engine, FeedSource, Name, mask_keys};
 
 use super::{approve_command, poll, show};
 use crate::{
@@ -31,14 +32,16 @@ use crate::{
 Each change at the source becomes a version of the ruleset. An update that does not compile, or that loses most of its \
 rules, leaves the last good version running. Nothing is fetched until an admin adds or approves the feed.
 
-Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine and \
-read budget unless you pass --engine or --read-budget.
+Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine, \
+conventions, default severity and read budget unless you name them.
 
 Keep a key out of the URL: pass it with --token-file or --token-env. It is sent in place of {token} in the URL, in the \
 header that --token-header names, or else as a bearer token.
 
 Examples:
-  dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid
+  dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid \\
+      --conventions thor --default-severity high
+  dragnet feeds add eset --git https://github.com/eset/malware-ioc.git --hash-lists --default-severity high
   dragnet feeds add team --git https://git.example.com/rules.git --ref stable --token-file token.txt
   dragnet feeds add iocs --url https://example.com/hashes.csv --interval 1d
   dragnet feeds add recent --url 'https://example.com/exports/{token}/recent.csv' --token-env KEY
@@ -69,6 +72,16 @@ pub struct Args {
     /// The YARA implementation that runs the rules [default: that of the existing feed or ruleset, or libyara]
     #[arg(long, value_parser = parse::engine())]
     engine: Option<Engine>,
+    /// The meaning of filepath, filetype and the other built-in variables. Rules for THOR and LOKI, such as
+    /// Signature-Base, need thor [default: that of the existing feed or ruleset, or dragnet]
+    #[arg(long, value_parser = parse::conventions())]
+    conventions: Option<Conventions>,
+    /// Severity of the rules that state none [default: that of the existing ruleset, or none]
+    #[arg(long, value_name = "LEVEL", value_parser = parse::default_severity(), ignore_case = true)]
+    default_severity: Option<SeverityChange>,
+    /// Also hunt for the hashes in the lists beside the rule files of a repository or an archive
+    #[arg(long)]
+    hash_lists: bool,
     /// Define an external variable, like `yara -d`. May be repeated
     #[arg(long = "define", value_name = "NAME=VALUE", value_parser = parse_definition)]
     definitions: Vec<String>,
@@ -81,6 +94,10 @@ pub struct Args {
     /// Hold an update for review if it removes more than this percentage of the rules [default: 50]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     max_loss: Option<u32>,
+    /// Hold an update for review if it loses findings or stored samples that the current version matches, or if that is
+    /// unknown
+    #[arg(long)]
+    hold_losses: bool,
     /// Hold new rules for a curator's approval if they would read more than this from a corpus's existing files: a size
     /// such as 500GiB, a share such as 2%, or none [default: that of the existing feed, or none]
     #[arg(long, value_name = "LIMIT", value_parser = parse::read_budget)]
@@ -147,6 +164,9 @@ impl Args {
             engine: self.engine.unwrap_or_default(),
             read_budget: self.read_budget.clone(),
             selective_first: Some(self.selective_first),
+            hold_losses: Some(self.hold_losses),
+            hash_lists: Some(self.hash_lists),
+            conventions: self.conventions,
         })
     }
 
@@ -174,7 +194,9 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     let ruleset = ctx.cluster.ruleset(name).await?;
     let version_before = ruleset.and_then(|ruleset| Some(ruleset.versions.last()?.version.as_ref()?.number));
-    let put = PutFeed { credentials, request_approval: args.request_approval, ..PutFeed::new(settings) };
+    let default_severity = args.default_severity.unwrap_or_default();
+    let put =
+        PutFeed { credentials, default_severity, request_approval: args.request_approval, ..PutFeed::new(settings) };
     let SavedFeed { feed, created, changed } = ctx.cluster.put_feed(name, put).await?;
     if feed.settings.source.url().starts_with("http://") {
         notify("warning: over HTTP, anyone on the network path can change the rules and read credentials; use HTTPS");
@@ -233,6 +255,8 @@ fn removed_settings(before: &Feed, after: &Feed) -> Vec<&'static str> {
             ("--corpus", !feed.settings.corpora.is_empty()),
             ("--known-good", feed.settings.known_good.is_some()),
             ("--skip-invalid", feed.settings.skip_invalid),
+            ("--hold-losses", feed.settings.hold_losses == Some(true)),
+            ("--hash-lists", feed.settings.hash_lists == Some(true)),
             ("--selective-first", feed.settings.selective_first == Some(true)),
             ("--define", !feed.settings.definitions.is_empty()),
         ]

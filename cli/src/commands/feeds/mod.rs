@@ -42,7 +42,7 @@ Example:
     /// Show the changes in an update that is held for review
     #[command(after_help = "\
 Prints a unified diff from the ruleset's current version to the held revision. `dragnet feeds show` lists the rules \
-that caused the hold, and the files that they matched.
+that caused the hold, and the files that they matched or would lose.
 
 Example:
   dragnet feeds diff public | less")]

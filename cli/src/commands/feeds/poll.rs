@@ -9,7 +9,7 @@ use super::{short_revision, show};
 use crate::{
     commands::{
         Context,
-        rules::{overrides, reads},
+        rules::{overrides, reads, unrouted},
     },
     render::{one_line, plural},
     report::notify,
@@ -39,8 +39,10 @@ fn outcome_since(polled: PollOutcome, before: Option<u32>, applied: Option<u32>)
 pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef], ctx: &mut Context) -> Result<()> {
     let name = &feed.ruleset;
     let estimates = if outcome == PollOutcome::Updated { reads::brief(&ctx.cluster, name).await } else { None };
+    let warnings = if feed.blocked.is_none() { unrouted::check_ruleset(&ctx.cluster, name).await } else { None };
     if ctx.out.is_json() {
         let mut object = show::to_json(&feed);
+        object["warnings"] = json!(warnings);
         object["outcome"] = json!(outcome);
         if let Some(estimates) = &estimates {
             object["reads"] = json!(estimates.corpora);
@@ -52,7 +54,7 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
     } else if !disabled.is_empty() {
         ctx.out.line(overrides::describe_disabled(&overrides::join(disabled)))?;
     }
-    if let Some(reason) = describe_blocked(&feed) {
+    if let Some(reason) = describe_blocked(&feed, false) {
         bail!(reason);
     }
     let report = show::report(&feed);
@@ -71,6 +73,13 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
     if ctx.out.is_json() {
         return Ok(());
     }
+    let warnings = warnings.unwrap_or_default();
+    if let Some(warning) = show::describe_conventions(&feed, &warnings) {
+        notify(format!("warning: {warning}"));
+    }
+    if let Some(warning) = &warnings.unrouted {
+        unrouted::print(name, warning, outcome == PollOutcome::Updated);
+    }
     let AppliedRevision { revision, version, .. } = feed.applied.context("the feed was changed during the poll")?;
     let revision = short_revision(&revision);
     ctx.out.line(match outcome {
@@ -84,8 +93,8 @@ pub(super) async fn report(outcome: PollOutcome, feed: Feed, disabled: &[RuleRef
 }
 
 /// Returns a message that explains why a feed's newest revision was not applied, with advice on further lines. Returns
-/// `None` if the revision was applied.
-pub(super) fn describe_blocked(feed: &Feed) -> Option<String> {
+/// `None` if the revision was applied. `has_review` is true if the output also has the review.
+pub(super) fn describe_blocked(feed: &Feed, has_review: bool) -> Option<String> {
     let (name, blocked) = (&feed.ruleset, feed.blocked.as_ref()?);
     let (revision, reason) = (short_revision(&blocked.revision), one_line(&blocked.reason));
     Some(if blocked.is_held {
@@ -94,6 +103,9 @@ pub(super) fn describe_blocked(feed: &Feed) -> Option<String> {
             "revision {revision} is held: {reason}\nto see the changes: dragnet feeds diff {name}\n\
              to apply it anyway: {accept}"
         );
+        if blocked.review.as_ref().is_some_and(|review| !review.losses.is_empty()) && !has_review {
+            text.push_str(&format!("\nto see the lost files: dragnet feeds show {name}"));
+        }
         if blocked.review.as_ref().is_some_and(|review| !review.rules.is_empty() && review.rules_omitted == 0) {
             text.push_str(&format!("\nto apply it without those rules: {accept} --without-matching --reason TEXT"));
         }

@@ -1,13 +1,17 @@
 //! `dragnet feeds list` and `show`.
 
 use anyhow::Result;
+use authoring::warnings::RulesetWarnings;
 use client::feeds::{Feed, FeedSettings, FeedState};
 use serde_json::{Value, json};
 use types::{FeedReport, FeedSource, Name, Timestamp};
 
 use super::{approve_command, held::describe_review, poll::describe_blocked, short_revision};
 use crate::{
-    commands::{Context, rules::reads},
+    commands::{
+        Context,
+        rules::{reads, unrouted},
+    },
     render::{Align, Table, count, elapsed, one_line, plural, utc},
 };
 
@@ -43,23 +47,37 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
 
 pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
     let feed = ctx.cluster.feed(name).await?;
+    let warnings = unrouted::check_ruleset(&ctx.cluster, name).await;
     if ctx.out.is_json() {
-        return ctx.out.value(&to_json(&feed));
+        let mut object = to_json(&feed);
+        object["warnings"] = json!(warnings);
+        return ctx.out.value(&object);
     }
     for (label, value) in status_rows(&feed).into_iter().chain(settings_rows(&feed)) {
         value.map_or(Ok(()), |value| ctx.out.line(format!("{label:<12} {}", one_line(&value))))?;
     }
     let approval = feed.approval.is_none().then(|| format!("to approve it: {}", approve_command(name, &feed.source)));
     let failure = feed.status.error.as_ref().map(|error| format!("the last poll failed: {}", one_line(error)));
-    let review = feed.blocked.as_ref().and_then(|it| it.review.as_ref()).filter(|review| !review.rules.is_empty());
-    let review = review.map(|it| format!("rules that match known-good files:\n{}", describe_review(it).join("\n")));
+    let review = feed.blocked.as_ref().and_then(|it| it.review.as_ref()).and_then(describe_review);
+    let warnings = warnings.unwrap_or_default();
+    let conventions = describe_conventions(&feed, &warnings);
+    let unrouted = warnings.unrouted.as_ref().map(|warning| unrouted::describe(name, warning));
     let estimates = if feed.applied.is_some() { reads::brief(&ctx.cluster, name).await } else { None };
     let estimates = estimates.map(|it| reads::lines(name, &it).join("\n")).filter(|text| !text.is_empty());
     let skipped = report(&feed).and_then(describe_skipped);
-    [approval, failure, skipped, review, describe_blocked(&feed), estimates]
+    [approval, failure, skipped, conventions, unrouted, review, describe_blocked(&feed, true), estimates]
         .into_iter()
         .flatten()
         .try_for_each(|note| ctx.out.line(format!("\n{note}")))
+}
+
+/// Returns the warning about rules that need other conventions, with its remedy.
+pub(super) fn describe_conventions(feed: &Feed, warnings: &RulesetWarnings) -> Option<String> {
+    // The current version may lack a setting that the feed's next update has.
+    if feed.settings.conventions.is_some_and(|conventions| !conventions.is_default()) {
+        return None;
+    }
+    Some(format!("{}; add the feed again with --conventions thor", one_line(warnings.conventions.as_ref()?)))
 }
 
 pub(super) fn report(feed: &Feed) -> Option<&FeedReport> {
@@ -98,7 +116,7 @@ fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 8] {
     ]
 }
 
-fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 12] {
+fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 16] {
     let FeedSettings {
         source: _,
         ca_pem,
@@ -111,13 +129,20 @@ fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 12] {
         engine,
         read_budget,
         selective_first,
+        hold_losses,
+        hash_lists,
+        conventions,
     } = &feed.settings;
     let corpora: Vec<_> = corpora.iter().map(Name::as_str).collect();
     [
         ("engine", Some(engine.to_string())),
+        ("conventions", conventions.filter(|it| !it.is_default()).map(|it| it.to_string())),
+        ("severity", feed.default_severity.map(|level| format!("{level}, for rules that state none"))),
+        ("hash lists", (*hash_lists == Some(true)).then(|| "loaded beside the rules".to_owned())),
         ("interval", interval.map(elapsed)),
         ("hunts in", Some(if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") })),
         ("max loss", max_loss_percent.map(|percent| format!("{percent}% of the rules"))),
+        ("holds", (*hold_losses == Some(true)).then(|| "updates that lose findings or samples".to_owned())),
         ("read budget", read_budget.clone().and_then(protocol::non_empty)),
         ("runs first", (*selective_first == Some(true)).then(|| "selective rules".to_owned())),
         ("known good", known_good.as_ref().map(Name::to_string)),
@@ -130,8 +155,19 @@ fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 12] {
 }
 
 pub(super) fn to_json(feed: &Feed) -> Value {
-    let Feed { tenant, ruleset, settings, source, has_credentials, token_header, approval, applied, blocked, status } =
-        feed;
+    let Feed {
+        tenant,
+        ruleset,
+        settings,
+        source,
+        has_credentials,
+        token_header,
+        default_severity,
+        approval,
+        applied,
+        blocked,
+        status,
+    } = feed;
     let ms = |at: Option<Timestamp>| at.map(|at| at.0);
     let git = match &settings.source {
         FeedSource::Git { reference, path, .. } => json!({ "ref": reference, "path": path }),
@@ -171,5 +207,9 @@ pub(super) fn to_json(feed: &Feed) -> Value {
         "engine": settings.engine,
         "read_budget": settings.read_budget.clone().and_then(protocol::non_empty),
         "selective_first": settings.selective_first.unwrap_or_default(),
+        "hold_losses": settings.hold_losses.unwrap_or_default(),
+        "hash_lists": settings.hash_lists.unwrap_or_default(),
+        "conventions": settings.conventions.unwrap_or_default(),
+        "default_severity": default_severity,
     })
 }

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{Engine, FeedReport, FeedSource, Name, RulesetKey, Tenant, Timestamp};
+use types::{Conventions, Engine, FeedReport, FeedSource, Name, RulesetKey, Severity, Tenant, Timestamp};
 
 use super::HeldReview;
 use crate::outbound::Approval;
@@ -36,6 +36,13 @@ pub struct FeedSettings {
     pub read_budget: Option<String>,
     /// Whether new rules that read little run before the others. `None` is as in `read_budget`.
     pub selective_first: Option<bool>,
+    /// Whether an update that loses findings or samples is held until a user accepts it. `None` keeps the feed's
+    /// setting, and is returned by release 0.6.
+    pub hold_losses: Option<bool>,
+    /// Whether the hash lists beside rule files are loaded too. `None` is as in `hold_losses`.
+    pub hash_lists: Option<bool>,
+    /// The meaning of the built-in variables. `None` is as in `hold_losses`, and gives a new feed those of its ruleset.
+    pub conventions: Option<Conventions>,
 }
 
 /// A feed as the leader reports it.
@@ -49,6 +56,8 @@ pub struct Feed {
     pub has_credentials: bool,
     /// The header in which the token is sent, in lower case.
     pub token_header: Option<String>,
+    /// The severity of the ruleset's rules that state none.
+    pub default_severity: Option<Severity>,
     pub approval: Option<Approval>,
     pub applied: Option<AppliedRevision>,
     pub blocked: Option<BlockedRevision>,
@@ -123,6 +132,9 @@ impl FeedSettings {
             engine: Engine::default(),
             read_budget: None,
             selective_first: None,
+            hold_losses: None,
+            hash_lists: None,
+            conventions: None,
         }
     }
 }
@@ -156,6 +168,9 @@ impl From<FeedSettings> for v1::FeedSettings {
             engine: settings.engine.to_string(),
             read_budget: settings.read_budget,
             selective_first: settings.selective_first,
+            hold_losses: settings.hold_losses,
+            hash_lists: settings.hash_lists,
+            conventions: settings.conventions.map(|conventions| conventions.to_string()),
         }
     }
 }
@@ -176,6 +191,9 @@ impl TryFrom<v1::FeedSettings> for FeedSettings {
             engine: protocol::engine(&wire.engine)?,
             read_budget: wire.read_budget,
             selective_first: wire.selective_first,
+            hold_losses: wire.hold_losses,
+            hash_lists: wire.hash_lists,
+            conventions: wire.conventions.as_deref().map(protocol::conventions).transpose()?,
         })
     }
 }
@@ -184,10 +202,12 @@ impl TryFrom<v1::Feed> for Feed {
     type Error = ConvertError;
 
     fn try_from(wire: v1::Feed) -> Result<Self, ConvertError> {
+        let default_severity = wire.default_level()?;
         let RulesetKey { tenant, name } = wire.key.ok_or_else(ConvertError::missing("key"))?.try_into()?;
         Ok(Self {
             tenant,
             ruleset: name,
+            default_severity,
             settings: wire.settings.ok_or_else(ConvertError::missing("settings"))?.try_into()?,
             source: wire.source,
             has_credentials: wire.has_credentials,

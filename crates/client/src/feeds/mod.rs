@@ -20,7 +20,7 @@ pub use protocol::v1::Secret;
 pub use review::{HeldFile, HeldReview, HeldRule};
 
 pub use crate::outbound::{Approval, PutMode};
-use crate::{Cluster, Error, ErrorKind, Result};
+use crate::{Cluster, Error, ErrorKind, Result, default_severity::SeverityChange};
 
 /// Timeout for a poll. It exceeds the leader's limit of 10 minutes for fetching, compiling and testing an update.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
@@ -33,6 +33,7 @@ pub struct PutFeed {
     /// Whether to leave the feed's approval to a separate request, even if the caller is an administrator.
     pub request_approval: bool,
     pub mode: PutMode,
+    pub default_severity: SeverityChange,
 }
 
 /// Specifies how saving a feed changes its credentials.
@@ -56,7 +57,7 @@ pub enum Credentials {
 pub struct SavedFeed {
     pub feed: Feed,
     pub created: bool,
-    /// Whether the settings, the credentials or the approval differ from before.
+    /// Whether the settings, the default severity, the credentials or the approval differ from before.
     pub changed: bool,
 }
 
@@ -78,16 +79,35 @@ impl PutFeed {
     /// Returns a request that creates or updates a feed. The stored credentials are kept, unless the source's URL
     /// changes.
     pub fn new(settings: FeedSettings) -> Self {
-        Self { settings, credentials: Credentials::Keep, request_approval: false, mode: PutMode::default() }
+        Self {
+            settings,
+            credentials: Credentials::Keep,
+            request_approval: false,
+            mode: PutMode::default(),
+            default_severity: SeverityChange::Keep,
+        }
     }
 }
 
 impl Cluster {
     /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
     ///
-    /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine, or has ignored its
-    /// read budget or the place of its token.
+    /// Fails with [`Error::Unsupported`] if the leader's release would ignore the feed's engine or rule options, or has
+    /// ignored its read budget or the place of its token.
     pub fn put_feed<'a>(&'a self, ruleset: &'a Name, put: PutFeed) -> BoxFuture<'a, Result<SavedFeed>> {
+        Box::pin(async move {
+            let has_options = v1::FeedSettings::from(put.settings.clone()).has_rule_options();
+            if has_options && !self.list_feeds().await?.knows_rule_options {
+                let operation = format!("hold losses, load hash lists or set conventions for the feed of {ruleset}");
+                return Err(Error::Unsupported { operation });
+            }
+            let change = put.default_severity;
+            let (saved, is_changed) = self.with_default_severity(ruleset, change, self.save_feed(ruleset, put)).await?;
+            Ok(SavedFeed { changed: saved.changed || is_changed, ..saved })
+        })
+    }
+
+    fn save_feed<'a>(&'a self, ruleset: &'a Name, put: PutFeed) -> BoxFuture<'a, Result<SavedFeed>> {
         Box::pin(async move {
             let engine = put.settings.engine;
             let unsupported = || Error::Unsupported { operation: format!("use {engine} for the feed of {ruleset}") };

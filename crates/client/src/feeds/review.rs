@@ -5,7 +5,7 @@ use serde::Serialize;
 use types::Digest;
 use utoipa::ToSchema;
 
-/// The rules of a held revision that matched the known-good corpus.
+/// The rules of a held revision that matched the known-good corpus, and those that would lose files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct HeldReview {
     /// SHA-256 of the held sources.
@@ -15,19 +15,24 @@ pub struct HeldReview {
     pub rules: Vec<HeldRule>,
     /// Number of further rules that matched.
     pub rules_omitted: u32,
+    /// Up to 200 rules that would lose findings or samples, most files first.
+    pub losses: Vec<HeldRule>,
+    /// Number of further rules that would.
+    pub losses_omitted: u32,
 }
 
-/// A new or changed rule that matched known-good files.
+/// A rule that matched known-good files, or that would lose files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct HeldRule {
     pub namespace: String,
     pub rule: String,
+    /// Number of those files.
     pub findings: u64,
-    /// Up to 5 of the files. A review has at most 50, so this may be empty.
+    /// Up to 5 of the files. Each list of a review has at most 50, so this may be empty.
     pub files: Vec<HeldFile>,
 }
 
-/// A known-good file that a rule matched.
+/// A known-good file that a rule matched, or a file that it would lose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct HeldFile {
     /// Path of the stored file, escaped for display and cut to 256 characters.
@@ -45,7 +50,14 @@ impl TryFrom<v1::HeldReview> for HeldReview {
 
     fn try_from(wire: v1::HeldReview) -> Result<Self, ConvertError> {
         let rules = wire.rules.into_iter().map(rule).collect::<Result<_, _>>()?;
-        Ok(Self { digest: digest("review.digest", &wire.digest)?, rules, rules_omitted: wire.rules_omitted })
+        let losses = wire.losses.into_iter().map(rule).collect::<Result<_, _>>()?;
+        Ok(Self {
+            digest: digest("review.digest", &wire.digest)?,
+            rules,
+            rules_omitted: wire.rules_omitted,
+            losses,
+            losses_omitted: wire.losses_omitted,
+        })
     }
 }
 

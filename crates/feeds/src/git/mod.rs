@@ -103,9 +103,10 @@ impl<'r> Repository<'r> {
         if !entries.links.is_empty() {
             self.read_blobs(links::to_read(&entries), &mut targets).await?;
         }
+        let hash_lists = self.request.hash_lists;
         let select = move || {
             let links::Followed { path, files, skipped } = links::follow(entries, &targets, &path);
-            (Selection::new(files, &path), skipped)
+            (Selection::new(files, &path, hash_lists), skipped)
         };
         let (selection, skipped_links) = blocking(select).await?;
         let mut selection = match selection {
@@ -121,8 +122,11 @@ impl<'r> Repository<'r> {
                 Err(reason) => return Ok(Content::Unusable(reason)),
             }
         }
-        // The worker reports the hash lists among the files that nothing includes.
-        let (lists, unread_lists) = selection.take_lists();
+        // The worker loads or reports the hash lists among the files that nothing includes.
+        let (lists, unread_lists) = match selection.take_lists() {
+            Ok(lists) => lists,
+            Err(reason) => return Ok(Content::Unusable(reason)),
+        };
         if !lists.is_empty() {
             self.read_blobs(lists, &mut includes).await?;
         }

@@ -8,8 +8,6 @@ use types::MAX_RULESET_BYTES;
 use super::output::Blob;
 
 const MAX_FILES: usize = 20_000;
-/// The extensions of files that may be hash lists.
-const LIST_EXTENSIONS: [&str; 7] = ["csv", "tsv", "txt", "json", "md5", "sha1", "sha256"];
 /// Maximum total size of the possible hash lists that are read only to report them.
 const MAX_LIST_BYTES: usize = 8 << 20;
 
@@ -21,6 +19,8 @@ pub(super) struct Selection {
     others: Vec<Blob>,
     /// Whether the feed's path names one file.
     is_file: bool,
+    /// Whether hash lists are loaded like rule files.
+    hash_lists: bool,
     files: usize,
     bytes: usize,
 }
@@ -28,7 +28,7 @@ pub(super) struct Selection {
 impl Selection {
     /// Selects the rule files at `path`, which is a directory or a single file. The error is a message that explains
     /// why the commit is rejected.
-    pub(super) fn new(blobs: Vec<Blob>, path: &str) -> Result<Self, String> {
+    pub(super) fn new(blobs: Vec<Blob>, path: &str, hash_lists: bool) -> Result<Self, String> {
         let path = path.trim_matches('/');
         let is_file = blobs.iter().any(|blob| blob.path == path);
         let (dir, file) = if is_file { path.rsplit_once('/').unwrap_or(("", path)) } else { (path, "") };
@@ -39,7 +39,8 @@ impl Selection {
         });
         let (rules, others): (Vec<_>, Vec<_>) =
             below.partition(|blob| if is_file { blob.path == file } else { rules::is_rule_path(&blob.path) });
-        match (rules.is_empty(), others.is_empty(), path) {
+        let has_lists = hash_lists && others.iter().any(|blob| rules::is_list_path(&blob.path));
+        match (rules.is_empty() && !has_lists, others.is_empty(), path) {
             (false, _, _) => {}
             (true, _, "") => return Err("the commit has no .yar or .yara files".to_owned()),
             (true, true, _) => {
@@ -49,7 +50,7 @@ impl Selection {
             }
             (true, false, _) => return Err(format!("the commit has no .yar or .yara files in {path:?}")),
         }
-        let mut selection = Self { rules: Vec::new(), others, is_file, files: 0, bytes: 0 };
+        let mut selection = Self { rules: Vec::new(), others, is_file, hash_lists, files: 0, bytes: 0 };
         selection.count(&rules)?;
         Ok(Self { rules, ..selection })
     }
@@ -65,19 +66,20 @@ impl Selection {
     }
 
     /// Takes the remaining files that are named like hash lists. Returns the smallest ones that fit the limits, and the
-    /// paths of the others.
-    pub(super) fn take_lists(&mut self) -> (Vec<Blob>, Vec<String>) {
-        let is_list = |path: &str| {
-            let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
-            LIST_EXTENSIONS.iter().any(|it| extension.eq_ignore_ascii_case(it)) && rules::is_visible_path(path)
-        };
-        let mut lists: Vec<_> = self.others.extract_if(.., |blob| !self.is_file && is_list(&blob.path)).collect();
+    /// paths of the others. If the lists are to be loaded, fails unless all of them fit.
+    pub(super) fn take_lists(&mut self) -> Result<(Vec<Blob>, Vec<String>), String> {
+        let is_list = |blob: &mut Blob| !self.is_file && rules::is_list_path(&blob.path);
+        let mut lists: Vec<_> = self.others.extract_if(.., is_list).collect();
+        if self.hash_lists {
+            self.count(&lists)?;
+            return Ok((lists, Vec::new()));
+        }
         lists.sort_by_key(|blob| blob.bytes);
         let mut room = MAX_LIST_BYTES.min(MAX_RULESET_BYTES.saturating_sub(self.bytes));
         let fits = |blob: &&Blob| room.checked_sub(blob.bytes).map(|left| room = left).is_some();
         let count = lists.iter().take(MAX_FILES.saturating_sub(self.files)).take_while(fits).count();
         let unread = lists.split_off(count).into_iter().map(|blob| blob.path).collect();
-        (lists, unread)
+        Ok((lists, unread))
     }
 
     /// Returns the files that have the extension of another tool's rules, and that no file has included so far.
@@ -119,7 +121,7 @@ mod tests {
         ["top.yar", "yara2/x.yar", "yara/a.yar", "yara/.ci/t.yar", "yara/lib/base.inc", "yara/../up.yar", "doc/README"];
 
     fn select(path: &str, bytes: usize) -> Result<Selection, String> {
-        Selection::new(PATHS.map(|path| Blob { path: path.to_owned(), id: String::new(), bytes }).into(), path)
+        Selection::new(PATHS.map(|path| Blob { path: path.to_owned(), id: String::new(), bytes }).into(), path, false)
     }
 
     fn paths(blobs: &[Blob]) -> Vec<&str> {
@@ -143,9 +145,20 @@ mod tests {
     fn lists_beside_rules_are_read_or_named_but_never_exceed_a_limit() {
         let blobs = [("a.yar", 1), ("big.csv", MAX_LIST_BYTES), ("iocs/b.TXT", 1), (".ci/c.txt", 1), ("README", 1)];
         let blobs = blobs.map(|(path, bytes)| Blob { path: path.to_owned(), id: String::new(), bytes });
-        let (read, unread) = Selection::new(blobs.to_vec(), "").unwrap().take_lists();
+        let (read, unread) = Selection::new(blobs.to_vec(), "", false).unwrap().take_lists().unwrap();
         assert_eq!((paths(&read), unread), (vec!["iocs/b.TXT"], vec!["big.csv".to_owned()]));
-        assert_eq!(Selection::new(blobs.to_vec(), "a.yar").unwrap().take_lists(), (Vec::new(), Vec::new()));
+        assert_eq!(Selection::new(blobs.to_vec(), "a.yar", false).unwrap().take_lists(), Ok((Vec::new(), Vec::new())));
+    }
+
+    #[test]
+    fn lists_to_load_need_no_rule_file_and_must_all_fit() {
+        let take = |bytes| {
+            let blobs =
+                ["a.csv", "b.md5", "README"].map(|path| Blob { path: path.to_owned(), id: String::new(), bytes });
+            Selection::new(blobs.into(), "", true).unwrap().take_lists()
+        };
+        assert_eq!(paths(&take(MAX_LIST_BYTES).unwrap().0), ["a.csv", "b.md5"]);
+        assert!(take(MAX_RULESET_BYTES).unwrap_err().contains("64 MiB"));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod damage;
 mod last_valid;
+mod lists;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -19,21 +20,26 @@ use self::damage::Damage;
 const LISTED_ERRORS: usize = 3;
 /// Maximum number of broken rules named in a message.
 const LISTED_RULES: usize = 10;
+/// Maximum number of files named in a message.
+const LISTED_FILES: usize = 3;
 const NO_RULES: &str = "there are no rules; rule files must end in .yar or .yara";
 
 /// Returns the rules, or the reason why they cannot be used.
 pub(crate) fn compile(bundle: Bundle) -> Result<Compiled, String> {
     let definitions = parse_definitions(&bundle.definitions)?;
-    let (rules, includes) = match bundle.files {
+    let (mut rules, includes) = match bundle.files {
         Files::Plain { rules, includes } => (rules, includes),
         Files::Zip(bytes) => zip::unpack(&bytes)?,
     };
+    let lists = lists::select(&includes, bundle.hash_lists);
+    for (path, content) in lists.files {
+        rules.entry(path).or_insert(content);
+    }
     if let Some((path, _)) = rules.iter().find(|(_, content)| content.starts_with(b"version https://git-lfs.")) {
         return Err(format!("{} is a Git LFS pointer, which feeds do not follow", path.display()));
     }
-    let unloaded = report::unloaded_lists(&includes);
     let mut damage = Damage::default();
-    damage.other_files = includes.keys().map(|path| path.display().to_string()).collect();
+    damage.other_files = includes.keys().map(|path| path.display().to_string()).chain(lists.unusable).collect();
     let mut loader = RuleLoader::from_memory(rules).with_includes(includes).with_opener(open_list);
     let sources = match bundle.skip_invalid {
         true => check_skipping_invalid(bundle.engine, &mut loader, &definitions, &mut damage)?,
@@ -41,12 +47,14 @@ pub(crate) fn compile(bundle: Bundle) -> Result<Compiled, String> {
     };
     damage.hashes = loader.hash_fragments();
     let (mut artifact, _unused) = rules::split_loaded(bundle.engine, &sources, &definitions);
-    let (mut report, mut lost_rules) = (report::of(&loader, &artifact, unloaded), None);
+    let (mut report, mut lost_rules) = (report::of(&loader, &artifact, lists.messages), None);
     drop((loader, sources));
     if let Some(running) =
         serde_json::from_str::<RulesetArtifact>(&bundle.running).ok().filter(|it| it.validate().is_ok())
     {
         let broken;
+        // The leader applies the feed's conventions to the result.
+        let running = rules::with_conventions(running, artifact.conventions);
         (artifact, broken) = last_valid::restore(artifact, running, &damage);
         if !broken.kept.is_empty() {
             report.set_last_valid(broken.kept.len(), &list(broken.kept.into_iter(), LISTED_RULES, ", "));

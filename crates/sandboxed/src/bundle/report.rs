@@ -1,40 +1,51 @@
 //! Reports what was read from a bundle, and what was skipped.
 
-use std::{collections::BTreeSet, ffi::OsStr, path::PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
 
-use rules::{HashList, RuleLoader};
+use rules::RuleLoader;
 use types::{FeedReport, RulesetArtifact, SkippedSource};
 
-use super::Contents;
+use super::{LISTED_FILES, list};
 
-/// Returns a message for each hash list among the files that only an `include` directive would load.
-///
-/// An unusable list counts only if it is named like a table, because a README may quote a hash too.
-pub(super) fn unloaded_lists(includes: &Contents) -> Vec<String> {
-    let describe = |(path, content): (&PathBuf, &Vec<u8>)| {
-        let name = path.to_str().filter(|name| rules::is_visible_path(name))?;
-        let is_table = |extension: &OsStr| ["csv", "tsv"].iter().any(|it| extension.eq_ignore_ascii_case(it));
-        match HashList::parse(content) {
-            Ok(Some(_)) => Some(format!("{name}: a hash list beside rule files is not loaded; give it its own feed")),
-            Err(reason) if path.extension().is_some_and(is_table) => Some(format!("{name}: {reason}")),
-            Ok(None) | Err(_) => None,
-        }
-    };
-    includes.iter().filter_map(describe).collect()
-}
+/// Maximum number of lists whose skipped parts each get a message. More would crowd out the messages about rules.
+const MAX_LIST_MESSAGES: usize = 10;
 
-/// Describes `artifact`, whose sources `loader` has loaded. `unloaded` is the result of [`unloaded_lists`].
+/// Describes `artifact`, whose sources `loader` has loaded. `unloaded` has the messages about the other lists.
 pub(super) fn of(loader: &RuleLoader, artifact: &RulesetArtifact, unloaded: Vec<String>) -> FeedReport {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let files: BTreeSet<_> = artifact.units.iter().map(|unit| unit.source).collect();
     let rules: usize = artifact.units.iter().map(|unit| unit.rules.len()).sum();
-    let of_lists = loader.skipped_files().map(|problem| problem.message);
-    let of_rules = SkippedSource::from_sources(&artifact.sources).into_iter().map(|skipped| skipped.to_string());
     FeedReport {
         files: count(files.len()),
         hashes: count(loader.hash_count()),
         rules: count(rules.saturating_sub(loader.hash_count())),
-        skipped: of_lists.chain(of_rules).chain(unloaded).collect(),
+        skipped: [describe_lists(loader), unloaded, describe_sources(artifact)].concat(),
         skipped_omitted: 0,
     }
+}
+
+/// Returns the messages about the skipped parts of the loaded lists.
+fn describe_lists(loader: &RuleLoader) -> Vec<String> {
+    let mut messages: Vec<_> = loader.skipped_files().map(|problem| problem.message).collect();
+    if messages.len() > MAX_LIST_MESSAGES {
+        let more = messages.split_off(LISTED_FILES).len();
+        messages.push(format!("{more} more hash lists have such warnings; `dragnet rules check` on a list shows them"));
+    }
+    messages
+}
+
+/// Returns a message for each skipped rule or file. Many files that are skipped for one reason share a message.
+fn describe_sources(artifact: &RulesetArtifact) -> Vec<String> {
+    let skipped = SkippedSource::from_sources(&artifact.sources);
+    let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
+    for source in skipped.iter().filter(|source| source.whole_file) {
+        by_reason.entry(&source.message).or_default().push(source.file.clone());
+    }
+    by_reason.retain(|_, files| files.len() > LISTED_FILES);
+    let single = skipped.iter().filter(|source| !source.whole_file || !by_reason.contains_key(source.message.as_str()));
+    let mut messages: Vec<_> = single.map(ToString::to_string).collect();
+    for (reason, files) in by_reason {
+        messages.push(format!("{}: {reason}", list(files.into_iter(), LISTED_FILES, ", ")));
+    }
+    messages
 }

@@ -28,6 +28,7 @@ fn request<'a>(server: &'a Server, source: &'a FeedSource) -> Request<'a> {
         credentials: None,
         token_header: None,
         ca_pem,
+        hash_lists: false,
         proxy: &NO_PROXY,
         known: &[],
         cached: None,

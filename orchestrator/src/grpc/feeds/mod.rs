@@ -48,6 +48,9 @@ impl feeds_server::Feeds for Service {
             settings.read_budget.get_or_insert_with(|| protocol::read_budget_text(stored.spec.read_budget));
             settings.selective_first.get_or_insert(stored.spec.selective_first);
         }
+        if let Some(settings) = &mut request.settings {
+            put::keep_rule_options(settings, &state, &key);
+        }
         let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
         let spec = with_keyring(&self.0, move |keyring| put::plan(keyring, &tenant, old.as_ref(), request)).await?;
         if let Some(stored) = stored.filter(|stored| stored.spec.read_budget != spec.read_budget) {
@@ -91,9 +94,10 @@ impl feeds_server::Feeds for Service {
         let (caller, v1::ListFeedsRequest { tenant }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let listed = state.feeds().filter(|(key, _)| gate::is_listed(&state, &tenant, &key.tenant));
-        let feeds = listed.map(|(key, feed)| view::feed(&key, feed, self.0.feeds.status(&key), sees_details(&caller)));
+        let feeds =
+            listed.map(|(key, feed)| view::feed(&state, &key, feed, self.0.feeds.status(&key), sees_details(&caller)));
         let engines = Engine::ALL.map(|engine| engine.to_string()).into();
-        Ok(Response::new(v1::ListFeedsResponse { feeds: feeds.collect(), engines }))
+        Ok(Response::new(v1::ListFeedsResponse { feeds: feeds.collect(), engines, knows_rule_options: true }))
     }
 
     async fn approve_feed(
@@ -137,9 +141,9 @@ impl Service {
 
     /// Reads back a feed that was just written, for the response.
     fn current(&self, key: &RulesetKey) -> Result<v1::Feed, Status> {
-        let feed = self.0.replica.view.read(|state| state.feed(key).cloned());
-        let feed = feed.ok_or_else(|| Status::unavailable("the feed was just removed or moved"))?;
-        Ok(view::feed(key, &feed, self.0.feeds.status(key), true))
+        let status = self.0.feeds.status(key);
+        let feed = self.0.replica.view.read(|state| Some(view::feed(state, key, state.feed(key)?, status, true)));
+        feed.ok_or_else(|| Status::unavailable("the feed was just removed or moved"))
     }
 
     async fn propose(&self, caller: &Caller, call: &str, command: FeedCommand) -> Result<(), Status> {

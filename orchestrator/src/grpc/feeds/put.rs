@@ -2,10 +2,23 @@
 
 use outbound::{FeedCredentials, Keyring};
 use protocol::{ConvertError, v1};
+use scheduling::State;
 use tonic::Status;
-use types::{FeedSpec, Sealed, Tenant};
+use types::{FeedSpec, RulesetKey, Sealed, Tenant};
 
 use crate::grpc::outbound::{check_ca, invalid, keyring_status};
+
+/// Fills in the rule options that a request omits, as clients of release 0.6 do. A new feed gets the conventions of its
+/// ruleset.
+pub(super) fn keep_rule_options(settings: &mut v1::FeedSettings, state: &State, key: &RulesetKey) {
+    if let Some(stored) = state.feed(key) {
+        settings.hold_losses.get_or_insert(stored.spec.hold_losses);
+        settings.hash_lists.get_or_insert(stored.spec.hash_lists);
+        settings.conventions.get_or_insert_with(|| stored.spec.conventions.to_string());
+    } else if let Some(ruleset) = state.ruleset_id(key).and_then(|id| state.ruleset(id)) {
+        settings.conventions.get_or_insert_with(|| ruleset.current().conventions.to_string());
+    }
+}
 
 /// Validates a request, encrypts its credentials, and returns the feed configuration to store. The result equals
 /// `stored` if the request changes nothing.

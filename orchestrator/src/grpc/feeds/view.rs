@@ -2,12 +2,13 @@
 
 use feeds::{PollOutcome, PollStatus};
 use protocol::v1;
-use scheduling::{BlockKind, BlockedRevision, Feed, HeldFile, HeldReview, HeldRule};
+use scheduling::{BlockKind, BlockedRevision, Feed, HeldFile, HeldReview, HeldRule, State};
 use types::{FeedReport, FeedSource, RulesetKey, mask_for_viewer, mask_keys};
 
 use crate::grpc::{outbound::approval, redact::HIDDEN_REASON};
 
-pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
+pub(super) fn feed(cluster: &State, key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
+    let default = cluster.policy(&key.tenant).and_then(|policy| policy.default_severities.get(&key.name));
     let error = status.error.as_deref().filter(|_| feed.is_approved());
     let source = if with_details { feed.spec.source.clone() } else { masked(feed.spec.source.clone()) };
     v1::Feed {
@@ -15,6 +16,7 @@ pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_detai
         source: source.to_string(),
         settings: Some(v1::FeedSettings { source: Some(source.into()), ..(&feed.spec).into() }),
         token_header: Some(feed.spec.token_header.clone().unwrap_or_default()),
+        default_severity: default.map_or(v1::Severity::Unspecified, |default| default.severity.into()).into(),
         has_credentials: feed.spec.sealed.is_some(),
         approval: feed.approval.as_ref().map(approval),
         applied: feed.applied.as_ref().map(|applied| v1::AppliedRevision {
@@ -82,6 +84,8 @@ fn review(review: &HeldReview) -> v1::HeldReview {
         digest: review.digest.as_bytes().to_vec(),
         rules: review.rules.iter().map(rule).collect(),
         rules_omitted: review.rules_omitted,
+        losses: review.losses.iter().map(rule).collect(),
+        losses_omitted: review.losses_omitted,
     }
 }
 

@@ -121,6 +121,9 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
         ("definitions", list(&spec.definitions)),
         ("read_budget", or_off(spec.read_budget.as_ref())),
         ("selective_first", switch(spec.selective_first)),
+        ("hold_losses", switch(spec.hold_losses)),
+        ("hash_lists", switch(spec.hash_lists)),
+        ("conventions", or_off(Some(spec.conventions).filter(|conventions| !conventions.is_default()))),
     ]
 }
 

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use client::feeds::{self, Credentials, PutMode, Secret};
+use client::{
+    default_severity::SeverityChange,
+    feeds::{self, Credentials, PutMode, Secret},
+};
 use types::{FeedSource, Name};
 
 use super::types::{
@@ -27,6 +30,9 @@ impl TryFrom<PutFeed> for feeds::PutFeed {
             max_loss_percent: request.max_loss_percent,
             read_budget: request.read_budget,
             selective_first: request.selective_first,
+            hold_losses: request.hold_losses,
+            hash_lists: request.hash_lists,
+            conventions: request.conventions.map(Into::into),
             skip_invalid: request.skip_invalid,
             definitions: request.definitions,
             engine: request.engine.map(Into::into).unwrap_or_default(),
@@ -40,6 +46,9 @@ impl TryFrom<PutFeed> for feeds::PutFeed {
                 request.clear_credentials,
             )?,
             request_approval: request.request_approval,
+            default_severity: request
+                .default_severity
+                .map_or(SeverityChange::Keep, |setting| SeverityChange::Set(setting.level())),
             mode: if request.create_only { PutMode::Create } else { PutMode::CreateOrUpdate },
         })
     }
@@ -98,6 +107,10 @@ impl From<feeds::Feed> for Feed {
             max_loss_percent: settings.max_loss_percent.unwrap_or_default(),
             read_budget: settings.read_budget.and_then(non_empty),
             selective_first: settings.selective_first.unwrap_or_default(),
+            hold_losses: settings.hold_losses.unwrap_or_default(),
+            hash_lists: settings.hash_lists.unwrap_or_default(),
+            conventions: settings.conventions.unwrap_or_default().into(),
+            default_severity: feed.default_severity.map(Into::into),
             engine: settings.engine.into(),
             skip_invalid: settings.skip_invalid,
             definitions: settings.definitions,

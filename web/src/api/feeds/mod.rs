@@ -138,7 +138,7 @@ async fn poll(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<FeedPoll>
 /// Get a held update
 ///
 /// Compares the held revision with the ruleset's current version. The feed's `blocked.review` has the rules and files
-/// that matched.
+/// that matched or would be lost.
 #[utoipa::path(get, path = "/tenants/{tenant}/feeds/{ruleset}/held", operation_id = "get_held_update", tag = "feeds",
     params(FeedPath),
     responses(
@@ -152,7 +152,7 @@ async fn get_held(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<HeldU
 
 /// Accept a held update
 ///
-/// Polls the feed and applies the held revision, even though it removes many rules or matches the known-good corpus.
+/// Polls the feed and applies the held revision, even though it did not pass the feed's checks.
 /// The rules in `without` are disabled first, so they send no alerts. They stay disabled if the poll fails.
 #[utoipa::path(post, path = "/tenants/{tenant}/feeds/{ruleset}/accept", operation_id = "accept_feed_revision",
     tag = "feeds", params(FeedPath), request_body = AcceptRevision,

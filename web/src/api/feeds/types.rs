@@ -8,8 +8,9 @@ use utoipa::ToSchema;
 use crate::{
     Time,
     api::{
-        common::{Approval, Engine},
-        rules::RuleSource,
+        common::{Approval, Conventions, Engine},
+        findings::types::SeverityLevel,
+        rules::{RuleSource, settings::SeveritySetting},
     },
 };
 
@@ -48,6 +49,12 @@ pub(super) struct Feed {
     #[schema(required)]
     pub(super) read_budget: Option<String>,
     pub(super) selective_first: bool,
+    pub(super) hold_losses: bool,
+    pub(super) hash_lists: bool,
+    pub(super) conventions: Conventions,
+    /// The severity of the ruleset's rules that state none.
+    #[schema(required)]
+    pub(super) default_severity: Option<SeverityLevel>,
     pub(super) engine: Engine,
     pub(super) skip_invalid: bool,
     pub(super) definitions: Vec<String>,
@@ -144,7 +151,7 @@ pub(super) enum FeedState {
     Failing,
 }
 
-/// The settings of a feed. Omitted settings get their defaults, except for the credentials and the engine.
+/// The settings of a feed. Omitted settings get their defaults, except where noted.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PutFeed {
@@ -189,6 +196,15 @@ pub(super) struct PutFeed {
     pub(super) read_budget: Option<String>,
     /// Run the new rules that read little before the others. If omitted, an existing feed keeps its setting.
     pub(super) selective_first: Option<bool>,
+    /// Hold an update for review if it loses findings or stored samples, or if that is unknown. If omitted, an existing
+    /// feed keeps its setting.
+    pub(super) hold_losses: Option<bool>,
+    /// Load the hash lists beside the rule files too. If omitted, an existing feed keeps its setting.
+    pub(super) hash_lists: Option<bool>,
+    /// The meaning of the built-in variables. If omitted, that of the existing feed or ruleset is kept.
+    pub(super) conventions: Option<Conventions>,
+    /// The severity of the rules that state none. If omitted, the ruleset keeps its setting.
+    pub(super) default_severity: Option<SeveritySetting>,
     /// If omitted, an existing feed keeps its engine. A new feed gets the engine of its ruleset, or `libyara` if the
     /// ruleset does not exist. Changing it rescans every file.
     pub(super) engine: Option<Engine>,

@@ -26,6 +26,7 @@ export function AcceptDialog({ ruleset, blocked: { revision, review }, without =
   const [reason, setReason] = useState("");
   const disables = without.length > 0;
   const stillMatching = review ? review.rules.length + review.rules_omitted - without.length : 0;
+  const losing = review ? review.losses.length + review.losses_omitted : 0;
 
   const accept = useFeedAction(ruleset, async (params) => {
     const rules = without.map(({ rule, namespace }) => ({ rule, namespace }));
@@ -70,6 +71,7 @@ export function AcceptDialog({ ruleset, blocked: { revision, review }, without =
           This does not disable {plural(stillMatching, "rule")} that matched known-good files.
         </Notice>
       )}
+      {losing > 0 && <Notice tone="warning">This loses findings or samples of {plural(losing, "rule")}.</Notice>}
       <ErrorNotice error={accept.error} />
     </Dialog>
   );

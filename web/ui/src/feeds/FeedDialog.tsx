@@ -7,6 +7,20 @@ import { type Form, SECRET_INPUT, useForm } from "../lib/form";
 import { NAME_INPUT } from "../lib/names";
 import { useGo } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
+import {
+  type Conventions,
+  CONVENTIONS_HINT,
+  ConventionsSelect,
+  ConventionsSwitchNotice,
+  DEFAULT_CONVENTIONS,
+} from "../rules/conventions";
+import {
+  DEFAULT_SEVERITY_HINT,
+  DefaultSeveritySelect,
+  reloadSeverities,
+  type SeveritySetting,
+  useDefaultSeverity,
+} from "../rules/DefaultSeverity";
 import { DEFAULT_ENGINE, type Engine, ENGINE_HINT, EngineSelect, EngineSwitchNotice } from "../rules/engine";
 import { rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
@@ -21,7 +35,7 @@ interface FieldsProps {
 
 interface FeedDialogProps {
   feed?: Feed;
-  /** Initial values for a new feed. */
+  /** Initial values that replace the feed's or the defaults. */
   preset?: Partial<Values>;
   onClose: () => void;
 }
@@ -34,10 +48,14 @@ export function FeedDialog({ feed, preset, onClose }: FeedDialogProps) {
   const existing = useQuery(rulesetsQuery(tenant)).data?.find(({ name }) => name === ruleset);
   const replacesRules = existing && !feed;
   const engine = form.values.engine ?? existing?.engine ?? DEFAULT_ENGINE;
+  const conventions = form.values.conventions ?? existing?.conventions ?? DEFAULT_CONVENTIONS;
+  const kept = useDefaultSeverity(ruleset, Boolean(replacesRules));
+  const severity = form.values.defaultSeverity ?? feed?.default_severity ?? kept ?? "none";
   const save = useFeedAction(ruleset, async (params) => {
     await unwrap(api.PUT("/tenants/{tenant}/feeds/{ruleset}", { params, body: putRequest(form.values, feed) }));
     // The feed's page opens next, and must find it in the list.
     await queryClient.prefetchQuery(feedsQuery(tenant));
+    if (form.values.defaultSeverity) reloadSeverities(tenant);
   });
 
   function finish() {
@@ -64,8 +82,10 @@ export function FeedDialog({ feed, preset, onClose }: FeedDialogProps) {
   return (
     <Dialog title={feed ? `Edit ${ruleset}` : "New feed"} wide onClose={onClose} onSubmit={submit} footer={footer}>
       <SourceFields form={form} feed={feed} engine={engine} />
+      <RuleFields form={form} conventions={conventions} severity={severity} />
       {replacesRules && <Notice tone="warning">This ruleset exists. The feed will replace its rules.</Notice>}
       <EngineSwitchNotice from={existing?.engine} to={engine} />
+      <ConventionsSwitchNotice from={existing?.conventions} to={conventions} />
       <UpdateFields form={form} />
       <AccessFields form={form} feed={feed} />
       <ErrorNotice error={save.error} />
@@ -124,6 +144,31 @@ function SourceFields({ form, feed, engine }: FieldsProps & { engine: Engine }) 
   );
 }
 
+interface RuleFieldsProps {
+  form: Form<Values>;
+  conventions: Conventions;
+  severity: SeveritySetting;
+}
+
+function RuleFields({ form, conventions, severity }: RuleFieldsProps) {
+  return (
+    <>
+      <div className="fields">
+        <Field label="Default severity" hint={DEFAULT_SEVERITY_HINT}>
+          <DefaultSeveritySelect
+            value={severity}
+            onChange={({ target }) => form.set({ defaultSeverity: target.value as SeveritySetting })}
+          />
+        </Field>
+        <Field label="Conventions" hint={CONVENTIONS_HINT}>
+          <ConventionsSelect value={conventions} onChange={(conventions) => form.set({ conventions })} />
+        </Field>
+      </div>
+      <Checkbox label="Also load the hash lists beside the rule files" {...form.flag("hashLists")} />
+    </>
+  );
+}
+
 function UpdateFields({ form }: { form: Form<Values> }) {
   const existing = useQuery(corporaQuery(useTenant().tenant)).data?.map(({ name }) => name) ?? [];
   const corpora = [...new Set([...existing, form.values.knownGood])].filter(Boolean).sort();
@@ -145,6 +190,7 @@ function UpdateFields({ form }: { form: Form<Values> }) {
           <input spellCheck={false} placeholder="None, 2% or 500GiB" {...form.text("readBudget")} />
         </Field>
       </div>
+      <Checkbox label="Hold an update that loses findings or samples" {...form.flag("holdLosses")} />
       <Checkbox label="Run selective rules before the others" {...form.flag("selectiveFirst")} />
       <Checkbox label="Skip rules that do not compile, instead of rejecting the update" {...form.flag("skipInvalid")} />
       <Field label="External variables" hint="One per line.">

@@ -6,6 +6,7 @@ import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
 import { useGo } from "../lib/url";
+import { CONVENTIONS } from "../rules/conventions";
 import { ENGINES } from "../rules/engine";
 import { Reads } from "../rules/Reads";
 import { useTenant } from "../session/tenant";
@@ -22,11 +23,13 @@ import {
   Menu,
   Page,
   Query,
+  Severity,
   Text,
   Time,
   toast,
 } from "../ui";
 import { FeedDialog } from "./FeedDialog";
+import { FeedWarnings } from "./FeedWarnings";
 import { HeldReview } from "./HeldReview";
 import { type Feed, feedsQuery, useFeedAction } from "./queries";
 import { describePoll, describeRead } from "./revisions";
@@ -49,6 +52,7 @@ export function FeedPage({ ruleset }: { ruleset: string }) {
             <>
               <FeedNotices feed={feed} />
               <HeldReview feed={feed} />
+              <FeedWarnings feed={feed} />
               {feed.applied && <Reads ruleset={ruleset} version={feed.applied.version} />}
               <div className="columns">
                 <UpdatesCard feed={feed} />
@@ -149,9 +153,13 @@ function SettingsCard({ feed }: { feed: Feed }) {
           feed.token_header !== null && ["Token header", <Text value={feed.token_header} mono />],
           feed.ca_pem !== null && ["CA certificates", "Custom"],
           ["Engine", ENGINES[feed.engine]],
+          ["Conventions", CONVENTIONS[feed.conventions]],
+          ["Default severity", <Severity level={feed.default_severity} />],
+          feed.hash_lists && ["Hash lists", "Loaded beside the rules"],
           ["Corpora", feed.corpora.join(", ") || "All"],
           ["Known-good corpus", feed.known_good ?? "None"],
           ["Maximum loss", `${feed.max_loss_percent}% of the rules`],
+          ["Lost findings", feed.hold_losses ? "Hold the update" : "Do not hold the update"],
           ["Read budget", feed.read_budget ?? "None"],
           feed.selective_first && ["Order", "Selective rules first"],
           ["Invalid rules", feed.skip_invalid ? "Are skipped" : "Reject the update"],

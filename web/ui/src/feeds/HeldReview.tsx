@@ -1,4 +1,4 @@
-// Reviews a held update: the rules that matched known-good files, and the changes to the sources.
+// Reviews a held update: the rules that matched known-good files or would lose files, and the changes to the sources.
 
 import "../rules/rules.css";
 
@@ -33,6 +33,7 @@ export function HeldReview({ feed }: { feed: Feed }) {
       {blocked.review.rules.length > 0 && (
         <MatchingRules key={blocked.revision} feed={feed} blocked={blocked} review={blocked.review} />
       )}
+      {blocked.review.losses.length > 0 && <LosingRules review={blocked.review} />}
       <HeldChanges ruleset={feed.ruleset} revision={blocked.revision} />
     </>
   );
@@ -112,18 +113,52 @@ interface RuleRowProps {
   onSelect: (selected: boolean) => void;
 }
 
-function RuleRow({ rule: { rule, namespace, findings, files }, corpus, selected, onSelect }: RuleRowProps) {
-  const unlisted = findings - files.length;
+function RuleRow({ rule, corpus, selected, onSelect }: RuleRowProps) {
   return (
     <tr>
       <td>
         <input
           type="checkbox"
-          aria-label={`Disable ${rule} in ${visible(namespace)}`}
+          aria-label={`Disable ${rule.rule} in ${visible(rule.namespace)}`}
           checked={selected}
           onChange={({ target }) => onSelect(target.checked)}
         />
       </td>
+      <RuleCells rule={rule} corpus={corpus} />
+    </tr>
+  );
+}
+
+function LosingRules({ review: { losses, losses_omitted: omitted } }: { review: Schemas["HeldReview"] }) {
+  return (
+    <Card title="Rules that would lose findings or samples" flush>
+      {omitted > 0 && <p className="rules-caption">{plural(omitted, "more rule")} would lose files.</p>}
+      <div className="rules-held" role="group" aria-label="Losses" tabIndex={0}>
+        <table className="table" aria-label="Rules that would lose files">
+          <thead>
+            <tr>
+              <th>Rule</th>
+              <th className="num">Lost</th>
+              <th className="fill">Files</th>
+            </tr>
+          </thead>
+          <tbody>
+            {losses.map((rule) => (
+              <tr key={ruleKey(rule)}>
+                <RuleCells rule={rule} corpus="" />
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+    </Card>
+  );
+}
+
+function RuleCells({ rule: { rule, namespace, findings, files }, corpus }: { rule: Rule; corpus: string }) {
+  const unlisted = findings - files.length;
+  return (
+    <>
       <th scope="row">
         <span className="rules-label">
           <Text value={rule} truncate />
@@ -139,7 +174,7 @@ function RuleRow({ rule: { rule, namespace, findings, files }, corpus, selected,
         ))}
         {unlisted > 0 && <span className="muted small">{formatCount(unlisted)} not listed</span>}
       </td>
-    </tr>
+    </>
   );
 }
 

@@ -6,29 +6,37 @@ import { Button } from "../ui";
 import { FeedDialog } from "./FeedDialog";
 import type { Values } from "./values";
 
-const FEEDS = [
+interface PublicFeed {
+  title: string;
+  repository: string;
+  description: string;
+  licence: string;
+  values: Partial<Values>;
+}
+
+/** Most of these feeds' rules detect malware, and many state no severity. */
+const COMMON: Partial<Values> = { skipInvalid: true, defaultSeverity: "high" };
+
+const FEEDS: PublicFeed[] = [
   {
     title: "Signature-Base",
-    ruleset: "signature-base",
     repository: "https://github.com/Neo23x0/signature-base",
-    path: "yara",
+    values: { ruleset: "signature-base", path: "yara", conventions: "thor" },
     description: "The rules of the LOKI and THOR Lite scanners.",
     licence: "Detection Rule License 1.1, unless a rule names another",
   },
   {
     title: "ReversingLabs",
-    ruleset: "reversinglabs",
     repository: "https://github.com/reversinglabs/reversinglabs-yara-rules",
-    path: "yara",
+    values: { ruleset: "reversinglabs", path: "yara" },
     description: "Rules for malware families.",
     licence: "MIT",
   },
   {
     title: "ESET",
-    ruleset: "eset",
     repository: "https://github.com/eset/malware-ioc",
-    path: "",
-    description: "Rules from ESET’s published investigations.",
+    values: { ruleset: "eset", hashLists: true },
+    description: "Rules and hashes from ESET’s published investigations.",
     licence: "BSD 2-Clause",
   },
 ];
@@ -38,9 +46,9 @@ export function PublicFeeds() {
   return (
     <>
       <ul className="fields" aria-label="Public feeds">
-        {FEEDS.map(({ title, ruleset, repository, path, description, licence }) => (
-          <li key={ruleset}>
-            <Button onClick={() => setPreset({ ruleset, url: `${repository}.git`, path, skipInvalid: true })}>
+        {FEEDS.map(({ title, repository, values, description, licence }) => (
+          <li key={title}>
+            <Button onClick={() => setPreset({ ...COMMON, ...values, url: `${repository}.git` })}>
               Follow {title}…
             </Button>
             <p>{description}</p>

@@ -3,6 +3,7 @@
 import type { Schemas } from "../api/client";
 import { lines, optional, optionalNumber, words } from "../lib/form";
 import { formatDuration } from "../lib/format";
+import type { SeveritySetting } from "../rules/DefaultSeverity";
 import type { Feed } from "./queries";
 
 const MINUTE_MS = 60_000;
@@ -31,8 +32,13 @@ export function initialValues(feed: Feed | undefined) {
     url: feed?.url ?? "",
     reference: feed?.reference ?? "",
     path: feed?.path ?? "",
-    // Until the user chooses, a new feed gets the engine of its ruleset.
+    // Until the user chooses, a new feed gets the engine and the conventions of its ruleset.
     engine: feed?.engine,
+    conventions: feed?.conventions,
+    // The ruleset keeps its default severity until the user chooses one.
+    defaultSeverity: undefined as SeveritySetting | undefined,
+    hashLists: feed?.hash_lists ?? false,
+    holdLosses: feed?.hold_losses ?? false,
     interval: String(feed?.interval_ms ?? DEFAULT_INTERVAL_MS),
     corpora: feed?.corpora.join(", ") ?? "",
     knownGood: feed?.known_good ?? "",
@@ -62,6 +68,10 @@ export function putRequest(values: Values, feed: Feed | undefined): Schemas["Put
     read_budget: optional(values.readBudget) ?? "none",
     selective_first: values.selectiveFirst,
     engine: values.engine,
+    conventions: values.conventions,
+    default_severity: values.defaultSeverity,
+    hash_lists: values.hashLists,
+    hold_losses: values.holdLosses,
     skip_invalid: values.skipInvalid,
     // Trimming text that the user did not edit would change a variable, or withdraw the approval.
     definitions: values.definitions === unchanged.definitions ? feed?.definitions : lines(values.definitions),

@@ -35,7 +35,9 @@ impl Feed {
 
     fn apply(&mut self, files: Files, skip_invalid: bool) -> [String; 2] {
         let (engine, running, definitions) = (self.engine, self.running.clone(), vec!["level=3".to_owned()]);
-        let compiled = crate::bundle::compile(Bundle { files, definitions, skip_invalid, engine, running }).unwrap();
+        let compiled =
+            crate::bundle::compile(Bundle { files, definitions, skip_invalid, hash_lists: false, engine, running })
+                .unwrap();
         self.running = compiled.artifact;
         let sources: Vec<_> = self.artifact().sources.iter().map(LoadedSource::from_source).collect();
         let problems = engine::check_each(engine, &sources, &[]).concat();

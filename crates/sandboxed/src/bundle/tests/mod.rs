@@ -1,6 +1,7 @@
 //! Tests of loading and compiling bundles, outside the sandbox.
 
 mod last_valid;
+mod lists;
 
 use std::{fs, process::Command};
 
@@ -30,7 +31,8 @@ fn zip(files: &[(&str, &str)], options: &[&str]) -> Vec<u8> {
 
 fn compile(files: Files, definitions: &[&str], skip_invalid: bool) -> Result<RulesetArtifact, String> {
     let definitions = definitions.iter().map(ToString::to_string).collect();
-    let bundle = Bundle { files, definitions, skip_invalid, engine: Engine::Libyara, running: String::new() };
+    let bundle =
+        Bundle { files, definitions, skip_invalid, hash_lists: false, engine: Engine::Libyara, running: String::new() };
     super::compile(bundle).map(|it| serde_json::from_str(&it.artifact).unwrap())
 }
 
@@ -54,13 +56,19 @@ fn report_counts_what_was_read_and_names_what_was_skipped() {
     let list = format!("{}\n{}\n{}\n", "ab".repeat(32), "cd".repeat(32), "ef".repeat(31));
     let rules = format!("{RULE}\nrule broken {{ condition: unknown }}");
     let files = plain(&[("iocs.yar", &list), ("main.yar", &rules)], &[("more.txt", &list), ("README", "text")]);
-    let bundle =
-        Bundle { files, definitions: Vec::new(), skip_invalid: true, engine: Engine::Libyara, running: String::new() };
+    let bundle = Bundle {
+        files,
+        definitions: Vec::new(),
+        skip_invalid: true,
+        hash_lists: false,
+        engine: Engine::Libyara,
+        running: String::new(),
+    };
     let Compiled { report, .. } = super::compile(bundle).unwrap();
     assert_eq!((report.files, report.hashes, report.rules), (2, 2, 1));
-    let [of_list, of_rule, unloaded] = report.skipped.try_into().unwrap();
+    let [of_list, unloaded, of_rule] = report.skipped.try_into().unwrap();
     assert!(of_list.contains("iocs.yar") && of_list.contains("line 3"), "{of_list}");
-    assert!(unloaded.starts_with("more.txt: a hash list beside rule files is not loaded"), "{unloaded}");
+    assert!(unloaded.starts_with("1 hash list beside the rule files is not loaded: more.txt;"), "{unloaded}");
     assert!(of_rule.starts_with("main.yar:2:") && of_rule.ends_with("(rule broken)"), "{of_rule}");
 }
 

@@ -35,13 +35,13 @@ impl MatcherCache {
     }
 }
 
-/// Detects changes of a tenant's severity overrides.
+/// Detects changes of a tenant's severity overrides and default severities.
 ///
 /// It does not keep the policy alive, because the state must copy a shared policy for every change.
 #[derive(Default)]
 pub(crate) struct SeverityWatch {
     policy: Weak<FindingPolicy>,
-    severities: Vec<(Name, RuleRef, Option<Severity>)>,
+    severities: Vec<(Name, Option<RuleRef>, Option<Severity>)>,
 }
 
 impl SeverityWatch {
@@ -49,12 +49,12 @@ impl SeverityWatch {
     pub(crate) fn update(&mut self, policy: Option<&Arc<FindingPolicy>>) -> bool {
         let previous = std::mem::replace(&mut self.policy, policy.map(Arc::downgrade).unwrap_or_default());
         let current = || severities(policy.map(|policy| &**policy));
-        let known = self.severities.iter().map(|(ruleset, rule, severity)| (ruleset, rule, *severity));
+        let known = self.severities.iter().map(|(ruleset, rule, severity)| (ruleset, rule.as_ref(), *severity));
         if previous.ptr_eq(&self.policy) || current().eq(known) {
             return false;
         }
         self.severities =
-            current().map(|(ruleset, rule, severity)| (ruleset.clone(), rule.clone(), severity)).collect();
+            current().map(|(ruleset, rule, severity)| (ruleset.clone(), rule.cloned(), severity)).collect();
         true
     }
 }
@@ -64,12 +64,16 @@ pub(crate) fn have_same_severities(left: Option<&FindingPolicy>, right: Option<&
     left.zip(right).is_some_and(|(left, right)| std::ptr::eq(left, right)) || severities(left).eq(severities(right))
 }
 
-/// Returns the overrides that affect severities. One with a namespace always does, because it replaces one without.
-fn severities(policy: Option<&FindingPolicy>) -> impl Iterator<Item = (&Name, &RuleRef, Option<Severity>)> {
+/// Returns the overrides that affect severities, followed by the default severities, which have no rule.
+fn severities(policy: Option<&FindingPolicy>) -> impl Iterator<Item = (&Name, Option<&RuleRef>, Option<Severity>)> {
     let rulesets = policy.into_iter().flat_map(|policy| &policy.overrides);
     let all =
         rulesets.flat_map(|(ruleset, rules)| rules.iter().map(move |(rule, it)| (ruleset, rule, it.spec.severity)));
-    all.filter(|(_, rule, severity)| severity.is_some() || rule.namespace.is_some())
+    // An override with a namespace always counts, because it replaces one without.
+    let overrides = all.filter(|(_, rule, severity)| severity.is_some() || rule.namespace.is_some());
+    let overrides = overrides.map(|(ruleset, rule, severity)| (ruleset, Some(rule), severity));
+    let defaults = policy.into_iter().flat_map(|policy| &policy.default_severities);
+    overrides.chain(defaults.map(|(ruleset, default)| (ruleset, None, Some(default.severity))))
 }
 
 /// Returns for each item whether it is the alert of a suppressed finding.

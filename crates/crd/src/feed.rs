@@ -58,6 +58,13 @@ pub struct Feed {
     /// Whether new rules that read little run before the others. Default: false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub selective_first: Option<bool>,
+    /// Whether an update is held until a user accepts it if it loses findings or stored samples, or if that is unknown.
+    /// Default: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_losses: Option<bool>,
+    /// Whether the hash lists beside the rule files of a repository or an archive are loaded too. Default: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hash_lists: Option<bool>,
 }
 
 impl Feed {

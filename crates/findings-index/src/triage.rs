@@ -130,9 +130,9 @@ impl Triage {
         })
     }
 
-    /// Returns a rule's severity level: its override, or else the level that the rule states.
+    /// Returns a rule's severity level under the tenant's policy.
     pub fn severity_level(&self, rule: &Rule) -> Option<Severity> {
-        self.matcher.severity(&rule.ruleset, &rule.namespace, &rule.name).or(rule.severity_level)
+        self.matcher.severity(&rule.ruleset, &rule.namespace, &rule.name, rule.severity_level)
     }
 
     /// Selects the findings that are assigned to one of `assignees`. An empty name selects unassigned findings.

@@ -58,7 +58,7 @@ pub struct Finding {
     ///
     /// Empty if the corpus has no datasets or the finding predates enrichment.
     pub enrichment: Vec<Enrichment>,
-    /// The severity level that replaces the one that the rule states. It is never stored; see
+    /// The severity level from the rule's override, or from its ruleset's default. It is never stored; see
     /// [`Matcher::override_severity`](crate::Matcher::override_severity).
     pub severity_override: Option<Severity>,
     /// The host that the key names, escaped for display. It is never stored; see

@@ -38,10 +38,10 @@ const NAMES: [(&str, Scale); 11] = [
 /// Returns the severity from the rule's metadata. The severity can be any text. Metadata names are matched
 /// case-insensitively.
 pub fn severity(finding: &Finding) -> Option<String> {
-    stated(&metadata(finding)).into_iter().next().map(|(text, _)| text)
+    stated(&parse_metadata(&finding.metadata)).into_iter().next().map(|(text, _)| text)
 }
 
-/// Returns the finding's severity level: its [override](Finding::severity_override), or else the rule's own level.
+/// Returns the finding's severity level: that of [the policy](Finding::severity_override), or else the rule's own.
 pub fn severity_level(finding: &Finding) -> Option<Severity> {
     finding.severity_override.or_else(|| stated_severity_level(finding))
 }
@@ -50,7 +50,12 @@ pub fn severity_level(finding: &Finding) -> Option<Severity> {
 ///
 /// The level comes from the first metadata entry with a recognized value, or else from the highest tag.
 pub fn stated_severity_level(finding: &Finding) -> Option<Severity> {
-    severity_of_rule(&metadata(finding), &finding.tags)
+    severity_of_json(&finding.metadata, &finding.tags)
+}
+
+/// Like [`severity_of_rule`], for metadata in the form of [`Finding::metadata`].
+pub fn severity_of_json(metadata: &str, tags: &[String]) -> Option<Severity> {
+    severity_of_rule(&parse_metadata(metadata), tags)
 }
 
 /// Returns the severity level that a rule with this metadata and these tags states.
@@ -81,8 +86,8 @@ pub fn severity_of_word(word: &str) -> Option<Severity> {
     })
 }
 
-fn metadata(finding: &Finding) -> Vec<(String, Value)> {
-    serde_json::from_str(&finding.metadata).unwrap_or_default()
+fn parse_metadata(json: &str) -> Vec<(String, Value)> {
+    serde_json::from_str(json).unwrap_or_default()
 }
 
 /// Returns the values of the metadata entries that state a severity, in order of preference.

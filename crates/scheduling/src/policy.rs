@@ -4,21 +4,25 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{
-    FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride, RuleRef, Suppression, SuppressionId,
-    SuppressionTarget, Tenant, Timestamp, check_reason,
+    DefaultSeverity, FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride, RuleRef, Severity,
+    Suppression, SuppressionId, SuppressionTarget, Tenant, Timestamp, check_reason,
 };
 
 use crate::{Rejection, triage::check_user};
 
 /// The log format that introduced suppressions and rule overrides.
 pub const POLICY_FORMAT: u32 = 12;
+/// The log format that introduced default severities.
+pub const DEFAULT_SEVERITY_FORMAT: u32 = 15;
 /// Maximum number of suppressions per tenant. This crate's tests use a small value, so that random command sequences
 /// reach the limit.
 pub const MAX_SUPPRESSIONS: usize = if cfg!(test) { 3 } else { 5_000 };
 /// Maximum number of rule overrides per tenant. This crate's tests use a small value.
 pub const MAX_OVERRIDES: usize = if cfg!(test) { 3 } else { 2_000 };
+/// Maximum number of default severities per tenant. This crate's tests use a small value.
+pub const MAX_DEFAULT_SEVERITIES: usize = if cfg!(test) { 2 } else { 2_000 };
 
-/// Atomically changes a tenant's suppressions or rule overrides.
+/// Atomically changes a tenant's suppressions, rule overrides or default severities.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyCommand {
     pub tenant: Tenant,
@@ -38,6 +42,11 @@ pub enum PolicyChange {
     /// With `managed`, `set` replaces all managed overrides of the ruleset, and takes over other overrides of the same
     /// rules. Without it, the change is rejected if it names a managed override.
     SetOverrides { ruleset: Name, set: Vec<(RuleRef, OverrideSpec)>, clear: Vec<RuleRef>, managed: bool },
+    /// Sets or clears the default severity of a ruleset, which need not exist. Added in log format 15.
+    ///
+    /// With `managed`, a severity takes over a user's, but `None` leaves a user's as it is. Without it, a change of a
+    /// managed default is rejected.
+    SetDefaultSeverity { ruleset: Name, severity: Option<Severity>, managed: bool },
 }
 
 impl PolicyCommand {
@@ -46,7 +55,7 @@ impl PolicyCommand {
         check_user(&self.user)?;
         match &self.change {
             PolicyChange::Suppress { target, reason, .. } => target.validate().and_then(|()| check_reason(reason)),
-            PolicyChange::Unsuppress { .. } => Ok(()),
+            PolicyChange::Unsuppress { .. } | PolicyChange::SetDefaultSeverity { .. } => Ok(()),
             PolicyChange::SetOverrides { set, clear, .. } => check_overrides(set, clear),
         }
     }
@@ -60,6 +69,10 @@ impl PolicyCommand {
             PolicyChange::Unsuppress { .. } => false,
             PolicyChange::SetOverrides { ruleset, set, clear, managed } => {
                 plan_overrides(policy, ruleset, set, clear, *managed).is_ok_and(|changes| changes.is_empty())
+            }
+            PolicyChange::SetDefaultSeverity { ruleset, severity, managed } => {
+                let old = policy.default_severities.get(ruleset).copied();
+                plan_default_severity(policy, ruleset, *severity, *managed) == Ok(old)
             }
         };
         changes_nothing && self.check().is_ok()
@@ -91,6 +104,13 @@ impl PolicyCommand {
                 }
                 Ok(())
             }
+            PolicyChange::SetDefaultSeverity { ruleset, severity, managed } => {
+                match plan_default_severity(policy, ruleset, *severity, *managed)? {
+                    Some(default) => policy.default_severities.insert(ruleset.clone(), default),
+                    None => policy.default_severities.remove(ruleset),
+                };
+                Ok(())
+            }
         }
     }
 
@@ -105,7 +125,7 @@ impl PolicyCommand {
                 rule.len() + path.len() + reason.len()
             }
             PolicyChange::Suppress { target: SuppressionTarget::Hash(_), reason, .. } => reason.len(),
-            PolicyChange::Unsuppress { .. } => 0,
+            PolicyChange::Unsuppress { .. } | PolicyChange::SetDefaultSeverity { .. } => 0,
             PolicyChange::SetOverrides { set, clear, .. } => {
                 let set = set.iter().map(|(rule, spec)| size_of_rule(rule) + spec.reason.len());
                 set.chain(clear.iter().map(size_of_rule)).sum()
@@ -186,6 +206,24 @@ fn plan_overrides(
     Ok(changes)
 }
 
+/// Returns a ruleset's default severity after a [`PolicyChange::SetDefaultSeverity`].
+fn plan_default_severity(
+    policy: &FindingPolicy,
+    ruleset: &Name,
+    severity: Option<Severity>,
+    managed: bool,
+) -> Result<Option<DefaultSeverity>, Rejection> {
+    match (policy.default_severities.get(ruleset).copied(), severity) {
+        (Some(old), _) if old.managed && !managed && severity == Some(old.severity) => Ok(Some(old)),
+        (Some(old), _) if old.managed && !managed => Err(Rejection::DefaultSeverityManaged),
+        (Some(old), None) if managed && !old.managed => Ok(Some(old)),
+        (None, Some(_)) if policy.default_severities.len() >= MAX_DEFAULT_SEVERITIES => {
+            Err(Rejection::TooManyDefaultSeverities)
+        }
+        (_, severity) => Ok(severity.map(|severity| DefaultSeverity { severity, managed })),
+    }
+}
+
 fn count_overrides(policy: &FindingPolicy) -> usize {
     policy.overrides.values().map(BTreeMap::len).sum()
 }
@@ -195,6 +233,7 @@ pub(crate) fn check_imported(policy: &FindingPolicy) -> Result<(), String> {
     if policy.is_empty()
         || policy.suppressions.len() > MAX_SUPPRESSIONS
         || count_overrides(policy) > MAX_OVERRIDES
+        || policy.default_severities.len() > MAX_DEFAULT_SEVERITIES
         || policy.overrides.values().any(BTreeMap::is_empty)
     {
         return Err("the number of suppressions or overrides is out of range".to_owned());
@@ -211,5 +250,5 @@ pub(crate) fn check_imported(policy: &FindingPolicy) -> Result<(), String> {
 
 /// Estimates the encoded size of a policy in bytes.
 pub(crate) fn estimated_size(policy: &FindingPolicy) -> usize {
-    (policy.suppressions.len() + count_overrides(policy)) * 256
+    (policy.suppressions.len() + count_overrides(policy) + policy.default_severities.len()) * 256
 }

@@ -6,7 +6,7 @@ use protocol::{
     OverrideChanges, non_empty,
     v1::{self, feed_settings::Source},
 };
-use types::{Engine, OverrideSpec, RuleRef};
+use types::{Conventions, Engine, OverrideSpec, RuleRef};
 
 use crate::{check_ca, check_names, in_field};
 
@@ -31,6 +31,9 @@ pub fn feed_settings(spec: &YaraRulesetSpec, feed: &Feed) -> Result<v1::FeedSett
         engine: Engine::from(spec.engine).to_string(),
         read_budget: Some(feed.read_budget.clone().unwrap_or_default()),
         selective_first: Some(feed.selective_first.unwrap_or_default()),
+        hold_losses: Some(feed.hold_losses.unwrap_or_default()),
+        hash_lists: Some(feed.hash_lists.unwrap_or_default()),
+        conventions: Some(Conventions::from(spec.conventions).to_string()),
     })
 }
 

@@ -103,7 +103,7 @@ pub(crate) static COLUMNS: [Column; 41] = [
     integer("member_bytes", |row| row.finding.member.as_ref().map(|member| member.size)),
     text("member_sha256", |row| row.finding.member.as_ref().map(|member| member.sha256.to_string())),
     text("severity_level", |row| {
-        row.verdict.severity.or_else(|| findings::severity_level(row.finding)).map(|level| level.as_str().to_owned())
+        row.verdict.severities.level(findings::severity_level(row.finding)).map(|level| level.as_str().to_owned())
     }),
     integer("suppressed", |row| Some(row.verdict.suppression.is_some().into())),
     text("suppression_id", |row| row.verdict.suppression.and_then(|it| it.id).map(|id| id.to_string())),

@@ -69,6 +69,12 @@ impl TenantClient {
             let message = "it is too old to run YARA-X; upgrade it, or set spec.engine to libyara".to_owned();
             return Err(Error::Rejected { code: Code::FailedPrecondition, message });
         }
+        if request.settings.as_ref().is_some_and(v1::FeedSettings::has_rule_options)
+            && !self.list_feeds().await?.knows_rule_options
+        {
+            let message = "it is too old for spec.conventions, feed.holdLosses and feed.hashLists; upgrade it";
+            return Err(Error::Rejected { code: Code::FailedPrecondition, message: message.to_owned() });
+        }
         let request = v1::PutFeedRequest { key: Some(self.wire_key(name)), ..request };
         let call = async |channel, request| FeedsClient::new(channel).put_feed(request).await;
         self.send(self.timeout(), request, call).await

@@ -1,4 +1,5 @@
-//! Calls that read and replace a tenant's managed rule overrides, which are those that belong to YaraRulesets.
+//! Calls that read and replace a tenant's managed rule overrides and default severities, which are those that belong
+//! to YaraRulesets.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +11,7 @@ use protocol::{
     v1::{self, policy_client::PolicyClient},
 };
 use tonic::Code;
-use types::{Lock as _, MAX_OVERRIDE_CHANGES, Timestamp};
+use types::{Lock as _, MAX_OVERRIDE_CHANGES, Severity, Timestamp};
 
 use super::{Error, TenantClient};
 
@@ -29,6 +30,7 @@ impl PolicyCache {
 pub(super) struct KnownPolicy {
     digest: String,
     overrides: Vec<v1::RuleOverride>,
+    default_severities: Vec<v1::DefaultSeverity>,
     pub(super) suppressions: Vec<v1::Suppression>,
 }
 
@@ -67,6 +69,19 @@ impl TenantClient {
         }
         is_changed |= Box::pin(self.set_disabled_in_single_files(ruleset, &disabled, true)).await?;
         Ok(is_changed)
+    }
+
+    /// Sets or clears the managed default severity of a ruleset, and returns whether it changed. Writes nothing if the
+    /// cluster has it already, so `None` works with every release.
+    pub(crate) async fn set_managed_severity(&self, ruleset: &str, severity: Option<Severity>) -> Result<bool, Error> {
+        let (policy, _) = self.policy(&self.key().namespace).await?;
+        let stored = policy.default_severities.iter().find(|stored| stored.ruleset == ruleset && stored.managed);
+        if stored.map(v1::DefaultSeverity::severity) == severity.map(v1::Severity::from) {
+            return Ok(false);
+        }
+        let request = v1::SetDefaultSeverityRequest::new(self.wire_key(ruleset), severity, true);
+        let call = async |channel, request| PolicyClient::new(channel).set_default_severity(request).await;
+        Ok(self.send(self.timeout(), request, call).await?.changed)
     }
 
     /// Disables or enables `rules` in the files for which users have set their severity. Returns whether anything
@@ -123,11 +138,12 @@ impl TenantClient {
             }
             other => other?,
         };
-        let v1::GetPolicyResponse { unchanged, digest, overrides, suppressions, now_ms, .. } = response;
+        let v1::GetPolicyResponse { unchanged, digest, overrides, default_severities, suppressions, now_ms, .. } =
+            response;
         if unchanged {
             return Ok((known, Timestamp(now_ms)));
         }
-        let current = Arc::new(KnownPolicy { digest, overrides, suppressions });
+        let current = Arc::new(KnownPolicy { digest, overrides, default_severities, suppressions });
         self.policy_cache.0.locked().insert(tenant.to_owned(), Arc::clone(&current));
         Ok((current, Timestamp(now_ms)))
     }

@@ -1,6 +1,6 @@
 //! Shows the effects of rule overrides in on-demand scans and receipts.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use findings::Matcher;
 use futures::{StreamExt as _, stream};
@@ -29,15 +29,21 @@ impl ScanRules {
     pub(super) fn new(state: &State, tenant: &Tenant, targets: &[v1::ScanTarget]) -> Self {
         let rulesets = targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
         let versions = rulesets.map(|it| (it.current().clone(), state.disabled_rules(&it.key))).collect();
-        let overrides = state.policy(tenant).map(|policy| policy.overrides.clone()).unwrap_or_default();
-        let policy = Arc::new(FindingPolicy { overrides, ..FindingPolicy::default() });
+        // Preparing the suppressions would take time, and they do not apply to these scans.
+        let policy = state.policy(tenant).map(|policy| FindingPolicy {
+            suppressions: BTreeMap::new(),
+            overrides: policy.overrides.clone(),
+            default_severities: policy.default_severities.clone(),
+        });
+        let policy = Arc::new(policy.unwrap_or_default());
         Self { versions, overrides: Matcher::new(policy, state.now()) }
     }
 
     /// Sets the severities in a worker's response, and marks it if no rule could have matched.
     pub(super) async fn apply(self, store: &Store, response: &mut v1::ScanFileResponse) -> Result<(), ReadError> {
         for found in &mut response.findings {
-            if let Some(severity) = self.overrides.severity(&found.ruleset, &found.namespace, &found.rule) {
+            let severities = self.overrides.severities(&found.ruleset, &found.namespace, &found.rule);
+            if let Some(severity) = severities.assigned(|| findings::severity_of_json(&found.metadata, &found.tags)) {
                 found.set_severity_override(severity.into());
             }
         }

@@ -1,4 +1,4 @@
-//! The `Policy` service: changes and reads a tenant's suppressions and rule overrides.
+//! The `Policy` service: changes and reads a tenant's suppressions, rule overrides and default severities.
 
 use std::{
     collections::BTreeMap,
@@ -86,6 +86,19 @@ impl policy_server::Policy for Service {
             Box::pin(self.node.proposer.propose(skip, None)).await?;
         }
         Ok(Response::new(v1::SetOverridesResponse { changed }))
+    }
+
+    async fn set_default_severity(
+        &self,
+        request: Request<v1::SetDefaultSeverityRequest>,
+    ) -> Result<Response<v1::SetDefaultSeverityResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let (RulesetKey { tenant, name }, severity) = request.validate()?;
+        let policy = self.writable_policy(&tenant).await?;
+        let action = caller.audit_action("Policy/SetDefaultSeverity").about(&tenant, &name);
+        let change = PolicyChange::SetDefaultSeverity { ruleset: name, severity, managed: request.managed };
+        let changed = self.commit(PolicyCommand { tenant, user: caller.user_name(), change }, policy, action).await?;
+        Ok(Response::new(v1::SetDefaultSeverityResponse { changed }))
     }
 
     async fn get_policy(

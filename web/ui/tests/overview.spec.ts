@@ -43,6 +43,8 @@ test("the empty overview offers feeds and a report, and adds nothing by itself",
   await expect(dialog.getByLabel("URL", { exact: true })).toHaveValue("https://github.com/Neo23x0/signature-base.git");
   await expect(dialog.getByLabel("Path", { exact: true })).toHaveValue("yara");
   await expect(dialog.getByLabel("Skip rules that do not compile")).toBeChecked();
+  await expect(dialog.getByLabel("Default severity")).toHaveValue("high");
+  await expect(dialog.getByLabel("Conventions")).toHaveValue("thor");
   await dialog.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("link", { name: "Check a threat report" }).click();
   await expect(page.getByText("No reports yet")).toBeVisible();

@@ -21,6 +21,9 @@ pub enum Command {
 The destination receives the findings that are committed from now on; `dragnet alerts replay` sends the earlier ones. \
 Nothing is sent until an admin approves it. If an admin adds it, it is approved at once.
 
+Most public rules state no severity, so they pass no --min-severity until their ruleset has a default: see `dragnet \
+rules default-severity`.
+
 A webhook without a secret gets a generated one, which is printed once. Standard output then contains only the secret.
 
 Examples:

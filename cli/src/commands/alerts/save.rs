@@ -15,7 +15,7 @@ use super::{
     view,
 };
 use crate::{
-    commands::Context,
+    commands::{Context, rules::unrouted},
     render::{one_line, plural},
     report::{UsageError, notify},
 };
@@ -134,13 +134,18 @@ fn renews_approval(current: &Destination, settings: &DestinationSettings, has_ur
 async fn report(saved: SavedDestination, ctx: &mut Context) -> Result<()> {
     let SavedDestination { destination, created, changed, generated_secret } = &saved;
     warn_about_unknown_names(&destination.settings, ctx).await;
+    let warnings = unrouted::check_destination(&ctx.cluster, &destination.name).await;
     if ctx.out.is_json() {
         let mut object = view::to_json(destination);
+        object["warnings"] = serde_json::json!(warnings);
         (object["created"], object["changed"]) = ((*created).into(), (*changed).into());
         if let Some(secret) = generated_secret {
             object["secret"] = secret.expose().into();
         }
         return ctx.out.value(&object);
+    }
+    for line in warnings.iter().flat_map(unrouted::describe_destination) {
+        notify(format!("warning: {line}"));
     }
     let Some(secret) = generated_secret else { return ctx.out.line(summary(&saved)) };
     notify(format!("{}\nthe signing secret is shown only once", summary(&saved)));

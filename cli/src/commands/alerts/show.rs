@@ -8,7 +8,7 @@ use types::{AlertFilter, Name};
 
 use super::view::{self, NO_DESTINATIONS};
 use crate::{
-    commands::Context,
+    commands::{Context, rules::unrouted},
     render::{Align, Table, count, one_line, plural, utc},
 };
 
@@ -45,10 +45,15 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
 
 pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     let destination = ctx.cluster.destination(name).await?;
+    let warnings = unrouted::check_destination(&ctx.cluster, name).await;
     if ctx.out.is_json() {
-        return ctx.out.value(&view::to_json(&destination));
+        let mut object = view::to_json(&destination);
+        object["warnings"] = serde_json::json!(warnings);
+        return ctx.out.value(&object);
     }
-    ctx.out.line(view::receipt(&destination, details(&destination)))
+    let mut details = details(&destination);
+    details.extend(warnings.iter().flat_map(unrouted::describe_destination).map(|line| ("warning", line)));
+    ctx.out.line(view::receipt(&destination, details))
 }
 
 /// Returns a destination's settings as pairs of label and value, for display.

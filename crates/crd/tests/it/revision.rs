@@ -33,7 +33,7 @@ fn default_status_of_every_kind_is_recognized() {
 
 #[test]
 fn only_a_missing_marker_shows_an_older_crd() {
-    for older in [json!({}), json!({ "status": { "files": 1 } }), json!({ "status": { "schema": {} } })] {
+    for older in [json!({}), json!({ "status": { "files": 1 } }), json!({ "status": { "schema": { "v1": true } } })] {
         assert!(!revision::is_marked(&older), "{older}");
         let mut marked = revision::mark(older);
         assert!(revision::is_marked(&marked));

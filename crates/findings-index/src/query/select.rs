@@ -46,7 +46,7 @@ impl Filter {
 
     fn matches_rule(&self, finding: &Finding, matcher: &Matcher) -> bool {
         let rule = Rule::of(finding);
-        let level = matcher.severity(&rule.ruleset, &rule.namespace, &rule.name).or(rule.severity_level);
+        let level = matcher.severity(&rule.ruleset, &rule.namespace, &rule.name, rule.severity_level);
         RuleMatch::new(self, &rule, level).all()
     }
 }
@@ -104,6 +104,8 @@ impl Condition for Filter {
                 let level = |stored: &RuleOverride| stored.spec.severity.map_or("", Severity::as_str);
                 parts.extend(rules.iter().map(|(rule, stored)| format!("{ruleset}/{rule}={}", level(stored))));
             }
+            let defaults = &matcher.policy().default_severities;
+            parts.extend(defaults.iter().map(|(ruleset, default)| format!("{ruleset}={}", default.severity)));
         }
         Digest::of_parts(parts.iter().map(String::as_bytes))
     }

@@ -136,7 +136,7 @@ impl Model {
     }
 
     fn level(&self, finding: &Finding) -> Option<Severity> {
-        self.matcher.verdict(finding).severity.or_else(|| findings::severity_level(finding))
+        self.matcher.verdict(finding).severities.level(findings::severity_level(finding))
     }
 
     fn severity(&self, finding: &Finding) -> String {

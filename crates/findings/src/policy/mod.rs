@@ -1,4 +1,4 @@
-//! Applies a tenant's suppressions and rule overrides to findings.
+//! Applies a tenant's suppressions, rule overrides and default severities to findings.
 //!
 //! Stored findings do not depend on the policy. Every reader evaluates it with a [`Matcher`], so a change or an expiry
 //! applies at once, also to old findings.
@@ -7,6 +7,7 @@ mod glob;
 mod prefilter;
 mod rule;
 mod scope;
+mod severities;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,6 +20,7 @@ use self::{glob::Glob, prefilter::Prefilter};
 pub use self::{
     rule::{Location, RulePolicy, Suppressed, Verdict},
     scope::{check_scope, covers_corpus},
+    severities::Severities,
 };
 use crate::Finding;
 
@@ -39,6 +41,8 @@ pub struct Matcher {
     prefilter: Prefilter,
     /// The overrides by rule name.
     overrides: HashMap<String, Vec<Override>>,
+    /// The default severities by ruleset.
+    defaults: HashMap<String, Severity>,
 }
 
 /// Globs by ruleset, each list sorted by literal. Those under `None` apply to all rulesets.
@@ -97,7 +101,8 @@ impl Matcher {
         }
         let (key, overrides) = (key_of(&active, &policy), overrides_by_rule(&policy));
         let valid_until = active.iter().filter_map(|(_, it)| it.expires_at).min();
-        Self { policy, key, valid_from: now, valid_until, hashes, named, wildcards, prefilter, overrides }
+        let defaults = policy.default_severities.iter().map(|(name, it)| (name.to_string(), it.severity)).collect();
+        Self { policy, key, valid_from: now, valid_until, hashes, named, wildcards, prefilter, overrides, defaults }
     }
 
     /// Returns a matcher that suppresses only `target`, for previewing a suppression.
@@ -133,7 +138,7 @@ impl Matcher {
         Arc::ptr_eq(&self.policy, policy) && self.valid_until.is_none_or(|until| now < until)
     }
 
-    /// Returns whether there is neither an active suppression nor an override.
+    /// Returns whether there is neither an active suppression nor an override. Default severities do not count.
     pub fn is_empty(&self) -> bool {
         self.hashes.is_empty() && self.named.is_empty() && self.wildcards.is_empty() && self.overrides.is_empty()
     }
@@ -143,9 +148,15 @@ impl Matcher {
         self.override_of(ruleset, namespace, rule).is_some_and(|spec| spec.disabled)
     }
 
-    /// Returns the severity that an override gives the rule.
-    pub fn severity(&self, ruleset: &str, namespace: &str, rule: &str) -> Option<Severity> {
-        self.override_of(ruleset, namespace, rule)?.severity
+    /// Returns the severity of a rule that has `stated` this level. See [`Severities::level`].
+    pub fn severity(&self, ruleset: &str, namespace: &str, rule: &str, stated: Option<Severity>) -> Option<Severity> {
+        self.severities(ruleset, namespace, rule).level(stated)
+    }
+
+    /// Returns the severity that an override gives the rule, and the default of its ruleset.
+    pub fn severities(&self, ruleset: &str, namespace: &str, rule: &str) -> Severities {
+        let overridden = self.override_of(ruleset, namespace, rule).and_then(|spec| spec.severity);
+        Severities { overridden, default: self.defaults.get(ruleset).copied() }
     }
 
     /// Returns the part of the policy that applies to a rule. Reuse it to evaluate many findings of that rule.
@@ -154,13 +165,15 @@ impl Matcher {
             self.wildcards.iter().filter(|(pattern, _)| matches_pattern(pattern.as_bytes(), rule.as_bytes()));
         let lists = self.named.get(rule).into_iter().chain(wildcards.map(|(_, lists)| lists)).flatten();
         let lists = lists.filter(|(scope, _)| scope.as_ref().is_none_or(|name| name.as_str() == ruleset));
-        RulePolicy::new(self, self.override_of(ruleset, namespace, rule), lists.map(|it| it.1.as_slice()).collect())
+        let globs = lists.map(|it| it.1.as_slice()).collect();
+        RulePolicy::new(self, self.override_of(ruleset, namespace, rule), self.defaults.get(ruleset).copied(), globs)
     }
 
     /// Evaluates the policy for one finding.
     pub fn verdict(&self, finding: &Finding) -> Verdict<'_> {
         if self.is_empty() {
-            return Verdict::default();
+            let severities = self.severities(&finding.ruleset, &finding.namespace, &finding.rule);
+            return Verdict { suppression: None, severities };
         }
         self.for_rule(&finding.ruleset, &finding.namespace, &finding.rule).verdict(&Location {
             sha256: finding.sha256.as_bytes(),
@@ -172,7 +185,8 @@ impl Matcher {
 
     /// Sets or clears [`Finding::severity_override`]. Call this before filtering or rendering a finding.
     pub fn override_severity(&self, finding: &mut Finding) {
-        finding.severity_override = self.severity(&finding.ruleset, &finding.namespace, &finding.rule);
+        let severities = self.severities(&finding.ruleset, &finding.namespace, &finding.rule);
+        finding.severity_override = severities.assigned(|| crate::stated_severity_level(finding));
     }
 
     /// Returns a rule's override. One that names the rule's namespace replaces one without a namespace.

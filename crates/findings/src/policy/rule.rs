@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use types::{OverrideSpec, Severity, SuppressionId, Timestamp};
 
-use super::{Matcher, PathGlob, glob};
+use super::{Matcher, PathGlob, Severities, glob};
 
 /// The hashes and the path of a finding, which are all that a suppression tests besides the rule.
 #[derive(Clone, Debug)]
@@ -24,8 +24,7 @@ pub struct Location<'a> {
 pub struct Verdict<'a> {
     /// Set if the finding is suppressed, which includes the findings of disabled rules.
     pub suppression: Option<Suppressed<'a>>,
-    /// The severity that an override gives the rule.
-    pub severity: Option<Severity>,
+    pub severities: Severities,
 }
 
 /// The reason why a finding is suppressed.
@@ -42,13 +41,19 @@ pub struct Suppressed<'a> {
 pub struct RulePolicy<'a> {
     matcher: &'a Matcher,
     spec: Option<&'a OverrideSpec>,
+    default_severity: Option<Severity>,
     /// Lists of globs, each sorted by literal.
     globs: Vec<&'a [PathGlob]>,
 }
 
 impl<'a> RulePolicy<'a> {
-    pub(super) fn new(matcher: &'a Matcher, spec: Option<&'a OverrideSpec>, globs: Vec<&'a [PathGlob]>) -> Self {
-        Self { matcher, spec, globs }
+    pub(super) fn new(
+        matcher: &'a Matcher,
+        spec: Option<&'a OverrideSpec>,
+        default_severity: Option<Severity>,
+        globs: Vec<&'a [PathGlob]>,
+    ) -> Self {
+        Self { matcher, spec, default_severity, globs }
     }
 
     /// Returns whether a finding of the rule is suppressed.
@@ -67,7 +72,8 @@ impl<'a> RulePolicy<'a> {
                 Suppressed { id: Some(*id), reason: &suppression.reason, expires_at: suppression.expires_at }
             }),
         };
-        Verdict { suppression, severity: self.spec.and_then(|spec| spec.severity) }
+        let overridden = self.spec.and_then(|spec| spec.severity);
+        Verdict { suppression, severities: Severities { overridden, default: self.default_severity } }
     }
 
     /// Returns all suppressions that match a finding of the rule, in ascending order.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use findings::{Finding, Matcher, Suppressed, Verdict, severity, severity_level, stated_severity_level};
+use findings::{Finding, Matcher, Severities, Suppressed, Verdict, severity, severity_level, stated_severity_level};
 use types::{
-    Digest, FindingPolicy, InnerArchive, Member, OverrideSpec, RuleOverride, RuleRef, Severity, Suppression,
-    SuppressionId, SuppressionTarget, Timestamp,
+    DefaultSeverity, Digest, FindingPolicy, InnerArchive, Member, OverrideSpec, RuleOverride, RuleRef, Severity,
+    Suppression, SuppressionId, SuppressionTarget, Timestamp,
 };
 
 use crate::sample::{finding, in_member};
@@ -195,8 +195,9 @@ fn override_with_a_namespace_replaces_the_one_without() {
     let disabled = with_override(policy([]), None, true, None);
     let matcher = matcher(with_override(disabled, Some("b"), false, Some(Severity::Low)));
     let suppression = Some(Suppressed { id: None, reason: "noisy", expires_at: None });
-    assert_eq!(matcher.verdict(&finding(1, "a", "r1")), Verdict { suppression, severity: None });
-    assert_eq!(matcher.verdict(&finding(1, "b", "r1")), Verdict { suppression: None, severity: Some(Severity::Low) });
+    assert_eq!(matcher.verdict(&finding(1, "a", "r1")), Verdict { suppression, severities: Severities::default() });
+    let severities = Severities { overridden: Some(Severity::Low), default: None };
+    assert_eq!(matcher.verdict(&finding(1, "b", "r1")), Verdict { suppression: None, severities });
     let rules = [("web-shells", "r1"), ("web-shells", "r2"), ("other", "r1")];
     assert_eq!(rules.map(|(ruleset, rule)| matcher.is_disabled(ruleset, "a", rule)), [true, false, false]);
 }
@@ -209,6 +210,29 @@ fn severity_override_replaces_only_the_level() {
     assert_eq!(severity(&finding).as_deref(), Some("75"));
     Matcher::default().override_severity(&mut finding);
     assert_eq!(severity_level(&finding), Some(Severity::High));
+}
+
+#[test]
+fn default_severity_ranks_below_overrides_and_stated_levels() {
+    let with_default = |mut policy: FindingPolicy| {
+        let default = DefaultSeverity { severity: Severity::Medium, managed: false };
+        policy.default_severities.insert("web-shells".parse().unwrap(), default);
+        matcher(policy)
+    };
+    let stating = finding(1, "a", "r1");
+    let plain = Finding { metadata: "[]".to_owned(), tags: Vec::new(), ..stating.clone() };
+    let elsewhere = Finding { ruleset: "other".to_owned(), ..plain.clone() };
+    let levels = |matcher: Matcher| {
+        [stating.clone(), plain.clone(), elsewhere.clone()].map(|mut finding| {
+            let from_verdict = matcher.verdict(&finding).severities.level(stated_severity_level(&finding));
+            matcher.override_severity(&mut finding);
+            assert_eq!(severity_level(&finding), from_verdict);
+            from_verdict
+        })
+    };
+    assert_eq!(levels(with_default(policy([]))), [Some(Severity::High), Some(Severity::Medium), None]);
+    let low = Some(Severity::Low);
+    assert_eq!(levels(with_default(with_override(policy([]), None, false, low))), [low, low, None]);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use types::{
-    Digest, DisabledRules, FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride, RuleRef, RulesetKey,
-    Suppression, SuppressionId, SuppressionTarget, Timestamp, check_reason,
+    DefaultSeverity, Digest, DisabledRules, FindingPolicy, MAX_OVERRIDE_CHANGES, Name, OverrideSpec, RuleOverride,
+    RuleRef, RulesetKey, Severity, Suppression, SuppressionId, SuppressionTarget, Timestamp, check_reason,
 };
 
 use crate::{ConvertError, convert::digest, convert_alerts::severity, non_empty, v1};
@@ -192,6 +192,18 @@ impl OverrideChanges {
     }
 }
 
+impl v1::SetDefaultSeverityRequest {
+    pub fn new(key: v1::Key, severity: Option<Severity>, managed: bool) -> Self {
+        Self { key: Some(key), severity: severity.map_or(v1::Severity::Unspecified, Into::into).into(), managed }
+    }
+
+    /// Returns the ruleset and its new default severity.
+    pub fn validate(&self) -> Result<(RulesetKey, Option<Severity>), ConvertError> {
+        let key = self.key.clone().ok_or_else(ConvertError::missing("key"))?.try_into()?;
+        Ok((key, severity("severity", self.severity)?))
+    }
+}
+
 /// Returns a response with the whole policy and its digest. The caller sets `now_ms`.
 impl From<&FindingPolicy> for v1::GetPolicyResponse {
     fn from(policy: &FindingPolicy) -> Self {
@@ -205,7 +217,17 @@ impl From<&FindingPolicy> for v1::GetPolicyResponse {
             })
         });
         let suppressions = policy.suppressions.values().map(v1::Suppression::from).collect();
-        let response = Self { suppressions, overrides: overrides.collect(), ..Self::default() };
+        let defaults = policy.default_severities.iter().map(|(ruleset, default)| v1::DefaultSeverity {
+            ruleset: ruleset.to_string(),
+            severity: v1::Severity::from(default.severity).into(),
+            managed: default.managed,
+        });
+        let response = Self {
+            suppressions,
+            overrides: overrides.collect(),
+            default_severities: defaults.collect(),
+            ..Self::default()
+        };
         Self { digest: Digest::of(&response.encode_to_vec()).to_string(), ..response }
     }
 }
@@ -227,6 +249,11 @@ impl TryFrom<v1::GetPolicyResponse> for FindingPolicy {
             let (rule, spec) = wire.to_spec()?;
             let stored = RuleOverride { spec, managed: wire.managed, by: wire.by, at: Timestamp(wire.at_ms) };
             policy.overrides.entry(ruleset(wire.ruleset)?).or_default().insert(rule, stored);
+        }
+        for wire in response.default_severities {
+            let severity = severity("severity", wire.severity)?.ok_or_else(ConvertError::missing("severity"))?;
+            let default = DefaultSeverity { severity, managed: wire.managed };
+            policy.default_severities.insert(ruleset(wire.ruleset)?, default);
         }
         Ok(policy)
     }

@@ -32,7 +32,12 @@ fn policy() -> FindingPolicy {
         (rule("a", Some("b.yar")), stored(spec(false, Some(Severity::Low)), true)),
     ];
     let overrides = [(Name::new("apt").unwrap(), BTreeMap::from(rules))];
-    FindingPolicy { suppressions: suppressions.into(), overrides: overrides.into() }
+    let defaults = [(Name::new("apt").unwrap(), DefaultSeverity { severity: Severity::High, managed: true })];
+    FindingPolicy {
+        suppressions: suppressions.into(),
+        overrides: overrides.into(),
+        default_severities: defaults.into(),
+    }
 }
 
 #[test]

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use types::{FindingPolicy, RuleOverride, RulesetKey, Suppression};
+use types::{DefaultSeverity, FindingPolicy, RuleOverride, RulesetKey, Suppression};
 
 use super::{Model, commands::malformed};
-use crate::{Event, MAX_OVERRIDES, MAX_SUPPRESSIONS, PolicyChange, PolicyCommand, Rejection};
+use crate::{Event, MAX_DEFAULT_SEVERITIES, MAX_OVERRIDES, MAX_SUPPRESSIONS, PolicyChange, PolicyCommand, Rejection};
 
 impl Model {
     pub(super) fn apply_policy(&mut self, command: PolicyCommand) -> Result<Vec<Event>, Rejection> {
@@ -20,6 +20,23 @@ impl Model {
             }
             PolicyChange::Unsuppress { id } => {
                 policy.suppressions.remove(&id).ok_or(Rejection::UnknownSuppression { id })?;
+            }
+            PolicyChange::SetDefaultSeverity { ruleset, severity, managed } => {
+                let rows = &mut policy.default_severities;
+                let old = rows.remove(&ruleset);
+                let mut new = severity.map(|severity| DefaultSeverity { severity, managed });
+                if let Some(old) = old.filter(|old| old.managed != managed) {
+                    if old.managed && severity != Some(old.severity) {
+                        return Err(Rejection::DefaultSeverityManaged);
+                    }
+                    if old.managed || severity.is_none() {
+                        new = Some(old);
+                    }
+                }
+                rows.extend(new.map(|new| (ruleset, new)));
+                if rows.len() > MAX_DEFAULT_SEVERITIES {
+                    return Err(Rejection::TooManyDefaultSeverities);
+                }
             }
             PolicyChange::SetOverrides { ruleset, set, clear, managed } => {
                 overridden = Some(RulesetKey { tenant: tenant.clone(), name: ruleset.clone() });

@@ -114,5 +114,5 @@ fn held_review(rng: &mut Rng) -> HeldReview {
     let digest = Digest::of(text.as_bytes());
     let files = vec![HeldFile { path: text.clone(), member: text.clone(), sha256: digest }];
     let rules = vec![HeldRule { namespace: text.clone(), rule: text, findings: number.into(), files }];
-    HeldReview { digest, rules, rules_omitted: number }
+    HeldReview { rules_omitted: number, ..HeldReview::new(digest, rules) }
 }

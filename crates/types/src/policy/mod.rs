@@ -1,4 +1,4 @@
-//! A tenant's policy for findings: suppressions and rule overrides.
+//! A tenant's policy for findings: suppressions, rule overrides and default severities.
 //!
 //! This module has the data and its validation. A policy takes effect when findings are read or alerted. Scans
 //! depend only on its [`DisabledRules`].
@@ -12,23 +12,28 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use disabled::DisabledRules;
-pub use overrides::{MAX_OVERRIDE_CHANGES, OverrideSpec, Overrides, RuleOverride, RuleRef};
+pub use overrides::{DefaultSeverity, MAX_OVERRIDE_CHANGES, OverrideSpec, Overrides, RuleOverride, RuleRef};
 pub use suppression::{Suppression, SuppressionId, SuppressionTarget};
+
+use crate::Name;
 
 /// Maximum length of the reason for a suppression or an override.
 pub const MAX_REASON_CHARS: usize = 500;
 
-/// The suppressions and rule overrides of one tenant.
+/// The suppressions, rule overrides and default severities of one tenant.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FindingPolicy {
     /// The suppressions by the [ID of their target](SuppressionTarget::id), including expired ones.
     pub suppressions: BTreeMap<SuppressionId, Suppression>,
     pub overrides: Overrides,
+    /// The default severities by ruleset. A ruleset need not exist. Added in log format 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub default_severities: BTreeMap<Name, DefaultSeverity>,
 }
 
 impl FindingPolicy {
     pub fn is_empty(&self) -> bool {
-        self.suppressions.is_empty() && self.overrides.is_empty()
+        self.suppressions.is_empty() && self.overrides.is_empty() && self.default_severities.is_empty()
     }
 }
 

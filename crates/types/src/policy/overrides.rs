@@ -87,6 +87,14 @@ pub struct RuleOverride {
     pub at: Timestamp,
 }
 
+/// The severity of those rules of a ruleset that state none and have no override.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DefaultSeverity {
+    pub severity: Severity,
+    /// Whether it belongs to a `YaraRuleset` resource. Only a managed request can then change it.
+    pub managed: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -175,6 +175,25 @@ fn triage_warns_about_an_id_that_names_no_finding() {
 }
 
 #[test]
+fn default_severity_ends_the_warnings_of_a_ruleset_and_a_destination() {
+    let (web, receiver) = (Web::start(), crate::alerts::receiver::Receiver::start());
+    let (admin, ruleset, hook) = (web.admin(), "/tenants/default/rulesets/words", "/tenants/default/destinations/hook");
+    assert_eq!(admin.get(&format!("{ruleset}/warnings")).status, 404);
+    let sources = json!([{"path": "words.yar", "text": "rule plain { condition: filesize == 1 }"}]);
+    admin.put(ruleset, &json!({"sources": sources, "base_version": 0})).ok();
+    admin.put(hook, &json!({"format": "json", "url": receiver.origin(), "filter": {"min_severity": "high"}})).ok();
+    let warnings = || [ruleset, hook].map(|path| admin.get(&format!("{path}/warnings")).ok()["unrouted"].take());
+    let [of_ruleset, of_hook] = warnings();
+    assert_eq!(of_ruleset["suggested_default_severity"], "high");
+    assert_eq!(of_hook, json!([{"ruleset": "words", "warning": of_ruleset}]));
+
+    let set = |severity: &str| admin.put(&format!("{ruleset}/default-severity"), &json!({"severity": severity})).ok();
+    assert_eq!(set("high"), json!({"severity": "high", "managed": false}));
+    assert_eq!(warnings(), [Value::Null, json!([])]);
+    assert_eq!(set("none"), json!({"severity": null, "managed": false}));
+}
+
+#[test]
 fn saving_a_ruleset_warns_about_rules_without_a_destination() {
     let web = Web::start();
     let admin = web.admin();

@@ -26,7 +26,7 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
-use types::{Digest, Engine, RulesetArtifact, RulesetSource};
+use types::{Conventions, Digest, Engine, RulesetArtifact, RulesetSource};
 
 use super::{
     compile_queue::{CompileQueue, NamespaceGuard},
@@ -74,6 +74,9 @@ pub(crate) struct CompileReport {
     pub(crate) dropped: BTreeMap<String, Vec<Dropped>>,
     /// Variables in the spec that no rule uses.
     pub(crate) unused: Vec<String>,
+    /// The warning about rules that need other conventions.
+    #[serde(default)]
+    pub(crate) needs_thor: Option<String>,
     /// Digest of the rules as they will be pushed, or `None` if they are invalid.
     pub(crate) digest: Option<Digest>,
 }
@@ -274,7 +277,7 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
     let Ok(definitions) = options.definitions() else { return ExitCode::FAILURE };
     let (code, output) = match task {
         Task::Compile => {
-            let report = compile(options.engine, sources, &definitions, options.skip_invalid);
+            let report = compile(options.engine, options.conventions, sources, &definitions, options.skip_invalid);
             // Detect out-of-memory errors. libyara reports them as errors in the rules, but a retry with more memory
             // may succeed.
             let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
@@ -283,7 +286,7 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
             }
             (0, serde_json::to_vec(&report).expect("strings and numbers always serialize to JSON"))
         }
-        Task::Split => split(options.engine, sources, &definitions),
+        Task::Split => split(options.engine, options.conventions, sources, &definitions),
     };
     match stdout().write_all(&output) {
         Ok(()) => ExitCode::from(code),
@@ -291,9 +294,14 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
     }
 }
 
-fn split(engine: Engine, mut sources: Vec<RulesetSource>, definitions: &[Definition]) -> (u8, Vec<u8>) {
+fn split(
+    engine: Engine,
+    conventions: Conventions,
+    mut sources: Vec<RulesetSource>,
+    definitions: &[Definition],
+) -> (u8, Vec<u8>) {
     rules::substitute_variables(&mut sources, definitions);
-    let artifact = rules::split_for(engine, sources);
+    let artifact = rules::with_conventions(rules::split_for(engine, sources), conventions);
     match artifact.validate() {
         Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers always serialize to JSON")),
         Err(error) => (EXIT_REJECTED, error.to_string().into_bytes()),
@@ -302,6 +310,7 @@ fn split(engine: Engine, mut sources: Vec<RulesetSource>, definitions: &[Definit
 
 fn compile(
     engine: Engine,
+    conventions: Conventions,
     mut sources: Vec<RulesetSource>,
     definitions: &[Definition],
     skip_invalid: bool,
@@ -323,7 +332,7 @@ fn compile(
             remove_dropped(&mut sources, &dropped);
             let unused =
                 rules::substitute_variables(&mut sources, definitions).into_iter().map(str::to_owned).collect();
-            let artifact = RulesetArtifact::new(engine, sources, Vec::new());
+            let artifact = rules::with_conventions(RulesetArtifact::new(engine, sources, Vec::new()), conventions);
             let skipped_problems = dropped.values().flatten().map(with_rule_name).collect();
             CompileReport {
                 warnings,
@@ -331,6 +340,7 @@ fn compile(
                 skipped: skipped_problems,
                 dropped,
                 unused,
+                needs_thor: rules::thor_warning(&artifact),
                 digest: Some(artifact.digest()),
             }
         }
@@ -367,7 +377,7 @@ mod tests {
     }
 
     fn compile_plain(sources: &[RulesetSource], skip_invalid: bool) -> CompileReport {
-        compile(Engine::Libyara, sources.to_vec(), &[], skip_invalid)
+        compile(Engine::Libyara, Conventions::Dragnet, sources.to_vec(), &[], skip_invalid)
     }
 
     #[test]
@@ -416,8 +426,9 @@ mod tests {
     fn changing_the_engine_changes_the_digest_of_the_pushed_rules() {
         let sources = vec![source("rule a { condition: filesize > 3 }")];
         let digests = Engine::ALL.map(|engine| {
-            let pushed: RulesetArtifact = serde_json::from_slice(&split(engine, sources.clone(), &[]).1).unwrap();
-            let report = compile(engine, sources.clone(), &[], false);
+            let pushed: RulesetArtifact =
+                serde_json::from_slice(&split(engine, Conventions::Thor, sources.clone(), &[]).1).unwrap();
+            let report = compile(engine, Conventions::Thor, sources.clone(), &[], false);
             assert_eq!((pushed.engine, Some(pushed.digest())), (engine, report.digest));
             pushed.digest()
         });
@@ -428,9 +439,16 @@ mod tests {
     fn variables_of_the_spec_are_part_of_the_rules() {
         let definition = |text: &str| text.parse::<Definition>().unwrap();
         let rules = vec![source("rule a { condition: level > 3 }")];
-        assert_eq!(compile(Engine::Libyara, rules.clone(), &[], false).problems.len(), 1);
-        let compile_with =
-            |level| compile(Engine::Libyara, rules.clone(), &[definition(level), definition("other=x")], false);
+        assert_eq!(compile(Engine::Libyara, Conventions::Dragnet, rules.clone(), &[], false).problems.len(), 1);
+        let compile_with = |level| {
+            compile(
+                Engine::Libyara,
+                Conventions::Dragnet,
+                rules.clone(),
+                &[definition(level), definition("other=x")],
+                false,
+            )
+        };
         assert_eq!(
             (compile_with("level=4").problems.len(), compile_with("level=4").unused),
             (0, vec!["other".to_owned()])

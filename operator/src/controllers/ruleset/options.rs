@@ -1,9 +1,9 @@
-//! Compile options of a YaraRuleset: the engine, external variables and `skipInvalid`.
+//! Compile options of a YaraRuleset: the engine, the conventions, external variables and `skipInvalid`.
 
 use crd::{YaraRulesetSpec, reason};
 use rules::Definition;
 use serde::{Deserialize, Serialize};
-use types::{Digest, Engine, RulesetSource};
+use types::{Conventions, Digest, Engine, RulesetSource};
 
 use super::sources::Rejection;
 
@@ -13,12 +13,18 @@ pub(crate) struct CompileOptions {
     variables: Vec<(String, String)>,
     pub(crate) skip_invalid: bool,
     pub(crate) engine: Engine,
+    pub(crate) conventions: Conventions,
 }
 
 impl CompileOptions {
     pub(crate) fn from_spec(spec: &YaraRulesetSpec) -> Result<Self, Rejection> {
         let variables = spec.variables.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
-        let options = Self { variables, skip_invalid: spec.skip_invalid, engine: spec.engine.into() };
+        let options = Self {
+            variables,
+            skip_invalid: spec.skip_invalid,
+            engine: spec.engine.into(),
+            conventions: spec.conventions.into(),
+        };
         let checked = options.definitions().and_then(|definitions| {
             engine::check_definitions(&definitions).map_err(|error| format!("spec.variables: {error}"))
         });
@@ -39,8 +45,8 @@ impl CompileOptions {
         let texts = sources.iter().flat_map(|source| [source.namespace.as_bytes(), source.text.as_bytes()]);
         let variables = self.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
         let counted = [sources.len(), usize::from(self.skip_invalid)].map(usize::to_le_bytes);
-        let engine = [self.engine.name().as_bytes()];
-        Digest::of_parts(counted.iter().map(|number| &number[..]).chain(engine).chain(texts).chain(variables))
+        let names = [self.engine.name().as_bytes(), self.conventions.name().as_bytes()];
+        Digest::of_parts(counted.iter().map(|number| &number[..]).chain(names).chain(texts).chain(variables))
     }
 }
 
@@ -58,6 +64,7 @@ mod tests {
         let key = |spec| CompileOptions::from_spec(&serde_json::from_value(spec).unwrap()).unwrap().cache_key(&[]);
         assert_eq!(key(serde_json::json!({})), key(serde_json::json!({ "engine": "libyara" })));
         assert_ne!(key(serde_json::json!({})), key(serde_json::json!({ "engine": "yara-x" })));
+        assert_ne!(key(serde_json::json!({})), key(serde_json::json!({ "conventions": "thor" })));
     }
 
     #[test]

@@ -127,6 +127,19 @@ async fn deleted_ruleset_is_retired() {
 }
 
 #[tokio::test]
+async fn managed_default_severity_is_written_only_when_it_changes() {
+    let orchestrator = Orchestrator::start();
+    let (clients, _watchers, _triggers) = tenant_clients();
+    let client = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&client, &orchestrator).await;
+    let (low, high) = (Some(types::Severity::Low), Some(types::Severity::High));
+    for (severity, is_changed) in [(None, false), (high, true), (high, false), (low, true), (None, true), (None, false)]
+    {
+        assert_eq!(client.set_managed_severity("web", severity).await.unwrap(), is_changed, "{severity:?}");
+    }
+}
+
+#[tokio::test]
 async fn managed_overrides_are_replaced_and_users_overrides_are_kept() {
     let orchestrator = Orchestrator::start();
     let (clients, _watchers, _triggers) = tenant_clients();

@@ -1,4 +1,4 @@
-//! Describes changes to suppressions and rule overrides.
+//! Describes changes to suppressions, rule overrides and default severities.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +26,11 @@ pub(super) fn describe_policy(state: &State, command: &PolicyCommand) -> String 
             let none = BTreeMap::new();
             let old = policy.and_then(|policy| policy.overrides.get(ruleset)).unwrap_or(&none);
             describe_overrides(old, set, clear, *managed)
+        }
+        PolicyChange::SetDefaultSeverity { ruleset, severity, managed } => {
+            let old = policy.and_then(|policy| policy.default_severities.get(ruleset)).map(|old| old.severity);
+            let [old, new] = [old, *severity].map(|level| level.map_or("none", types::Severity::as_str));
+            format!("{}default severity {old} -> {new}", if *managed { "managed; " } else { "" })
         }
     }
 }

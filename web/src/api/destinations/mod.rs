@@ -6,6 +6,7 @@ mod convert;
 mod types;
 
 use ::types::Name;
+use authoring::warnings::{self, DestinationWarnings};
 use axum::http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -18,6 +19,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(list))
         .routes(routes!(get, put, update, delete))
+        .routes(routes!(get_warnings))
         .routes(routes!(actions::approve))
         .routes(routes!(actions::send_test))
         .routes(routes!(actions::replay))
@@ -50,6 +52,22 @@ async fn list(scope: Scope) -> Result<Json<Page<Destination>>, ApiError> {
     ))]
 async fn get(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<Destination>, ApiError> {
     Ok(Json(scope.cluster().destination(&path.name).await?.into()))
+}
+
+/// Get the warnings about a destination
+///
+/// Checks up to 50 rulesets that the destination selects for rules whose findings reach no destination. A destination
+/// that is paused or not approved selects none.
+#[utoipa::path(get, path = "/tenants/{tenant}/destinations/{name}/warnings", operation_id = "get_destination_warnings",
+    tag = "alerts", params(DestinationPath),
+    responses(
+        (status = 200, description = "The warnings", body = DestinationWarnings),
+        (status = 404, description = "There is no such destination"),
+    ))]
+async fn get_warnings(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<DestinationWarnings>, ApiError> {
+    scope.require("Scan/ReadRuleset")?;
+    scope.cluster().destination(&path.name).await?;
+    Ok(Json(Box::pin(warnings::of_destination(scope.cluster(), &path.name)).await?))
 }
 
 /// Add a destination or replace its settings

@@ -42,7 +42,7 @@ impl View {
             indicator: entry.rule.indicator.clone(),
             indicator_label: entry.rule.indicator_label.clone(),
             severity: entry.rule.severity(),
-            severity_level: verdict.severity.or(entry.rule.severity_level).map(Into::into),
+            severity_level: verdict.severities.level(entry.rule.severity_level).map(Into::into),
             tags: entry.rule.tags.clone(),
             corpus: entry.corpus().to_owned(),
             host: self.triage.host(entry),
@@ -72,7 +72,7 @@ impl FindingSummary {
         Self {
             id: finding.id().to_string(),
             severity: rule.severity(),
-            severity_level: verdict.severity.or(rule.severity_level).map(Into::into),
+            severity_level: verdict.severities.level(rule.severity_level).map(Into::into),
             ruleset: rule.ruleset,
             namespace: rule.namespace,
             rule: rule.name,

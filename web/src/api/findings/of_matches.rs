@@ -58,7 +58,7 @@ fn describe(view: &View, entry: &Entry) -> MatchFinding {
         ruleset: entry.rule.ruleset.clone(),
         rule: entry.rule.name.clone(),
         indicator: entry.rule.indicator.clone(),
-        severity_level: verdict.severity.or(entry.rule.severity_level),
+        severity_level: verdict.severities.level(entry.rule.severity_level),
         suppressed: verdict.suppression.is_some(),
     }
 }

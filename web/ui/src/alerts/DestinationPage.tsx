@@ -15,6 +15,7 @@ import { FORMATS } from "./formats";
 import { type Destination, destinationsQuery, useDestinationAction } from "./queries";
 import { Receipt } from "./Receipt";
 import { DeliveryBadge, DeliveryNotices, TestResult } from "./Status";
+import { UnroutedRules } from "./UnroutedRules";
 
 const CRUMBS = [{ label: "Alerts", to: "/alerts" }];
 
@@ -61,6 +62,7 @@ export function DestinationPage({ name }: { name: string }) {
               {test.data && <TestResult result={test.data} />}
               <DeliveryNotices destination={destination} />
               <FilterNotices destination={destination} />
+              <UnroutedRules destination={destination} />
               <Receipt receipt={destination.receipt} />
               <div className="columns">
                 <DeliveryCard destination={destination} />

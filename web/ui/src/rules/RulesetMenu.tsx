@@ -1,13 +1,14 @@
-// Pauses, resumes and retires a ruleset, and discards its draft.
+// Pauses, resumes and retires a ruleset, sets its default severity, and discards its draft.
 
 import { useMutation, useQueryClient } from "@tanstack/react-query";
-import { Archive, Ellipsis, Inbox, Pause, Play, Radar, Undo2 } from "lucide-react";
+import { Archive, Ellipsis, Inbox, Pause, Play, Radar, SignalHigh, Undo2 } from "lucide-react";
 import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
 import { useGo } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { ConfirmDialog, Menu, toast } from "../ui";
+import { DefaultSeverityDialog } from "./DefaultSeverity";
 import type { Ruleset } from "./queries";
 import type { Workspace } from "./workspace";
 
@@ -15,10 +16,10 @@ const DONE = { active: "Resumed", paused: "Paused", retired: "Retired" };
 
 export function RulesetMenu({ ruleset, workspace }: { ruleset: Ruleset | undefined; workspace: Workspace }) {
   const { name } = workspace;
-  const { tenant } = useTenant();
+  const { tenant, can } = useTenant();
   const client = useQueryClient();
   const go = useGo();
-  const [confirming, setConfirming] = useState<"retire" | "discard">();
+  const [confirming, setConfirming] = useState<"retire" | "discard" | "severity">();
   const close = () => setConfirming(undefined);
 
   const setState = useMutation({
@@ -42,6 +43,11 @@ export function RulesetMenu({ ruleset, workspace }: { ruleset: Ruleset | undefin
   const items = [
     ruleset && { label: "Show hunts", icon: Radar, onSelect: () => go(`/hunts?ruleset=${name}`) },
     ruleset && { label: "Show findings", icon: Inbox, onSelect: () => go(`/findings?ruleset=${name}`) },
+    can("Policy/SetDefaultSeverity") && {
+      label: "Default severity",
+      icon: SignalHigh,
+      onSelect: () => setConfirming("severity"),
+    },
     state === "active" && { label: "Pause", icon: Pause, onSelect: () => setState.mutate("paused") },
     state === "paused" && { label: "Resume", icon: Play, onSelect: () => setState.mutate("active") },
     state && state !== "retired" && { label: "Retire", icon: Archive, onSelect: () => setConfirming("retire") },
@@ -51,6 +57,7 @@ export function RulesetMenu({ ruleset, workspace }: { ruleset: Ruleset | undefin
   return (
     <>
       <Menu label="Ruleset actions" trigger={<Ellipsis />} items={items} />
+      {confirming === "severity" && <DefaultSeverityDialog ruleset={name} onClose={close} />}
       {confirming === "retire" && (
         <ConfirmDialog
           title={`Retire ${name}?`}

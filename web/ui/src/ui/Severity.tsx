@@ -9,11 +9,11 @@ const BARS = new Map([
   ["high", 3],
   ["critical", 4],
 ]);
-const LEVELS = [...BARS.keys()];
+export const SEVERITY_LEVELS = [...BARS.keys()];
 
 /** Returns a sort key that grows with the severity level. It is lowest if there is no level. */
 export function severityRank(level: string | null | undefined): number {
-  return LEVELS.indexOf(level ?? "");
+  return SEVERITY_LEVELS.indexOf(level ?? "");
 }
 
 export function Severity({ level }: { level: string | null | undefined }) {

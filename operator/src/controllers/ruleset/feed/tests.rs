@@ -42,6 +42,9 @@ fn request_has_the_spec_and_approves_only_an_allowed_feed() {
         engine: "yara-x".to_owned(),
         read_budget: Some(String::new()),
         selective_first: Some(false),
+        hold_losses: Some(false),
+        hash_lists: Some(false),
+        conventions: Some("dragnet".to_owned()),
     };
     let expected = v1::PutFeedRequest { settings: Some(settings), clear_credentials: true, ..Default::default() };
     assert_eq!(request_with(None, true).unwrap(), expected);

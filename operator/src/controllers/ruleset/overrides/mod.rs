@@ -1,7 +1,7 @@
-//! Reconciles `spec.overrides` of a YaraRuleset, and leaves alone the overrides that users set for other rules.
+//! Reconciles `spec.overrides` and `spec.defaultSeverity` of a YaraRuleset, and leaves alone what users set besides.
 //!
-//! Changes to the rules and the feed wait until the spec's overrides are in effect. Otherwise, a disabled rule could
-//! send alerts, which cannot be taken back.
+//! Changes to the rules and the feed wait until both are in effect. Otherwise, a disabled rule could send alerts, which
+//! cannot be taken back, and a rule without a severity could fail to.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,7 @@ use crd::{
 };
 use specs::ruleset::rule_override;
 use tonic::Code;
-use types::RulesetSource;
+use types::{RulesetSource, Severity};
 
 use super::plan::Intent;
 use crate::{
@@ -23,16 +23,40 @@ use crate::{
     tenant_watch::{self, Resolved, Target},
 };
 
-/// A failure to apply `spec.overrides`.
+/// A failure to apply `spec.overrides` or `spec.defaultSeverity`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unapplied {
     problem: Problem,
-    /// Whether changes to the rules and the feed must wait. They need not if the spec has no overrides.
+    /// Whether changes to the rules and the feed must wait. They need not if the spec lacks the field.
     pub(super) holds_rules: bool,
 }
 
-/// Makes the ruleset's managed overrides in the cluster equal to those in the spec.
+/// Makes the ruleset's managed overrides and default severity in the cluster equal to those in the spec.
 pub(super) async fn sync(
+    ruleset: &YaraRuleset,
+    name: &str,
+    resolved: &Resolved,
+    ctx: &Context,
+) -> Result<(), Unapplied> {
+    let overrides = Box::pin(sync_overrides(ruleset, name, resolved, ctx)).await;
+    let severity = Box::pin(sync_severity(ruleset, name, resolved, ctx)).await;
+    match severity {
+        Err(unapplied) if unapplied.holds_rules => Err(unapplied),
+        severity => overrides.and(severity),
+    }
+}
+
+async fn sync_severity(ruleset: &YaraRuleset, name: &str, resolved: &Resolved, ctx: &Context) -> Result<(), Unapplied> {
+    let wanted = ruleset.spec.default_severity.map(Severity::from);
+    let result = resolved.client.set_managed_severity(name, wanted).await;
+    if result.map_err(|error| Unapplied::of_severity(&error, &resolved.target, wanted.is_some()))? {
+        let note = format!("the default severity is now {}", wanted.map_or("none", Severity::as_str));
+        ctx.event(ruleset, "DefaultSeverityChanged", note).await;
+    }
+    Ok(())
+}
+
+async fn sync_overrides(
     ruleset: &YaraRuleset,
     name: &str,
     resolved: &Resolved,
@@ -59,6 +83,19 @@ impl Unapplied {
             false => "any overrides that were removed from spec.overrides may still be in effect",
         };
         Self { problem: Problem::new(cause.reason, format!("{effect}: {}", cause.message)), holds_rules: has_overrides }
+    }
+
+    fn of_severity(error: &tenant_watch::Error, target: &Target, is_set: bool) -> Self {
+        let cause = if error.has_code(Code::Unimplemented) {
+            Problem::new(reason::ORCHESTRATOR_TOO_OLD, format!("{target} is too old; upgrade it, or remove the field"))
+        } else {
+            Problem::of_call(error, target, "default severities")
+        };
+        let effect = match is_set {
+            true => "spec.defaultSeverity is not in effect, and changes to the rules wait for it",
+            false => "an earlier spec.defaultSeverity may still be in effect",
+        };
+        Self { problem: Problem::new(cause.reason, format!("{effect}: {}", cause.message)), holds_rules: is_set }
     }
 
     /// Reports the failure in the conditions. A paused or expired ruleset keeps that as its reason for not being ready.

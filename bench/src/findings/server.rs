@@ -73,7 +73,12 @@ impl Server {
 
     /// Sends a GET request for `path`, which is relative to the tenant's findings endpoint.
     pub(super) fn get(&self, path: &str) -> Result<Value> {
-        Ok(serde_json::from_reader(self.request("GET", &format!("{FINDINGS}{path}"), "")?.1)?)
+        self.get_from_tenant(&format!("/findings{path}"))
+    }
+
+    /// Sends a GET request for `path`, which is relative to the tenant.
+    pub(crate) fn get_from_tenant(&self, path: &str) -> Result<Value> {
+        Ok(serde_json::from_reader(self.request("GET", &format!("{TENANT}{path}"), "")?.1)?)
     }
 
     pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value> {
@@ -91,7 +96,7 @@ impl Server {
     }
 
     /// Returns the server's peak resident memory in MiB.
-    pub(super) fn peak_memory(&self) -> Result<f64> {
+    pub(crate) fn peak_memory(&self) -> Result<f64> {
         peak_memory(self.process.id())
     }
 

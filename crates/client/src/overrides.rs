@@ -21,7 +21,7 @@ pub enum RuleChange<'a> {
 }
 
 /// The new override of each rule, or `None` to remove it.
-type NewOverrides = BTreeMap<RuleRef, Option<OverrideSpec>>;
+pub(crate) type NewOverrides = BTreeMap<RuleRef, Option<OverrideSpec>>;
 
 impl RuleChange<'_> {
     /// Returns an override after the change, or `None` if it would have no effect.
@@ -41,7 +41,11 @@ impl RuleChange<'_> {
 
 impl Cluster {
     /// Atomically replaces or removes whole overrides of a ruleset. Returns whether anything changed.
-    fn set_overrides<'a>(&'a self, ruleset: &'a Name, overrides: NewOverrides) -> BoxFuture<'a, Result<bool>> {
+    pub(crate) fn set_overrides<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        overrides: NewOverrides,
+    ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let key = RulesetKey { tenant: self.tenant().clone(), name: ruleset.clone() };
             let mut changes = OverrideChanges { key, set: Vec::new(), clear: Vec::new(), managed: false };
@@ -92,7 +96,11 @@ impl Cluster {
 }
 
 /// Returns the overrides that must be replaced or removed for `change` to take effect on `rules`.
-fn plan(stored: &BTreeMap<RuleRef, RuleOverride>, rules: &[RuleRef], change: RuleChange<'_>) -> Result<NewOverrides> {
+pub(crate) fn plan(
+    stored: &BTreeMap<RuleRef, RuleOverride>,
+    rules: &[RuleRef],
+    change: RuleChange<'_>,
+) -> Result<NewOverrides> {
     let spec_of = |rule: &RuleRef| stored.get(rule).map(|it| &it.spec);
     let mut overrides = NewOverrides::new();
     for rule in rules {

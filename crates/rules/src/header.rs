@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::{
-    lexer::{Kind, Lexeme, Lexer},
+    lexer::{Kind, Lexeme, Lexer, strip_quotes},
     outline,
 };
 
@@ -21,7 +21,8 @@ pub fn headers(text: &str) -> impl Iterator<Item = RuleHeader> {
     outline(text).into_iter().filter(|rule| !rule.is_private).map(|rule| header(rule.name, &text[rule.range]))
 }
 
-fn header(name: String, text: &str) -> RuleHeader {
+/// Reads the header of one rule, whose `text` starts with the keyword `rule`.
+pub(crate) fn header(name: String, text: &str) -> RuleHeader {
     let slice = |range: Range<usize>| text.get(range).unwrap_or_default();
     // The first two lexemes are the keyword `rule` and the name.
     let mut lexemes = Lexer::new(text).skip(2).peekable();
@@ -46,7 +47,7 @@ fn header(name: String, text: &str) -> RuleHeader {
 fn value(literal: &str) -> String {
     let in_radix = |prefix: &str, radix| u64::from_str_radix(literal.strip_prefix(prefix)?, radix).ok();
     let number = in_radix("0x", 16).or_else(|| in_radix("0o", 8));
-    number.map_or_else(|| literal.trim_matches('"').to_owned(), |number| number.to_string())
+    number.map_or_else(|| strip_quotes(literal).to_owned(), |number| number.to_string())
 }
 
 #[cfg(test)]

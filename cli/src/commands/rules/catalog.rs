@@ -1,86 +1,31 @@
-//! `dragnet rules find` and `rules show RULESET RULE`: finds rules by name, and describes one.
+//! `dragnet rules show RULESET RULE`: describes one rule, and counts the findings of rules.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use authoring::catalog::{self, RuleCost, RuleDefinition, RuleDetails, RuleFindings, RuleName};
-use client::{
-    Cluster,
-    decisions::ids_of,
-    findings::Filter,
-    names::{ensure_exists, key_name},
-    policy::Policy,
-};
+use authoring::catalog::{FindingCounts, RuleCost, RuleDefinition, RuleDetails, RuleFindings, Tally};
+use client::{Cluster, decisions::ids_of, findings::Filter, names::ensure_exists, policy::Policy};
 use findings::Presence;
-use protocol::v1;
 use serde_json::json;
 use types::Name;
 
 use super::overrides;
 use crate::{
     commands::{Context, findings::for_each_with_presence},
-    render::{Align, Table, count, one_line, percent, plural, utc},
+    render::{count, one_line, percent, plural, utc},
 };
-
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Lists exact matches first, then names that start with the text. To search the contents of files, use `dragnet search`.
-
-Examples:
-  dragnet rules find mimikatz
-  dragnet rules find webshell --ruleset public --json | jq -r .name")]
-pub struct Find {
-    /// A part of the rule's name, in any case
-    text: String,
-    /// Search only this ruleset [default: all rulesets that are not retired]
-    #[arg(long, value_name = "NAME")]
-    ruleset: Option<Name>,
-}
-
-pub(super) async fn find(args: Find, ctx: &mut Context) -> Result<()> {
-    let mut names: Vec<RuleName> = Vec::new();
-    for ruleset in rulesets_to_search(args.ruleset, &ctx.cluster).await? {
-        let (_, artifact) = ctx.cluster.read_artifact(&ruleset, None).await?;
-        names.extend(catalog::names(&ruleset, &artifact));
-    }
-    let found = catalog::search(&names, &args.text);
-    if ctx.out.is_json() {
-        return found.into_iter().try_for_each(|rule| ctx.out.object(rule));
-    }
-    if found.is_empty() {
-        return ctx.out.line(format!("no name contains {:?} among {}", args.text, plural(names.len() as u64, "rule")));
-    }
-    let mut table = Table::new(&["ruleset", "rule", "defined in"].map(|title| (title, Align::Left)));
-    for rule in found {
-        let private = if rule.private { " (private)" } else { "" };
-        table.row([
-            rule.ruleset.to_string(),
-            format!("{}{private}", rule.name),
-            format!("{}:{}", rule.file, rule.line),
-        ]);
-        table.print_full_page(&mut ctx.out)?;
-    }
-    table.print_pending(&mut ctx.out)
-}
-
-async fn rulesets_to_search(only: Option<Name>, cluster: &Cluster) -> Result<Vec<Name>> {
-    if let Some(name) = only {
-        ensure_exists(cluster, Some(&name), None).await?;
-        return Ok(vec![name]);
-    }
-    let rulesets = cluster.rulesets().await?;
-    let current = rulesets.iter().filter(|ruleset| ruleset.state() != v1::RulesetState::Retired);
-    Ok(current.map(|ruleset| key_name(ruleset.key.as_ref()).parse::<Name>()).collect::<Result<_, _>>()?)
-}
 
 pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Result<()> {
     let Context { cluster, out } = ctx;
     ensure_exists(cluster, Some(ruleset), None).await?;
     let (header, artifact) = cluster.read_artifact(ruleset, None).await?;
     let policy = cluster.policy().await?;
-    let (findings, suppressed) = Box::pin(count_findings(ruleset, rule, &policy, cluster)).await?;
+    let mut counts = FindingCounts::default();
+    Box::pin(count_findings(ruleset, Some(rule), &policy, cluster, &mut counts)).await?;
+    let tally = counts.of_name(ruleset.as_str(), rule);
+    let (findings, suppressed) = (tally.findings(), tally.suppressed);
     let details = RuleDetails::new(ruleset, rule, &header, &artifact, findings)
-        .with_context(|| format!("ruleset {ruleset} has no rule {rule}; `dragnet rules find` searches by name"))?;
+        .with_context(|| format!("ruleset {ruleset} has no rule {rule}; `dragnet rules find` searches for rules"))?;
     let stored = policy.overrides().get(ruleset).into_iter().flatten().filter(|(key, _)| key.rule == rule);
     if out.is_json() {
         let mut object = json!(details);
@@ -101,23 +46,29 @@ pub(super) async fn show(ruleset: &Name, rule: &str, ctx: &mut Context) -> Resul
     details.definitions.iter().try_for_each(|definition| out.line(describe_definition(definition)))
 }
 
-/// Counts a rule's findings. Also returns the number of suppressed ones in existing files.
-async fn count_findings(ruleset: &Name, rule: &str, policy: &Policy, cluster: &Cluster) -> Result<(RuleFindings, u64)> {
-    let filter =
-        Filter { ruleset: Some(ruleset.clone()), rule: rule.parse().ok(), gone: true, kept: true, ..Filter::default() };
-    let (mut by_state, mut suppressed, mut open) = (BTreeMap::new(), 0, 0);
+/// Adds the findings of one rule, or of all rules of a ruleset, to `counts`.
+pub(super) async fn count_findings(
+    ruleset: &Name,
+    rule: Option<&str>,
+    policy: &Policy,
+    cluster: &Cluster,
+    counts: &mut FindingCounts,
+) -> Result<()> {
+    let rule = rule.and_then(|rule| rule.parse().ok());
+    let filter = Filter { ruleset: Some(ruleset.clone()), rule, gone: true, kept: true, ..Filter::default() };
     for_each_with_presence(cluster, &filter, |finding, presence, triage| {
         let (id, shared) = ids_of(finding);
         let is_suppressed = policy.matcher.verdict(finding).suppression.is_some();
-        open += u64::from(triage.in_inbox(id, shared, presence) && !is_suppressed);
+        let open = u64::from(triage.in_inbox(id, shared, presence) && !is_suppressed);
+        let mut tally = Tally { open, ..Tally::default() };
         if presence == Presence::Current {
             let state = triage.get(id, shared).map(|decision| decision.state).unwrap_or_default();
-            *by_state.entry(state).or_insert(0_u64) += 1;
-            suppressed += u64::from(is_suppressed);
+            tally.states[state as usize] = 1;
+            tally.suppressed = u64::from(is_suppressed);
         }
+        counts.add(&finding.ruleset, &finding.namespace, &finding.rule, &tally);
     })
-    .await?;
-    Ok((RuleFindings { open, ..RuleFindings::new(|state| by_state.get(&state).copied().unwrap_or(0)) }, suppressed))
+    .await
 }
 
 fn describe_findings(findings: &RuleFindings, suppressed: u64) -> String {

@@ -1,6 +1,7 @@
 //! Queries over a [`Snapshot`](crate::Snapshot). Each query makes one pass over the index, in O(findings) time.
 
 mod by_host;
+mod by_rule;
 mod cursor;
 mod duplicates;
 mod facets;

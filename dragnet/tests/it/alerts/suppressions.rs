@@ -164,8 +164,9 @@ fn triage_survives_a_moved_rule(fixture: &Fixture) {
     let history: Value = history.iter().map(|it| json!([it["note"], it["assignee"]])).collect();
     assert_eq!(history, json!([["signed", "ada"], ["signed", null], ["asked", null]]));
 
-    let found = json!({ "ruleset": "words", "name": "pin", "file": "a.yar", "line": 3, "private": false });
-    assert_eq!(fixture.objects("rules find PI"), [found]);
+    let [found] = fixture.objects("rules find PI").try_into().unwrap();
+    let fields = json!([found["ruleset"], found["name"], found["file"], found["line"], found["private"]]);
+    assert_eq!(fields, json!(["words", "pin", "a.yar", 3, false]));
     let rule = fixture.objects("rules show words pin").remove(0);
     let fields = json!([rule["definitions"][0]["source"], rule["findings"]["false_positive_share"]]);
     assert_eq!(fields, json!([PIN, 1.0]));

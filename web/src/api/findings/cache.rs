@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use authoring::catalog::RuleName;
+use authoring::catalog::FindingCounts;
 use client::{
     Cluster,
     findings::{self, incomplete},
     policy::Policy,
 };
-use findings_index::{Changes, Directory, Index, Triage};
+use findings_index::{Changes, Directory, Index, Summary, Triage};
 use protocol::v1;
 use tokio::{
     sync::{Mutex as AsyncMutex, Semaphore},
@@ -22,7 +22,7 @@ use tokio::{
 };
 use types::Tenant;
 
-use super::{history::History, indexer::Indexer, summary::SummaryCache, version_cache::VersionCache};
+use super::{history::History, indexer::Indexer, scan_cache::ScanCache, version_cache::VersionCache};
 use crate::{ApiError, Scope};
 
 /// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
@@ -60,11 +60,6 @@ impl Indexes {
         })
     }
 
-    /// Returns the tenant's cache of rule names, which is dropped when its index is closed.
-    pub(crate) fn rule_names(&self, tenant: &Tenant) -> Arc<VersionCache<Vec<RuleName>>> {
-        self.tenant(tenant).rule_names.clone()
-    }
-
     /// Makes the tenant's next request fetch the changes to its findings.
     pub(crate) async fn invalidate(&self, tenant: &Tenant) {
         self.tenant(tenant).invalidate().await;
@@ -92,8 +87,8 @@ pub(super) struct TenantCache {
     listing: AsyncMutex<Listing>,
     pub(super) exports: Arc<Semaphore>,
     pub(super) history: History,
-    pub(super) summary: SummaryCache,
-    rule_names: Arc<VersionCache<Vec<RuleName>>>,
+    pub(super) summary: ScanCache<Summary>,
+    pub(super) rule_counts: ScanCache<FindingCounts>,
 }
 
 #[derive(Default)]
@@ -150,9 +145,9 @@ impl TenantCache {
             decisions: AsyncMutex::default(),
             listing: AsyncMutex::default(),
             exports,
-            summary: SummaryCache::default(),
+            summary: ScanCache::new(),
+            rule_counts: ScanCache::new(),
             history: History::new(VersionCache::new(cached_units.clone())),
-            rule_names: Arc::new(VersionCache::new(cached_units.clone())),
         }
     }
 

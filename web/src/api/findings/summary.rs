@@ -1,12 +1,9 @@
 //! Summarizes the inbox for the overview.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError, Weak},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::{names::key_name, text::plural};
-use findings_index::{DayCounts, Filter, Snapshot, Summary, Triage};
+use findings_index::{DayCounts, Filter, Snapshot, Summary};
 use jiff::Timestamp;
 use protocol::v1;
 use serde::Serialize;
@@ -67,7 +64,7 @@ pub(super) async fn get_inbox_summary(scope: Scope) -> Result<Json<InboxSummary>
     let cache = scope.state().features.findings.tenant(scope.tenant());
     let (user, corpora) = (scope.identity().name.to_string(), scope.cluster().corpora().await?);
     let summary = query(&scope, move |view| {
-        let summary = cache.summary.get(&view.snapshot, &view.triage)?;
+        let summary = cache.summary.get(&view.snapshot, &view.triage, Snapshot::summary)?;
         let severities = LEVELS.map(|level| FacetValue {
             value: level.map_or("none", Severity::as_str).to_owned(),
             count: summary.severities.get(&level).copied().unwrap_or(0),
@@ -119,37 +116,8 @@ fn unscanned(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Vec<String> {
     warnings
 }
 
-/// A tenant's latest summary, which all users share until the findings, the triage decisions or the policy change.
-#[derive(Default)]
-pub(super) struct SummaryCache(Mutex<Option<Cached>>);
-
-/// The weak references identify the inputs without keeping their index files open.
-struct Cached {
-    snapshot: Weak<Snapshot>,
-    triage: Weak<Triage>,
-    summary: Arc<Summary>,
-}
-
-impl SummaryCache {
-    /// Holds the lock while it scans the index, so that concurrent requests share one scan.
-    fn get(&self, snapshot: &Arc<Snapshot>, triage: &Arc<Triage>) -> findings_index::Result<Arc<Summary>> {
-        let (weak_snapshot, weak_triage) = (Arc::downgrade(snapshot), Arc::downgrade(triage));
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(it) =
-            cached.as_ref().filter(|it| it.snapshot.ptr_eq(&weak_snapshot) && it.triage.ptr_eq(&weak_triage))
-        {
-            return Ok(it.summary.clone());
-        }
-        let summary = Arc::new(snapshot.summary(triage)?);
-        *cached = Some(Cached { snapshot: weak_snapshot, triage: weak_triage, summary: summary.clone() });
-        Ok(summary)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use client::triage::TriageChanges;
-
     use super::*;
 
     #[test]
@@ -163,16 +131,5 @@ mod tests {
         assert_eq!(unscanned(&[hunt("a", 2), hunt("a", 0), hunt("b", 1)], &[]), ["3 files could not be scanned"]);
         let overlapping = [hunt("a", 2), hunt("a", 3), hunt("b", 1)];
         assert_eq!(unscanned(&overlapping, &[]), ["at least 4 files could not be scanned"]);
-    }
-
-    #[test]
-    fn summary_is_reused_until_an_input_changes() {
-        let (cache, snapshot, mut triage) = (SummaryCache::default(), Arc::default(), Arc::<Triage>::default());
-        let first = cache.get(&snapshot, &triage).unwrap();
-        assert!(Arc::ptr_eq(&first, &cache.get(&snapshot, &triage).unwrap()));
-        Arc::make_mut(&mut triage).apply(TriageChanges::default());
-        let second = cache.get(&snapshot, &triage).unwrap();
-        assert!(!Arc::ptr_eq(&first, &second));
-        assert!(!Arc::ptr_eq(&second, &cache.get(&Arc::default(), &triage).unwrap()));
     }
 }

@@ -41,7 +41,16 @@ pub(super) async fn query<T: Send + 'static>(
     scope: &Scope,
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
 ) -> Result<T, ApiError> {
-    query_with_retries(scope, false, query).await
+    query_with_retries(scope, Wait::SmallBacklog, query).await
+}
+
+/// Like [`query()`], but waits at most `limit` for indexing.
+pub(super) async fn query_within<T: Send + 'static>(
+    scope: &Scope,
+    limit: Duration,
+    query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
+) -> Result<T, ApiError> {
+    query_with_retries(scope, Wait::AtMost(limit), query).await
 }
 
 /// Waits until all pending findings are indexed, and then runs `query`. Fails if the wait exceeds 20 s.
@@ -49,7 +58,7 @@ pub(super) async fn query_complete<T: Send + 'static>(
     scope: &Scope,
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
 ) -> Result<T, ApiError> {
-    query_with_retries(scope, true, query).await
+    query_with_retries(scope, Wait::Complete, query).await
 }
 
 /// Returns warnings about the values of a user's filter that select nothing, such as a misspelled name.
@@ -88,13 +97,25 @@ impl FindingsCoverage {
     }
 }
 
+/// The time for which a query waits for pending findings to be indexed.
+#[derive(Clone, Copy)]
+enum Wait {
+    AtMost(Duration),
+    SmallBacklog,
+    Complete,
+}
+
 async fn query_with_retries<T: Send + 'static>(
     scope: &Scope,
-    needs_all: bool,
+    wait: Wait,
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
 ) -> Result<T, ApiError> {
     for _ in 0..MAX_ATTEMPTS {
-        let view = if needs_all { View::open_complete(scope).await? } else { View::open(scope, None).await? };
+        let view = match wait {
+            Wait::AtMost(limit) => View::open(scope, Some(Instant::now() + limit)).await?,
+            Wait::SmallBacklog => View::open(scope, None).await?,
+            Wait::Complete => View::open_complete(scope).await?,
+        };
         match view.run(query.clone()).await? {
             Ok(answer) => return Ok(answer),
             Err(error) => warn!(error = telemetry::chain(&error), "rebuilding part of the findings index"),

@@ -43,7 +43,7 @@ pub(super) async fn get(scope: Scope, Path(path): Path<RulePath>) -> Result<Json
     let suppressed = facets.suppressed.total();
     let describe = move || {
         RuleDetails::new(&name, &rule, &header, &artifact, counts).ok_or_else(|| {
-            ApiError::not_found(format!("the current version of {name} has no rule {rule}; search the rules by name"))
+            ApiError::not_found(format!("the current version of {name} has no rule {rule}; search the rules for it"))
         })
     };
     Ok(Json(RuleReport { details: spawn_blocking(describe).await??, suppressed, overrides, coverage }))

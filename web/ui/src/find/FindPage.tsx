@@ -1,8 +1,8 @@
-// Finds stored files by hash or by path, rules by name, and the matches of reports by value.
+// Finds stored files by hash or by path, rules by their text, and the matches of reports by value.
 
 import "./find.css";
 
-import { useMutation, useQuery } from "@tanstack/react-query";
+import { useMutation } from "@tanstack/react-query";
 import { FileUp, Search, TextSearch } from "lucide-react";
 import { useRef, useState } from "react";
 
@@ -13,8 +13,7 @@ import { ReportOffer } from "../reports/ReportOffer";
 import { Sightings } from "../reports/Sightings";
 import { useFileDrop } from "../rules/drop";
 import { FileNotes } from "../rules/FileNotes";
-import { ruleSearchQuery } from "../rules/queries";
-import { FIRST_RULES, RuleResults } from "../rules/RuleResults";
+import { RuleResults, useRuleResults } from "../rules/RuleResults";
 import { useTenant } from "../session/tenant";
 import { Button, Card, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page } from "../ui";
 import { HashResults } from "./HashResults";
@@ -125,15 +124,14 @@ function FindForm({ applied, onSubmit, onLoad }: FindFormProps) {
   );
 }
 
-/** Lists the rules whose names contain the text. A hash is seldom part of a name, so its card may be left out. */
+/** Lists the rules that contain the text. Few hashes occur in a rule, so the card of a hash may be left out. */
 function RulesCard({ text, hidesEmpty }: { text: string; hidesEmpty: boolean }) {
-  const { tenant } = useTenant();
-  const query = useQuery({ ...ruleSearchQuery(tenant, { q: text.trim(), limit: FIRST_RULES }), enabled: hidesEmpty });
-  const hasContent = query.isError || query.data?.total || query.data?.warnings.length;
+  const list = useRuleResults(text);
+  const hasContent = list?.query.isError || list?.first?.total || list?.first?.warnings.length;
   if (hidesEmpty && !hasContent) return null;
   return (
     <Card title="Rules" flush>
-      <RuleResults q={text} />
+      <RuleResults list={list} />
     </Card>
   );
 }

@@ -13,7 +13,7 @@ import { type Override, overridesQuery } from "./overrides";
 /** The ruleset page's tab. */
 export function RulesetOverrides({ ruleset }: { ruleset: string }) {
   const query = useQuery(overridesQuery(useTenant().tenant, ruleset));
-  const search = <LinkButton to="/rules">Search rules by name</LinkButton>;
+  const search = <LinkButton to="/rules">Search the rules</LinkButton>;
   return (
     <Query query={query}>
       {(overrides) =>

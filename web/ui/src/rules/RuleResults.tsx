@@ -1,42 +1,33 @@
-// Lists the rules whose names contain a text.
+// Lists the rules that contain a text, for the page that finds anything.
 
 import "./rules.css";
 
-import { keepPreviousData, useQuery } from "@tanstack/react-query";
-import { useState } from "react";
-
-import type { Schemas } from "../api/client";
-import { formatCount, plural } from "../lib/format";
+import { plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import { Badge, Button, describe, Link, Notice, Query, Text } from "../ui";
-import { ruleLink } from "./links";
-import { ruleSearchQuery } from "./queries";
+import { describe, Notice, Query, ShowMore, Text } from "../ui";
+import { keyOf, type Rule, type RuleList, useRules } from "./catalog/list";
+import { RuleSummary } from "./catalog/RuleSummary";
 
-export const FIRST_RULES = 50;
 /** The server's limit. */
-const MAX_RULES = 1000;
-/** The length of the longest name that YARA allows. */
-const MAX_NAME_CHARS = 128;
+const MAX_TEXT_BYTES = 4096;
 
-export function RuleResults({ q }: { q: string }) {
-  const { tenant, can } = useTenant();
-  const text = q.trim();
-  const [expandedFor, setExpandedFor] = useState<string>();
-  const limit = expandedFor === text ? MAX_RULES : FIRST_RULES;
-  const allowed = can("Scan/ReadRuleset");
-  const possible = text.length <= MAX_NAME_CHARS;
-  const query = useQuery({
-    ...ruleSearchQuery(tenant, { q: text, limit }),
-    enabled: allowed && possible,
-    placeholderData: keepPreviousData,
-  });
+/** Searches the rules, if the user may. Returns undefined if the text is too long. */
+export function useRuleResults(text: string): RuleList | undefined {
+  const { can } = useTenant();
+  const q = text.trim();
+  const fits = new TextEncoder().encode(q).length <= MAX_TEXT_BYTES;
+  const list = useRules({ q }, fits && can("Scan/ReadRuleset"));
+  return fits ? list : undefined;
+}
 
-  if (!allowed) return <p className="card-body muted">Searching rules requires the analyst role.</p>;
-  if (!possible) return <NoRules />;
+export function RuleResults({ list }: { list: RuleList | undefined }) {
+  const { can } = useTenant();
+  if (!can("Scan/ReadRuleset")) return <p className="card-body muted">Searching rules requires the analyst role.</p>;
+  if (!list) return <p className="card-body muted">This text is too long for a search of rules.</p>;
   return (
-    <Query query={query}>
-      {({ items, total, warnings }) => (
-        <div aria-busy={query.isPlaceholderData}>
+    <Query query={{ data: list.first, error: list.query.error, refetch: list.query.refetch }}>
+      {({ searched, warnings }) => (
+        <div aria-busy={list.query.isPlaceholderData}>
           <div className="rules-notices">
             {warnings.map((warning) => (
               <Notice key={warning} tone="warning">
@@ -44,35 +35,19 @@ export function RuleResults({ q }: { q: string }) {
               </Notice>
             ))}
           </div>
-          {items.length > 0 ? <RuleTable rules={items} /> : <NoRules incomplete={warnings.length > 0} />}
-          {total > items.length && (
-            <div className="table-more row">
-              <span className="muted">
-                Showing {formatCount(items.length)} of {plural(total, "rule")}.
-                {items.length === MAX_RULES && " Type more of the name to find the others."}
-              </span>
-              {items.length < MAX_RULES && (
-                <Button size="small" busy={query.isPlaceholderData} onClick={() => setExpandedFor(text)}>
-                  Show more rules
-                </Button>
-              )}
-            </div>
+          {list.items.length > 0 ? (
+            <ResultTable rules={list.items} />
+          ) : (
+            <p className="card-body muted">No deployed rule contains this text, among {plural(searched, "rule")}.</p>
           )}
+          <ShowMore list={list} noun="rules" />
         </div>
       )}
     </Query>
   );
 }
 
-function NoRules({ incomplete }: { incomplete?: boolean }) {
-  return (
-    <p className="card-body muted">
-      No deployed rule has this text in its name{incomplete && ", among the rulesets that could be searched"}.
-    </p>
-  );
-}
-
-function RuleTable({ rules }: { rules: Schemas["RuleName"][] }) {
+function ResultTable({ rules }: { rules: Rule[] }) {
   return (
     <table className="table table-links rules-results" aria-label="Matching rules">
       <thead>
@@ -84,14 +59,9 @@ function RuleTable({ rules }: { rules: Schemas["RuleName"][] }) {
       </thead>
       <tbody>
         {rules.map((rule) => (
-          <tr key={`${rule.ruleset} ${rule.name} ${rule.file}`}>
+          <tr key={keyOf(rule)}>
             <td>
-              <div className="row">
-                <Link className="row-link truncate" title={rule.name} to={ruleLink(rule.ruleset, rule.name)}>
-                  {rule.name}
-                </Link>
-                {rule.private && <Badge>Private</Badge>}
-              </div>
+              <RuleSummary rule={rule} />
             </td>
             <td className="muted truncate">{rule.ruleset}</td>
             <td className="muted">

@@ -62,7 +62,7 @@ export function SuppressionsPage() {
       <div className="toolbar">
         <SearchInput label="Search suppressions" value={search} onChange={(q) => update({ q }, { replace: true })} />
         <p className="muted small">
-          Disabled rules are listed with their <Link to="/rules">rulesets</Link>.
+          Disabled rules are listed under <Link to="/rules?disabled=true">Rules</Link>.
         </p>
       </div>
       <Query query={query}>

@@ -44,10 +44,12 @@ interface SearchInputProps {
   /** Called when the user pauses or presses Enter. */
   onChange: (value: string) => void;
   placeholder?: string;
+  /** The length of a pause. */
+  delayMs?: number;
 }
 
 /** The page's search box, which the "/" key focuses. */
-export function SearchInput({ label, value, onChange, placeholder = label }: SearchInputProps) {
+export function SearchInput({ label, value, onChange, placeholder = label, delayMs = DEBOUNCE_MS }: SearchInputProps) {
   const ref = useRef<HTMLInputElement>(null);
   const [typed, setTyped] = useState<string>();
   useHotkeys({ "/": () => ref.current?.select() });
@@ -60,9 +62,9 @@ export function SearchInput({ label, value, onChange, placeholder = label }: Sea
   const onPause = useEffectEvent(commit);
   useEffect(() => {
     if (typed === undefined) return;
-    const timer = setTimeout(() => onPause(), DEBOUNCE_MS);
+    const timer = setTimeout(() => onPause(), delayMs);
     return () => clearTimeout(timer);
-  }, [typed]);
+  }, [typed, delayMs]);
 
   return (
     <div className="search">

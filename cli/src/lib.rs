@@ -13,6 +13,7 @@
 pub mod archive_args;
 pub mod args;
 pub mod commands;
+mod confirm;
 pub mod dirs;
 pub mod examples;
 pub mod first_steps;

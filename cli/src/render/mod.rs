@@ -5,6 +5,7 @@ pub mod awaited_datasets;
 mod bar;
 mod bytes;
 pub mod coverage;
+mod diff;
 mod escape;
 pub mod export;
 pub mod findings;
@@ -19,6 +20,7 @@ mod table;
 pub use bar::{HuntBars, ScanBar};
 pub use bytes::hex_dump;
 pub use client::text::{count, escape_bytes, file_name, plural};
+pub use diff::unified_diffs;
 pub use escape::{escape_control, escape_control_bytes, escape_control_json, one_line};
 pub use number::{bytes, elapsed, percent, rate, utc};
 pub use out::{

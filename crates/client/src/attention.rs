@@ -1,5 +1,5 @@
 //! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
-//! failing background jobs, gates that hold files, failed listings and unscanned files.
+//! failing background jobs, gates that hold files, lost findings, failed listings and unscanned files.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,13 @@ use utoipa::ToSchema;
 use crate::{
     Cluster, Error, Result,
     alerts::{DeliveryState, Destination},
+    effects::VersionEffects,
     feeds::{Feed, FeedState},
     findings::incomplete::relevant_hunts,
     jobs::BackgroundJob,
     names::key_name,
     reads::describe_hold,
-    text::{error_chain, plural},
+    text::{count, error_chain, plural},
 };
 
 /// The problems that need attention. All is well only if both lists are empty.
@@ -40,9 +41,13 @@ pub struct AttentionItem {
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
     pub message: String,
-    /// The number of pending alerts of a destination, or of unscanned files.
+    /// The number of pending alerts of a destination, of lost findings, or of unscanned files.
     #[schema(required)]
     pub count: Option<u64>,
+    /// The ruleset version that lost findings. Absent for other problems.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub version: Option<u32>,
 }
 
 /// The kind of a problem, most urgent first.
@@ -52,6 +57,7 @@ pub enum AttentionKind {
     FailingJob,
     GateHolding,
     FailingDestination,
+    LostFindings,
     HeldFeed,
     HeldRules,
     FailingFeed,
@@ -65,7 +71,7 @@ pub enum AttentionKind {
 
 impl AttentionItem {
     pub(crate) fn new(kind: AttentionKind, name: &str, message: String) -> Self {
-        Self { kind, name: name.to_owned(), corpus: None, message, count: None }
+        Self { kind, name: name.to_owned(), corpus: None, message, count: None, version: None }
     }
 }
 
@@ -74,9 +80,11 @@ impl Cluster {
     pub fn attention(&self) -> BoxFuture<'_, Result<Attention>> {
         Box::pin(async move {
             let status = self.brief_leader_status("check the background jobs");
-            let lists = tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false), status);
-            let (destinations, feeds, corpora, hunts, status) = match lists {
-                (Err(error), Err(_), Err(_), Err(_), _) => return Err(error),
+            let losses = self.unacknowledged_losses();
+            let lists =
+                tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false), status, losses);
+            let (destinations, feeds, corpora, hunts, status, losses) = match lists {
+                (Err(error), Err(_), Err(_), Err(_), ..) => return Err(error),
                 lists => lists,
             };
             let failures = [
@@ -85,6 +93,7 @@ impl Cluster {
                 corpora.as_ref().err(),
                 hunts.as_ref().err(),
                 status.as_ref().err(),
+                losses.as_ref().err(),
             ];
             let errors = failures.into_iter().flatten().map(|error: &Error| error_chain(error)).collect();
             let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
@@ -92,6 +101,7 @@ impl Cluster {
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
             items.extend(corpora.iter().flatten().filter_map(of_gate));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
+            items.extend(losses.iter().flatten().map(of_losses));
             items.extend(of_hunts(hunts.unwrap_or_default()));
             items.extend(status.iter().flat_map(BackgroundJob::list).filter_map(|job| job.problem()));
             items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
@@ -142,6 +152,17 @@ fn of_feed(feed: &Feed) -> Vec<AttentionItem> {
     let broken = feed.applied.as_ref().and_then(|applied| applied.report.as_ref()?.last_valid());
     let broken = broken.map(|it| AttentionItem::new(AttentionKind::BrokenRules, name, format!("in feed {name}, {it}")));
     blocked.into_iter().chain(failing).chain(broken).collect()
+}
+
+fn of_losses(effects: &VersionEffects) -> AttentionItem {
+    let VersionEffects { ruleset, version, lost, unacknowledged, .. } = effects;
+    let findings = plural(*lost, "open finding");
+    let mut message = format!("version {version} of ruleset {ruleset} lost {findings} of rules that still exist");
+    if unacknowledged < lost {
+        message += &format!(", {} of them neither acknowledged nor restored", count(*unacknowledged));
+    }
+    let item = AttentionItem::new(AttentionKind::LostFindings, ruleset, message);
+    AttentionItem { count: Some(*lost), version: Some(*version), ..item }
 }
 
 fn of_corpus(corpus: &v1::Corpus) -> Option<AttentionItem> {

@@ -9,6 +9,7 @@
 //! This module makes no decisions about resources.
 
 mod client;
+mod effects;
 mod eta;
 pub(crate) mod finalizer;
 mod outbound;

@@ -2,32 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use client::Cluster;
-use protocol::v1;
-use types::{Name, RulesetArtifact, SkippedSource};
+use types::{RulesetArtifact, SkippedSource};
 
 use super::weak;
 use crate::{render::plural, report::notify};
 
-/// Returns the names of the rules of `before` that `pushed` lacks, and that are among or in its `skipped` parts.
-pub(super) async fn find(
-    cluster: &Cluster,
-    name: &Name,
-    before: Option<&v1::Ruleset>,
-    pushed: &RulesetArtifact,
-    skipped: &[SkippedSource],
-) -> Vec<String> {
-    if skipped.is_empty() || before.is_none_or(|it| it.state() == v1::RulesetState::Retired) {
+/// Returns the names of the rules of `current` that `pushed` lacks, and that are among or in its `skipped` parts.
+pub(super) fn find(current: &RulesetArtifact, pushed: &RulesetArtifact, skipped: &[SkippedSource]) -> Vec<String> {
+    if skipped.is_empty() {
         return Vec::new();
     }
-    let stored = cluster.read_ruleset(name, None).await.ok();
-    let Some(current) = stored.and_then(|(_, json)| serde_json::from_slice::<RulesetArtifact>(&json).ok()) else {
-        notify("warning: failed to read the current version; if it runs a skipped rule, that rule's findings end");
-        return Vec::new();
-    };
     let named: BTreeSet<_> = skipped.iter().filter_map(|part| part.rule.as_deref()).collect();
     let files: BTreeSet<_> = skipped.iter().filter(|part| part.rule.is_none()).map(|part| &part.file).collect();
-    let (running, remaining) = (rules::all_owners(&current), rules::all_owners(pushed));
+    let (running, remaining) = (rules::all_owners(current), rules::all_owners(pushed));
     let ended = running.iter().filter(|(namespace, rule, _)| remaining.get(namespace, rule).is_none());
     let stopped =
         ended.filter(|(namespace, rule, _)| named.contains(rule) || files.contains(&current.path_of(namespace)));

@@ -7,7 +7,7 @@ use rules::{Problem, Severity};
 use serde::Serialize;
 
 use crate::{
-    render::{eprint_json, plural},
+    render::{count, eprint_json, plural},
     report::notify,
 };
 
@@ -54,7 +54,7 @@ pub(super) fn warn(rules: &[String], path: &Path, explain_command: &str, json: b
 pub(super) fn list(rules: &[&str]) -> String {
     let names = rules[..rules.len().min(MAX_NAMED_RULES)].join(", ");
     let more = if rules.len() > MAX_NAMED_RULES {
-        format!(" and {} more", rules.len() - MAX_NAMED_RULES)
+        format!(" and {} more", count((rules.len() - MAX_NAMED_RULES) as u64))
     } else {
         String::new()
     };

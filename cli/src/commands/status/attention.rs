@@ -44,7 +44,7 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 }
 
 /// Returns the command that shows the details of a problem.
-fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
+fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) -> String {
     match kind {
         AttentionKind::FailingJob => "status --jobs".to_owned(),
         AttentionKind::FailingDestination | AttentionKind::DestinationApproval | AttentionKind::DestinationWarning => {
@@ -55,6 +55,10 @@ fn command(AttentionItem { kind, name, corpus, .. }: &AttentionItem) -> String {
         | AttentionKind::BrokenRules
         | AttentionKind::FeedApproval => {
             format!("feeds show {name}")
+        }
+        AttentionKind::LostFindings => {
+            let version = version.map_or(String::new(), |version| format!(" --version {version}"));
+            format!("rules show {name}{version}")
         }
         AttentionKind::HeldRules => format!("rules estimate {name}"),
         AttentionKind::GateHolding | AttentionKind::FailedListing => format!("corpus show {name}"),
@@ -78,6 +82,7 @@ mod tests {
             corpus: Some("mail".to_owned()),
             message: "a\nb".to_owned(),
             count: Some(1),
+            version: None,
         };
         let corpus = Some(v1::Key { tenant: "default".to_owned(), name: "mail".to_owned() });
         let hunt = v1::Hunt { corpus, awaited_datasets: vec!["known".to_owned()], ..v1::Hunt::default() };

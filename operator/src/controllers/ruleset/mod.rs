@@ -12,6 +12,7 @@ mod compile_cache;
 mod compile_queue;
 mod compiler;
 mod controller;
+mod effects;
 mod feed;
 mod options;
 mod overrides;

@@ -4,6 +4,7 @@ import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
 import { plural } from "../lib/format";
+import { AcknowledgeButton } from "../rules/AcknowledgeButton";
 import { useTenant } from "../session/tenant";
 import { Badge, Card, describe, Link, Notice, type Tone } from "../ui";
 import { attentionQuery } from "./queries";
@@ -17,6 +18,11 @@ const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Ite
   failing_job: { label: "Failing job", tone: "danger" },
   gate_holding: { label: "Held files", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
+  lost_findings: {
+    label: "Lost findings",
+    tone: "warning",
+    page: ({ name, version }) => `/rules/${name}?tab=versions&version=${version}`,
+  },
   held_feed: { label: "Held update", tone: "warning", page: feedPage },
   held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
   failing_feed: { label: "Failing feed", tone: "danger", page: feedPage },
@@ -50,7 +56,7 @@ export function AttentionCard() {
           <table className="table table-links overview-attention" aria-label="Needs attention">
             <tbody>
               {data.items.map((item, index) => (
-                <Row key={index} item={item} />
+                <Row key={`${index} ${item.name} ${item.version}`} item={item} />
               ))}
             </tbody>
           </table>
@@ -62,7 +68,7 @@ export function AttentionCard() {
 
 function Row({ item }: { item: Item }) {
   const { label, tone, page } = KINDS[item.kind];
-  const pending = item.kind === "unscanned_files" ? 0 : (item.count ?? 0);
+  const pending = item.kind === "unscanned_files" || item.kind === "lost_findings" ? 0 : (item.count ?? 0);
   return (
     <tr>
       <th scope="row">
@@ -79,7 +85,12 @@ function Row({ item }: { item: Item }) {
           </a>
         )}
       </td>
-      <td className="num muted">{pending > 0 && plural(pending, "pending alert")}</td>
+      <td className="num">
+        {pending > 0 && <span className="muted">{plural(pending, "pending alert")}</span>}
+        {item.version !== undefined && (
+          <AcknowledgeButton ruleset={item.name} version={item.version} lost={item.count ?? 0} />
+        )}
+      </td>
     </tr>
   );
 }

@@ -1,0 +1,143 @@
+// Shows the rules that a version changed, the findings that it gained and ended, and the open ones among them.
+
+import "./effects.css";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { usePages } from "../api/pages";
+import { filePage } from "../files/links";
+import { formatCount, plural } from "../lib/format";
+import { joinUrl, withParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Badge, Facts, Link, Notice, Query, Severity, ShowMore, Table, Text, Time } from "../ui";
+import { AcknowledgeButton } from "./AcknowledgeButton";
+import { type Effects, isRecorded, PARTIAL_REASONS } from "./effects";
+
+const PAGE_SIZE = 10;
+
+export function VersionEffects({ effects }: { effects: Effects }) {
+  const { rules, gained, ended, ended_open, restored, acknowledged, partial } = effects;
+  if (!isRecorded(effects)) return <p className="muted">The findings that this version changed were not recorded.</p>;
+  const names = (label: string, total: number, names: string[]) =>
+    total > 0 && ([label, <RuleNames key={label} total={total} names={names} />] as const);
+  return (
+    <>
+      {effects.needs_review && <LossNotice effects={effects} />}
+      <Facts
+        items={[
+          rules && names("Rules added", rules.added, rules.added_names),
+          rules && names("Rules changed", rules.changed, rules.changed_names),
+          rules && names("Rules removed", rules.removed, rules.removed_names),
+          ["Findings gained", formatCount(gained)],
+          ["Findings ended", ended > 0 ? `${formatCount(ended)} (${formatCount(ended_open)} open)` : "0"],
+          restored > 0 && ["Restored later", formatCount(restored)],
+          partial.length > 0 && ["Counts", `Partial: ${partial.map((reason) => PARTIAL_REASONS[reason]).join("; ")}`],
+          acknowledged && [
+            "Acknowledged",
+            <span key="acknowledged">
+              By <Text value={acknowledged.user} />, <Time value={new Date(acknowledged.at_ms).toISOString()} />
+            </span>,
+          ],
+        ]}
+      />
+      {ended_open > 0 && <EndedFindings effects={effects} />}
+    </>
+  );
+}
+
+function LossNotice({ effects: { ruleset, version, lost, unacknowledged } }: { effects: Effects }) {
+  return (
+    <Notice
+      tone="warning"
+      title={`Version ${version} lost ${plural(lost, "open finding")}`}
+      action={<AcknowledgeButton ruleset={ruleset} version={version} lost={lost} />}
+    >
+      Rules that still exist no longer match these files. If that is a mistake, restore an earlier version.
+      {unacknowledged < lost && ` Neither acknowledged nor restored: ${formatCount(unacknowledged)}.`}
+    </Notice>
+  );
+}
+
+function RuleNames({ total, names }: { total: number; names: string[] }) {
+  return (
+    <span>
+      <Text value={names.join(", ")} mono />
+      {total > names.length && ` and ${formatCount(total - names.length)} more`}
+    </span>
+  );
+}
+
+function EndedFindings({ effects: { ruleset: name, version, ended_open, restored } }: { effects: Effects }) {
+  const { tenant } = useTenant();
+  const list = usePages({
+    queryKey: [tenant, "ended-findings", name, version, ended_open, restored],
+    fetchPage: (cursor, signal) =>
+      unwrap(
+        api.GET("/tenants/{tenant}/rulesets/{name}/versions/{version}/ended-findings", {
+          params: { path: { tenant, name, version }, query: { cursor, limit: PAGE_SIZE } },
+          signal,
+        }),
+      ),
+    keepPrevious: true,
+  });
+  const { first } = list;
+  return (
+    <Query query={list.query}>
+      {() => (
+        <>
+          <Table className="rules-ended" aria-label="Ended open findings">
+            <thead>
+              <tr>
+                <th>Outcome</th>
+                <th>Severity</th>
+                <th>Rule</th>
+                <th className="fill">File</th>
+                <th>Corpus</th>
+              </tr>
+            </thead>
+            <tbody>
+              {list.items.map((finding) => (
+                <EndedRow key={finding.id} finding={finding} />
+              ))}
+            </tbody>
+          </Table>
+          <ShowMore list={list} noun="findings" />
+          {first && first.listed < first.total && (
+            <p className="muted small">
+              Only {formatCount(first.listed)} of the {plural(first.total, "open finding")} were recorded.
+            </p>
+          )}
+        </>
+      )}
+    </Query>
+  );
+}
+
+function EndedRow({ finding }: { finding: Schemas["EndedFinding"] }) {
+  const { id, rule, severity, corpus, path, member, sha256 } = finding;
+  return (
+    <tr>
+      <td>
+        <Outcome finding={finding} /> {finding.is_started && <span className="muted small">Kept in the inbox</span>}
+      </td>
+      <td>
+        <Severity level={severity} />
+      </td>
+      <td>
+        <Link to={joinUrl("/findings", withParams("", { finding: id }))}>
+          <Text value={rule} />
+        </Link>
+      </td>
+      <td className="fill">
+        <Link to={filePage(sha256)}>
+          <Text value={member ? `${path}!/${member}` : path} mono />
+        </Link>
+      </td>
+      <td>{corpus}</td>
+    </tr>
+  );
+}
+
+function Outcome({ finding }: { finding: Schemas["EndedFinding"] }) {
+  if (finding.is_restored) return <Badge tone="success">Restored</Badge>;
+  return finding.is_lost ? <Badge tone="danger">Lost</Badge> : <Badge>Rule removed</Badge>;
+}

@@ -1,25 +1,25 @@
 //! Limits the bytes that `Files/Inspect` returns to callers who may not read files.
 //!
-//! The caller chooses the windows, so they are checked against the stored findings.
+//! The caller chooses the windows, so they are checked against the stored findings and recent rule tests.
 
 use auth::identity::Role;
 use findings::Finding;
 use protocol::{client, files::HEAD, v1};
 use scheduling::State;
-use store::{Store, keys};
+use store::keys;
 use tokio::sync::Semaphore;
 use tonic::Status;
 use types::{CorpusKey, Digest, SegmentOrdinal, Tenant};
 
 use super::findings::with_timeout;
-use crate::auth::Caller;
+use crate::{auth::Caller, node::Node};
 
 /// Limits the leader's memory use, because each check holds the findings of one segment.
 static CHECKS: Semaphore = Semaphore::const_new(2);
 
 /// Fails unless the caller may read any bytes, or each window is at the start of the content or around a match in it.
 pub(super) async fn check(
-    store: &Store,
+    node: &Node,
     state: &State,
     caller: &Caller,
     tenant: &Tenant,
@@ -31,6 +31,11 @@ pub(super) async fn check(
         return Ok(());
     }
     let (sha256, member) = (file.digest()?, inspection.member()?);
+    node.test_matches.remove_matched(tenant, member.unwrap_or(sha256), &mut unmatched);
+    if unmatched.is_empty() {
+        return Ok(());
+    }
+    let store = &node.storage.store;
     for key in findings_keys(state, tenant, file).unwrap_or_default() {
         let permit = CHECKS.acquire().await; // the semaphore is never closed
         let Some(bytes) = Box::pin(with_timeout(&key, store.get_optional(&key))).await? else { continue };
@@ -49,7 +54,7 @@ pub(super) async fn check(
     }
     // Not PERMISSION_DENIED: a finding may just have been replaced, and web servers then show its stored bytes.
     Err(Status::failed_precondition(
-        "these bytes are not around a match of a current finding; reading other bytes requires the role curator",
+        "these bytes are not around a match of a current finding or a recent test; reading other bytes requires the role curator",
     ))
 }
 

@@ -1,48 +1,68 @@
-//! `dragnet rules test`: runs local rules on a sample of the cluster's corpora, without pushing them.
+//! `dragnet rules test`: runs local rules on some of the cluster's files, without pushing them.
 
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
-use authoring::test_report::{RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestSample};
-use client::coverage::Coverage;
+use authoring::{
+    comparison::{Comparison, ComparisonVerdict},
+    test_report::{ChosenFile, ChosenResult, RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestSample},
+};
+use client::{Cluster, coverage::Coverage};
 use protocol::v1;
 use types::Name;
 
-use super::{Context, Options, compile_with_program, explain::format_duration, weak};
+use super::{Context, Options, comparison, compile_with_program, explain::format_duration, test_files, weak};
 use crate::{
-    render::{Align, Out, Table, bytes, count, elapsed, percent, plural},
+    render::{Align, Out, Table, bytes, count, elapsed, one_line, percent, plural},
     report::{CheckFailed, notify},
 };
 
-const EXIT_FALSE_POSITIVES: u8 = 3;
+/// The rules have a false positive, lose a finding or miss a sample.
+const EXIT_WRONG_RESULTS: u8 = 3;
 const EXIT_UNTESTED: u8 = 4;
 /// Maximum number of rows in each printed list. This limit does not apply to `--json`.
 const MAX_ROWS: usize = 20;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-One worker scans a random sample of each corpus for a few seconds. Nothing is stored, and no hunt starts.
+One worker scans a random sample of each corpus for a few seconds. It also scans the stored files that the rules name by \
+hash in their metadata, and warns if a rule misses one. Nothing is stored, and no hunt starts.
 
-Exits with 3 if a rule matches a file of the known-good corpus, and with 4 if that corpus could not be sampled or \
-is not fully listed.
+Exits with 3 if a rule matches a file of the known-good corpus or, with --against, if the rules lose a finding or miss a \
+named sample. Exits with 4 if that is unknown, or if a file given with --file was not tested.
 
 Examples:
   dragnet rules test draft.yar                           sample all corpora
-  dragnet rules test draft.yar --corpus incoming
+  dragnet rules test my-rules/ --against team            show what a push to the ruleset team would lose
+  dragnet rules test draft.yar --file '/data/mail.zip!/invoice.exe' --context
   dragnet rules test my-rules/ --known-good clean-os     also look for false positives
-  dragnet rules test my-rules/ --known-good clean-os --seconds 60 --json")]
+  dragnet rules test my-rules/ --against team --known-good clean-os --seconds 60 --json")]
 pub struct Test {
     /// A .yar or .yara file, or a directory of them
     path: PathBuf,
     #[command(flatten)]
     options: Options,
+    /// Run the changed rules on this ruleset's findings, and report what they lose. The engine and the conventions
+    /// default to the ruleset's
+    #[arg(long, value_name = "RULESET")]
+    against: Option<Name>,
+    /// Test on this stored file or archive member, given by hash or path. May be repeated. Implies --no-sample, unless
+    /// a corpus is named
+    #[arg(long = "file", value_name = "HASH|PATH", value_parser = test_files::parse_file)]
+    files: Vec<String>,
+    /// Print the bytes around the matches. A worker reads each listed file again
+    #[arg(long)]
+    context: bool,
+    /// Scan no random sample
+    #[arg(long, conflicts_with_all = ["corpora", "known_good", "seed"])]
+    no_sample: bool,
     /// Sample only this corpus. May be repeated [default: all corpora]
     #[arg(long = "corpus", value_name = "NAME")]
     corpora: Vec<Name>,
     /// A corpus of harmless files, in which every match is a false positive
     #[arg(long, value_name = "NAME")]
     known_good: Option<Name>,
-    /// Time to spend scanning, from 1 to 60
+    /// Time to spend on the sample, from 1 to 60. Findings and chosen files get as long, and at least 30
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=60))]
     seconds: u32,
     /// Seed that selects the sample. Use a different seed to test on other files
@@ -51,26 +71,68 @@ pub struct Test {
 }
 
 pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
-    let Test { path, options, corpora, known_good, seconds, seed } = args;
+    let Test { path, mut options, against, files, context, no_sample, corpora, known_good, seconds, seed } = args;
+    if let Some(name) = &against {
+        let deployed = ctx.cluster.ruleset(name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()))?;
+        options.engine.get_or_insert(protocol::engine(&deployed.engine)?);
+        options.conventions.get_or_insert(protocol::conventions(&deployed.conventions)?);
+    }
     let (artifact, program) = compile_with_program(&path, &options, ctx.out.is_json())?;
     let request = v1::TestRulesRequest {
         tenant: ctx.cluster.tenant().to_string(),
         artifact: authoring::push::encode(&artifact),
+        skips_sample: no_sample || (!files.is_empty() && corpora.is_empty() && known_good.is_none()),
         corpora: corpora.iter().map(ToString::to_string).collect(),
         known_good: known_good.map(|name| name.to_string()).unwrap_or_default(),
         time_limit_seconds: seconds,
         seed,
+        against: against.as_ref().map(ToString::to_string).unwrap_or_default(),
+        checks_samples: true,
+        files,
     };
     let report = RuleTest::new(ctx.cluster.test_rules(request).await?, &program.units);
     let by_hash = program.units.iter().all(|unit| unit.precondition.tests_only_hashes());
-    let printed = if ctx.out.is_json() { ctx.out.object(&report) } else { print(&report, by_hash, &mut ctx.out) };
+    let printed = if ctx.out.is_json() {
+        ctx.out.object(&report)
+    } else {
+        Box::pin(print(&report, by_hash, context.then_some(&ctx.cluster), &mut ctx.out)).await
+    };
     let printed = printed.and_then(|()| ctx.out.flush());
     if !ctx.out.is_json() {
         warn_about_index(&report);
+        if let Some(samples) = report.comparison.as_ref().filter(|_| against.is_none()) {
+            comparison::warn_about_samples(samples);
+        }
     }
-    // A false positive takes precedence over a print error. The error for a closed standard output exits with 0, which
+    let failures = [
+        report.comparison.as_ref().filter(|_| against.is_some()).and_then(check_comparison),
+        report.known_good.as_ref().and_then(|sample| check_known_good(sample, &report.gaps)),
+        check_chosen(&report.chosen),
+    ];
+    // A failed check takes precedence over a print error. The error for a closed standard output exits with 0, which
     // would hide the failed check.
-    report.known_good.as_ref().map_or(Ok(()), |sample| check_known_good(sample, &report.gaps)).and(printed)
+    match failures.into_iter().flatten().min_by_key(|failure| failure.exit_code) {
+        Some(failure) => Err(failure.into()),
+        None => printed,
+    }
+}
+
+fn check_comparison(comparison: &Comparison) -> Option<CheckFailed> {
+    let exit_code = match comparison.verdict {
+        ComparisonVerdict::Safe => return None,
+        ComparisonVerdict::Loses => EXIT_WRONG_RESULTS,
+        ComparisonVerdict::Unknown => EXIT_UNTESTED,
+    };
+    Some(CheckFailed { exit_code, message: one_line(&comparison.headline) })
+}
+
+fn check_chosen(files: &[ChosenFile]) -> Option<CheckFailed> {
+    let untested = files.iter().filter(|file| matches!(file.result, ChosenResult::NotStored | ChosenResult::Unknown));
+    let message = match untested.count() as u64 {
+        0 => return None,
+        untested => format!("no result for {} of {}", count(untested), plural(files.len() as u64, "chosen file")),
+    };
+    Some(CheckFailed { exit_code: EXIT_UNTESTED, message })
 }
 
 /// Warns about rules for which the content index excludes too few files. Lists the least selective rule first.
@@ -87,10 +149,10 @@ fn warn_about_index(report: &RuleTest) {
     }
 }
 
-fn check_known_good(sample: &RuleTestSample, gaps: &Coverage) -> Result<()> {
+fn check_known_good(sample: &RuleTestSample, gaps: &Coverage) -> Option<CheckFailed> {
     let RuleTestSample { corpus, sampled_files, unscanned_files, findings, error, .. } = sample;
     let (exit_code, message) = match error {
-        _ if *findings > 0 => (EXIT_FALSE_POSITIVES, format!("{} in {corpus}", plural(*findings, "false positive"))),
+        _ if *findings > 0 => (EXIT_WRONG_RESULTS, format!("{} in {corpus}", plural(*findings, "false positive"))),
         Some(error) => (EXIT_UNTESTED, format!("failed to test on the known-good corpus {corpus}: {error}")),
         None if sampled_files == unscanned_files => {
             (EXIT_UNTESTED, format!("no file of the known-good corpus {corpus} was scanned; see `dragnet corpus list`"))
@@ -98,20 +160,42 @@ fn check_known_good(sample: &RuleTestSample, gaps: &Coverage) -> Result<()> {
         None => {
             // A sample is valid without its unscanned files, but not without a part of the corpus.
             let mut unlisted = gaps.open_gaps().filter(|gap| !gap.kind.is_read_failure());
-            let Some(gap) = unlisted.find(|gap| gap.corpus.as_ref() == Some(corpus)) else { return Ok(()) };
+            let gap = unlisted.find(|gap| gap.corpus.as_ref() == Some(corpus))?;
             (EXIT_UNTESTED, format!("the known-good corpus is not fully listed: {}", gap.message))
         }
     };
-    Err(CheckFailed { exit_code, message }.into())
+    Some(CheckFailed { exit_code, message })
 }
 
-fn print(report: &RuleTest, by_hash: bool, out: &mut Out) -> Result<()> {
+/// Prints the parts of the test that ran. With `context`, reads the bytes around the matches from that cluster.
+async fn print(report: &RuleTest, by_hash: bool, context: Option<&Cluster>, out: &mut Out) -> Result<()> {
+    let has_sample = !report.corpora.is_empty() || report.known_good.is_some();
+    let has_more = has_sample || !report.chosen.is_empty();
+    if let Some(comparison) = &report.comparison {
+        let names_samples = comparison.rules.iter().any(|rule| rule.left_out.is_none());
+        if comparison.ruleset.is_some() {
+            comparison::print(comparison, out)?;
+        } else if names_samples || !has_more {
+            out.line(one_line(&comparison.headline))?;
+        }
+        if has_more && (comparison.ruleset.is_some() || names_samples) {
+            out.line("")?;
+        }
+    }
+    test_files::print_chosen(&report.chosen, context, out).await?;
+    if has_sample && !report.chosen.is_empty() {
+        out.line("")?;
+    }
+    if has_sample { print_random_sample(report, by_hash, context, out).await } else { Ok(()) }
+}
+
+async fn print_random_sample(report: &RuleTest, by_hash: bool, context: Option<&Cluster>, out: &mut Out) -> Result<()> {
     print_samples(report, out)?;
     print_rules(report, out)?;
     let findings = report.corpora.iter().map(|sample| sample.findings).sum();
-    print_list("matches", report.matches.iter().map(describe_match), findings, out)?;
+    print_matches("matches", &report.matches, findings, context, out).await?;
     let false_positives = report.known_good.as_ref().map_or(0, |sample| sample.findings);
-    print_list("false positives", report.false_positives.iter().map(describe_match), false_positives, out)?;
+    print_matches("false positives", &report.false_positives, false_positives, context, out).await?;
     let unscanned = report.unscanned.iter().map(|file| {
         let reason = file.reason.as_ref().map_or(String::new(), |reason| format!(" ({reason})"));
         format!("{}  {}{reason}", file.outcome, file.path)
@@ -148,7 +232,7 @@ fn print_samples(report: &RuleTest, out: &mut Out) -> Result<()> {
     }
     report.gaps.iter().try_for_each(|gap| {
         let action = gap.action.as_ref().filter(|_| !gap.permanent).map(|action| format!("; {action}"));
-        out.line(crate::render::one_line(&format!("gap: {}{}", gap.message, action.unwrap_or_default())))
+        out.line(one_line(&format!("gap: {}{}", gap.message, action.unwrap_or_default())))
     })
 }
 
@@ -175,18 +259,40 @@ fn print_rules(report: &RuleTest, out: &mut Out) -> Result<()> {
 
 fn print_list(title: &str, lines: impl Iterator<Item = String>, total: u64, out: &mut Out) -> Result<()> {
     let lines: Vec<_> = lines.take(MAX_ROWS).collect();
-    if lines.is_empty() {
-        return Ok(());
-    }
-    let shown =
-        if total > lines.len() as u64 { format!(" ({} of {})", lines.len(), count(total)) } else { String::new() };
-    out.line(format!("\n{title}{shown}:"))?;
-    lines.iter().try_for_each(|line| out.line(format!("  {}", crate::render::one_line(line))))
+    print_heading(title, lines.len(), total, out)?;
+    lines.iter().try_for_each(|line| out.line(format!("  {}", one_line(line))))
 }
 
-fn describe_match(found: &RuleTestMatch) -> String {
-    let member = found.member.as_ref().map_or(String::new(), |member| format!("{}{member}", types::MEMBER_SEPARATOR));
-    format!("{}  {}{member}", found.rule, found.path)
+/// Prints the heading of a list that shows `listed` of `total` entries, unless it is empty.
+pub(super) fn print_heading(title: &str, listed: usize, total: u64, out: &mut Out) -> Result<()> {
+    if listed == 0 {
+        return Ok(());
+    }
+    let shown = if total > listed as u64 { format!(" ({listed} of {})", count(total)) } else { String::new() };
+    out.line(format!("\n{title}{shown}:"))
+}
+
+async fn print_matches(
+    title: &str,
+    matches: &[RuleTestMatch],
+    total: u64,
+    context: Option<&Cluster>,
+    out: &mut Out,
+) -> Result<()> {
+    print_heading(title, matches.len().min(MAX_ROWS), total, out)?;
+    for found in matches.iter().take(MAX_ROWS) {
+        let line = format!("{}  {}", found.rule, full_path(&found.path, found.member.as_deref()));
+        out.line(format!("  {}", one_line(&line)))?;
+        if context.is_some() {
+            test_files::print_patterns(found, context, out).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Joins the path of a stored file and the name of its member.
+pub(super) fn full_path(path: &str, member: Option<&str>) -> String {
+    member.map_or_else(|| path.to_owned(), |member| format!("{path}{}{member}", types::MEMBER_SEPARATOR))
 }
 
 /// Describes the full hunt. `by_hash` means that it skips files by their stored hashes, and not by a content index.

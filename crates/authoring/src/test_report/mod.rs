@@ -1,5 +1,7 @@
 //! Builds a rule test report from the cluster's response. Extrapolates the sampled results to a full hunt.
 
+mod chosen;
+mod context;
 mod schema;
 
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -9,8 +11,12 @@ use protocol::v1;
 use rules::Units;
 use types::{Exception, FileOrdinal};
 
-pub use self::schema::{
-    RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestPattern, RuleTestRule, RuleTestSample, RuleTestUnscanned,
+pub use self::{
+    chosen::{ChosenFile, ChosenResult},
+    context::{ContextWindow, TestContextRequest},
+    schema::{
+        RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestPattern, RuleTestRule, RuleTestSample, RuleTestUnscanned,
+    },
 };
 use crate::weak;
 
@@ -39,6 +45,8 @@ impl RuleTest {
             rules,
             estimate,
             elapsed_seconds: response.elapsed_ms as f64 / 1e3,
+            comparison: response.comparison.map(Into::into),
+            chosen: response.chosen.into_iter().map(ChosenFile::from).collect(),
         }
     }
 }

@@ -4,6 +4,9 @@ use client::coverage::{Coverage, Gap};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::ChosenFile;
+use crate::comparison::Comparison;
+
 /// The result of running draft rules on a sample of the corpora.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleTest {
@@ -27,8 +30,14 @@ pub struct RuleTest {
     /// An estimate for the full hunt over `corpora`. Null if a corpus has files but none of them was sampled.
     #[schema(required)]
     pub estimate: Option<RuleTestEstimate>,
-    /// The duration of the test on the worker.
+    /// The time that the worker spent on the random sample.
     pub elapsed_seconds: f64,
+    /// The results for the samples that the rules name and, if the request named a ruleset, for its findings. Without a
+    /// ruleset, it is null if the cluster runs an older release.
+    #[schema(required)]
+    pub comparison: Option<Comparison>,
+    /// The result for each file that the request named, in order.
+    pub chosen: Vec<ChosenFile>,
 }
 
 /// The part of a corpus that a test scanned.

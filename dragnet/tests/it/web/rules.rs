@@ -205,3 +205,39 @@ fn drafts_are_checked_and_tested() {
     test(&viewer, &request).error(403);
     viewer.post(&format!("{T}/rules/check"), &json!({ "sources": request["sources"] })).error(403);
 }
+
+#[test]
+fn analyst_sees_losses_and_only_the_context_of_tested_matches() {
+    let web = Web::start();
+    let (analyst, viewer) = (web.login("analyst", Some("default")), web.login("viewer", Some("default")));
+    let content = format!("first in a file{0}second in a file{0}", ".".repeat(1000));
+    let dir = web.cluster.write_dir("files", &[("a", &content)]);
+    web.cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap()]);
+    let save = json!({ "sources": sources(&rule("first")), "base_version": 0, "engine": "yara-x" });
+    analyst.put(&format!("{T}/rulesets/words"), &save).ok();
+    web.cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "60s"]);
+
+    let test = |client: &Client, text: &str, against: &str| {
+        let request =
+            json!({ "sources": sources(text), "against": against, "files": [dir.join("a")], "skip_sample": true });
+        client.post(&format!("{T}/rules/test"), &request)
+    };
+    assert_eq!(test(&analyst, &rule("first"), "words").ok()["comparison"]["headline"], "changes no rule");
+    assert!(test(&analyst, &rule("first"), "typo").error(404).contains("there is no ruleset typo"));
+    test(&viewer, &rule("first"), "words").error(403);
+
+    let context = |offset: u64| {
+        let sha256 = types::Digest::of(content.as_bytes()).to_string();
+        let matches = json!([{ "offset": offset, "length": 16 }]);
+        let request = json!({ "corpus": "files", "path": dir.join("a"), "sha256": sha256, "matches": matches });
+        analyst.post(&format!("{T}/rules/test/context"), &request)
+    };
+    assert!(context(1015).error(409).contains("requires the role curator"));
+    let report = test(&analyst, &rule("second").replace("rule second", "rule first"), "words").ok();
+    assert_eq!(report["comparison"]["headline"], "loses no findings, keeps 1 finding");
+    assert_eq!(report["chosen"][0]["matches"][0]["patterns"][0]["offset"], 1015);
+    let window = context(1015).ok()["windows"][0].take();
+    let expected: String = content.bytes().skip(960).take(128).map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(window, json!({ "offset": 960, "data_hex": expected }));
+    context(1500).error(409);
+}

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The rule name in the record of a failed lookup. One record stands for all rules that use datasets.
-const DATASET_RULES: &str = "*";
+pub(in crate::job) const DATASET_RULES: &str = "*";
 
 /// The incompletely scanned files of one segment.
 #[derive(Default)]

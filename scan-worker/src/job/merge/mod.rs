@@ -20,6 +20,7 @@ use crate::{
     origin::{Copied, Origin},
     pool::{AnalyzedRules, FileOutcome, FileResult, TargetRules},
 };
+pub(super) use incomplete::DATASET_RULES;
 use incomplete::Incomplete;
 pub(super) use moves::{inherit, rebased, separate_ids, set_id_namespace};
 use prior::Rescan;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Number of concurrent segment reads, which hides the bucket's latency.
-const CONCURRENT_READS: usize = 32;
+pub(super) const CONCURRENT_READS: usize = 32;
 
 pub(in crate::job) struct SampledFile {
     pub(in crate::job) entry: FileEntry,
@@ -83,7 +83,7 @@ async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<Sam
 }
 
 /// Reads a manifest. Also returns the hashes of its files if an earlier scan has stored them.
-async fn read_manifest(store: &Store, digest: Digest) -> Result<(Manifest, Option<Hashes>), Failure> {
+pub(super) async fn read_manifest(store: &Store, digest: Digest) -> Result<(Manifest, Option<Hashes>), Failure> {
     let (manifest, hashes) = (objects::manifest(digest).read(store), objects::hashes(digest).read(store));
     let (manifest, hashes) = tokio::try_join!(manifest, hashes).map_err(environment)?;
     let manifest = manifest.map_err(environment)?;

@@ -1,11 +1,13 @@
 //! Tests draft rules on samples of corpora. A test needs no lease and writes nothing to storage.
 //!
 //! Each sample is scanned in random order and in short rounds, so it stays a random sample even if the budget runs out.
+//! An order can list files instead, and then gets a result for each.
 
 mod budget;
 mod draft;
 mod files;
 mod index;
+mod listed;
 mod tally;
 
 use std::{sync::Arc, time::Duration};
@@ -72,7 +74,18 @@ impl Runner {
     }
 
     async fn run_test(&self, order: v1::TestRulesOrder) -> Result<v1::TestRulesResponse, Failure> {
-        let v1::TestRulesOrder { tenant, artifact, mut samples, time_limit_ms, max_bytes, seed, disabled, .. } = order;
+        let v1::TestRulesOrder {
+            tenant,
+            artifact,
+            mut samples,
+            time_limit_ms,
+            max_bytes,
+            seed,
+            disabled,
+            files,
+            with_patterns,
+            ..
+        } = order;
         let tenant: Tenant = tenant.parse().map_err(environment)?;
         let draft =
             tokio::task::spawn_blocking(move || Draft::analyze(tenant, &artifact, disabled.into_iter().collect()))
@@ -81,6 +94,11 @@ impl Runner {
         let draft = draft
             .map_err(|error| if error.is_transient() { environment(error) } else { Failure::Rules(chain(&error)) })?;
         self.compile(&draft).await?;
+        if !files.is_empty() {
+            let time_limit = Duration::from_millis(time_limit_ms);
+            let tested = Box::pin(self.test_listed(&draft, files, with_patterns, time_limit)).await?;
+            return Ok(v1::TestRulesResponse { tested, ..Default::default() });
+        }
 
         let mut budget = Budget::new(Duration::from_millis(time_limit_ms), max_bytes, &mut samples);
         let (mut tally, mut results, mut indexed) = (Tally::default(), Vec::new(), Vec::new());
@@ -166,6 +184,17 @@ impl Runner {
         datasets: &[Name],
         meter: &Meter,
     ) -> Result<Merged, Failure> {
+        Ok(self.scan_and_hash(draft, files, datasets, meter).await?.0)
+    }
+
+    /// Like [`Self::scan_round`], but also returns the hashes of the contents that were scanned.
+    async fn scan_and_hash(
+        &self,
+        draft: &Draft,
+        files: SegmentFiles,
+        datasets: &[Name],
+        meter: &Meter,
+    ) -> Result<(Merged, Hashes), Failure> {
         let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None, job: None };
         let prepared = vec![draft.prepare()];
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
@@ -176,8 +205,9 @@ impl Runner {
             Err(ScanError::Cancelled) => return Err(Failure::Environment("the scan was cancelled".to_owned())),
             Err(ScanError::Transient(reason)) => return Err(Failure::Environment(reason)),
         };
+        let hashes = scanned.hashes.clone();
         match scanned.merge("", SegmentOrdinal(0), prepared).pop() {
-            Some((_, Ok(merged))) => Ok(merged),
+            Some((_, Ok(merged))) => Ok((merged, hashes)),
             Some((_, Err(Verdict::Failed(reason)))) => Err(Failure::Rules(reason)),
             Some((_, Err(Verdict::Hindered(reason)))) => Err(Failure::Environment(reason)),
             Some((_, Err(Verdict::Done(_)))) | None => Err(Failure::Environment("the scan has no result".to_owned())),

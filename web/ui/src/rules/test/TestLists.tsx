@@ -3,11 +3,12 @@
 import { type ReactNode, useId, useState } from "react";
 
 import type { Schemas } from "../../api/client";
-import { WideText } from "../../files/WideText";
+import { filePage, unhashedFilePage } from "../../files/links";
 import { FilePath } from "../../findings/FilePath";
 import { outcomeLabel } from "../../hunts/outcomes";
 import { formatCount } from "../../lib/format";
-import { Badge, Button, CopyButton, Text } from "../../ui";
+import { Badge, Button, CopyButton, Link, Text } from "../../ui";
+import { MatchContext } from "./MatchContext";
 
 const FIRST_ITEMS = 4;
 /** A ruleset can have 200,000 rules, so an expanded list grows in steps. */
@@ -70,28 +71,67 @@ export function Matches({
 }) {
   return (
     <TestSection title={title} items={matches} total={total}>
-      {({ corpus, path, member, sha256, member_sha256, rule, patterns }) => (
-        <details className="test-match">
-          <summary>
-            <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
-            <span className="muted small">
-              <Text value={`${rule} · ${corpus}`} truncate />
-            </span>
-          </summary>
-          {patterns.map(({ pattern, offset, text, wide_text }, index) => (
-            <div key={index} className="mono">
-              <span className="muted">0x{offset.toString(16)}</span> <Text value={pattern} />{" "}
-              <mark>{wide_text ? <WideText value={wide_text} /> : <Text value={text} />}</mark>
-            </div>
-          ))}
-          <div className="row muted">
-            {member && !member_sha256 && "Archive"}
-            <Text value={member_sha256 ?? sha256} mono truncate />
-            <CopyButton value={member_sha256 ?? sha256} label="Copy SHA-256" />
-          </div>
-        </details>
-      )}
+      {(match) => <Match match={match} />}
     </TestSection>
+  );
+}
+
+/** A stored file or archive member in a test's report. */
+interface TestedFile {
+  corpus: string;
+  path: string;
+  member: string | null;
+  sha256: string | null;
+  member_sha256: string | null;
+}
+
+function pageOf({ corpus, path, sha256, member_sha256 }: TestedFile): string {
+  if (!sha256) return unhashedFilePage({ corpus, path });
+  return filePage(member_sha256 ?? sha256, { corpus, path, file_sha256: sha256 });
+}
+
+function TestedPath({ file: { corpus, path, member } }: { file: TestedFile }) {
+  return <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />;
+}
+
+/** Links to the page of a file. It opens in another tab, because leaving the editor would discard the test. */
+export function FileLink({ file }: { file: TestedFile }) {
+  return (
+    <Link className="test-file" to={pageOf(file)} target="_blank">
+      <TestedPath file={file} />
+    </Link>
+  );
+}
+
+/** A finding of a test. Expanding it reads the bytes around its matches. */
+export function Match({ match, hidesFile }: { match: Schemas["RuleTestMatch"]; hidesFile?: boolean }) {
+  const { corpus, path, member, sha256, member_sha256, rule } = match;
+  // The component is reused for another match when a test is repeated, and must not read that file unasked.
+  const id = JSON.stringify([corpus, path, member, rule]);
+  const [openId, setOpenId] = useState<string>();
+  const open = openId === id;
+  return (
+    <details
+      className="test-match"
+      open={open}
+      onToggle={(event) => setOpenId(event.currentTarget.open ? id : undefined)}
+    >
+      <summary>
+        {!hidesFile && <TestedPath file={match} />}
+        <span className={hidesFile ? undefined : "muted small"}>
+          <Text value={hidesFile ? rule : `${rule} · ${corpus}`} mono={hidesFile} truncate />
+        </span>
+      </summary>
+      {open && <MatchContext match={match} />}
+      <div className="row muted">
+        {member && !member_sha256 && "Archive"}
+        <Text value={member_sha256 ?? sha256} mono truncate />
+        <CopyButton value={member_sha256 ?? sha256} label="Copy SHA-256" />
+        <Link className="test-open" to={pageOf(match)} target="_blank">
+          Open file
+        </Link>
+      </div>
+    </details>
   );
 }
 

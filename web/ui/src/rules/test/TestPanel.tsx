@@ -1,9 +1,10 @@
-// Runs a draft on a sample of the corpora.
+// Runs a draft on a sample of the corpora or on chosen files, and on the findings that it would replace.
 
 import "./test.css";
 
 import { useMutation, useQuery } from "@tanstack/react-query";
 import { FlaskConical, Play } from "lucide-react";
+import { useState } from "react";
 
 import { api, unwrap } from "../../api/client";
 import { useHotkeys } from "../../lib/hotkeys";
@@ -11,42 +12,46 @@ import { useUrlParams } from "../../lib/url";
 import { corporaQuery } from "../../overview/queries";
 import { useTenant } from "../../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Loading, Notice, Query } from "../../ui";
-import type { Engine } from "../engine";
-import { changesBetween, type Source } from "../sources";
+import { changesBetween } from "../sources";
+import type { Workspace } from "../workspace";
+import { knownGoodCorpus } from "./knownGood";
 import { TestResult } from "./TestResult";
-
-/** Matches the names of the corpora that are suggested as known-good. */
-const KNOWN_GOOD = /(^|[-.])(good|goodware|benign|clean)($|[-.])/;
 
 /** Stands for no corpus in the URL. It is not a valid name. */
 const NONE = "-";
 
 interface TestPanelProps {
-  sources: Source[];
-  engine: Engine;
+  workspace: Workspace;
   /** The corpora of the deployed ruleset. Empty means all. */
   huntCorpora: string[];
 }
 
-export function TestPanel({ sources, engine, huntCorpora }: TestPanelProps) {
+type Run = Pick<Workspace, "sources" | "engine" | "conventions"> & { seed: number };
+
+export function TestPanel({ workspace, huntCorpora }: TestPanelProps) {
+  const { name, deployed, changed, sources, engine, conventions } = workspace;
   const { tenant } = useTenant();
   const [params, update] = useUrlParams();
   const corpora = useQuery(corporaQuery(tenant));
   const names = corpora.data?.map(({ name }) => name) ?? [];
-  const wanted = params.get("known_good");
-  const knownGood = names.find((name) => (wanted ? name === wanted : KNOWN_GOOD.test(name)));
+  const knownGood = knownGoodCorpus(names, params);
   const candidates = names.filter((name) => name !== knownGood);
   const sample = candidates.find((name) => name === params.get("sample"));
+  const [chosen, setChosen] = useState(() => params.getAll("files").join("\n"));
+  const files = chosen.split("\n").flatMap((line) => line.trim() || []);
 
   const test = useMutation({
-    mutationFn: (run: { sources: Source[]; engine: Engine; seed: number }) => {
+    mutationFn: (run: Run) => {
       const sampled = sample ? [sample] : huntCorpora.filter((name) => candidates.includes(name));
-      const body = { ...run, corpora: sampled, known_good: knownGood };
+      // Without changes, there is nothing to compare, and the test checks the named samples of all rules instead.
+      const against = deployed.version > 0 && changed ? name : undefined;
+      const body = { ...run, corpora: sampled, known_good: knownGood, against, files, skip_sample: files.length > 0 };
       return unwrap(api.POST("/tenants/{tenant}/rules/test", { params: { path: { tenant } }, body }));
     },
   });
   const seed = test.variables?.seed ?? 0;
-  const run = (seed: number) => test.isPending || names.length === 0 || test.mutate({ sources, engine, seed });
+  const run = (seed: number) =>
+    test.isPending || names.length === 0 || test.mutate({ sources, engine, conventions, seed });
   useHotkeys({ "mod+Enter": () => run(seed) });
 
   const options = (list: string[]) => list.map((name) => <option key={name}>{name}</option>);
@@ -54,7 +59,11 @@ export function TestPanel({ sources, engine, huntCorpora }: TestPanelProps) {
     <>
       <div className="test-options">
         <Field label="Sample from">
-          <select value={sample ?? ""} onChange={(event) => update({ sample: event.target.value }, { replace: true })}>
+          <select
+            value={sample ?? ""}
+            disabled={files.length > 0}
+            onChange={(event) => update({ sample: event.target.value }, { replace: true })}
+          >
             <option value="">
               {huntCorpora.length > 0 ? "The ruleset's corpora" : knownGood ? "All other corpora" : "All corpora"}
             </option>
@@ -64,16 +73,31 @@ export function TestPanel({ sources, engine, huntCorpora }: TestPanelProps) {
         <Field label="Known-good corpus">
           <select
             value={knownGood ?? NONE}
+            disabled={files.length > 0}
             onChange={(event) => update({ known_good: event.target.value }, { replace: true })}
           >
             <option value={NONE}>None</option>
             {options(names)}
           </select>
         </Field>
+        <div className="test-files">
+          <Field label="Or test only these files">
+            <textarea
+              className="mono"
+              rows={Math.min(chosen.split("\n").length, 5)}
+              placeholder="One hash or full path per line"
+              spellCheck={false}
+              value={chosen}
+              onChange={(event) => setChosen(event.target.value)}
+              onBlur={() => update({ files }, { replace: true })}
+            />
+          </Field>
+        </div>
       </div>
       {test.isIdle && (
         <EmptyState icon={FlaskConical} title="Test before you deploy">
-          A test runs these rules on a sample for a few seconds. It stores no findings and sends no alerts.
+          A test runs these rules on a sample for a few seconds, and shows which findings your changes lose. It stores
+          no findings and sends no alerts.
         </EmptyState>
       )}
       {test.isPending && <Loading label="Testing" />}
@@ -82,6 +106,9 @@ export function TestPanel({ sources, engine, huntCorpora }: TestPanelProps) {
         <Notice>The rules have changed since this test.</Notice>
       )}
       {test.data && test.variables.engine !== engine && <Notice>The engine has changed since this test.</Notice>}
+      {test.data && test.variables.conventions !== conventions && (
+        <Notice>The path conventions have changed since this test.</Notice>
+      )}
       {test.data && <TestResult result={test.data} onResample={() => run(seed + 1)} />}
     </>
   );

@@ -1,4 +1,4 @@
-// Summarizes a rule test: its counts, its estimate, each rule's share and the sample.
+// Summarizes a rule test: its chosen files and losses, and then its counts, its estimate, each rule's share and the sample.
 
 import { Shuffle } from "lucide-react";
 import { useMemo } from "react";
@@ -8,6 +8,8 @@ import { Gaps } from "../../find/Verdict";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../../lib/format";
 import { Badge, Button, Notice, Progress, Stat, Text } from "../../ui";
 import { isListRule } from "../hashList";
+import { ChosenFiles } from "./ChosenFiles";
+import { Comparison } from "./Comparison";
 import { Matches, TestSection, Unscanned } from "./TestLists";
 
 type Sample = Schemas["RuleTestSample"];
@@ -16,7 +18,23 @@ function sum(samples: Sample[], field: Exclude<keyof Sample, "corpus" | "error">
   return samples.reduce((total, sample) => total + sample[field], 0);
 }
 
-export function TestResult({ result, onResample }: { result: Schemas["RuleTest"]; onResample: () => void }) {
+interface TestResultProps {
+  result: Schemas["RuleTest"];
+  onResample: () => void;
+}
+
+export function TestResult({ result, onResample }: TestResultProps) {
+  const hasSample = result.corpora.length > 0 || result.known_good !== null;
+  return (
+    <>
+      <ChosenFiles files={result.chosen} />
+      {result.comparison && <Comparison comparison={result.comparison} />}
+      {hasSample && <SampleResult result={result} onResample={onResample} />}
+    </>
+  );
+}
+
+function SampleResult({ result, onResample }: TestResultProps) {
   const { corpora, known_good: good } = result;
   const samples = good ? [...corpora, good] : corpora;
   const partial = sum(samples, "sampled_files") < sum(samples, "files");

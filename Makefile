@@ -75,8 +75,11 @@ else
 	} || echo "failed to install $(VALKEY); continuing without it"
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" findings
+	@"$(BIN)/bench" losses
+	@"$(BIN)/bench" catalog
 	@"$(BIN)/bench" lookup
 	@"$(BIN)/bench" report
+	@"$(BIN)/bench" query
 	@"$(BIN)/bench" hash-hunt
 	@"$(BIN)/bench" alerts
 	@"$(BIN)/bench" listing

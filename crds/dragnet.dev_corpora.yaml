@@ -373,6 +373,10 @@ spec:
                     default: true
                     description: Present if the CRD has the fields of revision 1.
                     type: boolean
+                  v2:
+                    default: true
+                    description: Present if the CRD has the fields of revision 2.
+                    type: boolean
                 type: object
               segments:
                 default: 0

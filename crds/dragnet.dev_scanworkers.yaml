@@ -645,6 +645,10 @@ spec:
                     default: true
                     description: Present if the CRD has the fields of revision 1.
                     type: boolean
+                  v2:
+                    default: true
+                    description: Present if the CRD has the fields of revision 2.
+                    type: boolean
                 type: object
               selector:
                 description: Label selector of the pods, for autoscalers.

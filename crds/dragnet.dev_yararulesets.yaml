@@ -71,6 +71,15 @@ spec:
           spec:
             description: A named set of YARA rules. Changing the rules creates a new version, for which only new and changed rules run.
             properties:
+              conventions:
+                default: dragnet
+                description: |-
+                  Meaning of `filepath`, `filetype` and the other built-in variables. Rules for THOR and LOKI, such as
+                  Signature-Base, need `thor`. Changing it runs the rules that use those variables again.
+                enum:
+                - dragnet
+                - thor
+                type: string
               corpora:
                 description: 'Corpora in this namespace to scan. Default: all, including those created later.'
                 items:
@@ -80,6 +89,19 @@ spec:
                 maxItems: 256
                 type: array
                 x-kubernetes-list-type: set
+              defaultSeverity:
+                description: |-
+                  Severity of the rules that state none and have no override. It also applies to existing findings. If set, it can
+                  be changed only here.
+                enum:
+                - informational
+                - low
+                - medium
+                - high
+                - critical
+                - null
+                nullable: true
+                type: string
               engine:
                 default: libyara
                 description: Engine that runs the rules. Changing it rescans every file.
@@ -142,6 +164,16 @@ spec:
                     required:
                     - url
                     type: object
+                  hashLists:
+                    description: 'Whether the hash lists beside the rule files of a repository or an archive are loaded too. Default: false.'
+                    nullable: true
+                    type: boolean
+                  holdLosses:
+                    description: |-
+                      Whether an update is held until a user accepts it if it loses findings or stored samples, or if that is unknown.
+                      Default: false.
+                    nullable: true
+                    type: boolean
                   interval:
                     default: 15m
                     description: Time between polls.
@@ -449,6 +481,58 @@ spec:
                 - incomplete
                 - members
                 type: object
+              changes:
+                description: Rules and findings that the active version changed. Absent if the cluster did not record them.
+                nullable: true
+                properties:
+                  findingsEnded:
+                    description: Number of findings that ended because their files no longer match.
+                    format: int64
+                    type: integer
+                  findingsGained:
+                    description: Number of new findings in existing files.
+                    format: int64
+                    type: integer
+                  findingsLost:
+                    description: Number of those open findings whose rules still exist.
+                    format: int64
+                    type: integer
+                  openFindingsEnded:
+                    description: Number of the ended findings that were open and not suppressed. `dragnet rules show --version` lists them.
+                    format: int64
+                    type: integer
+                  partial:
+                    description: Reasons why the counts are partial, such as `running`. Absent if they are final and complete.
+                    items:
+                      type: string
+                    maxItems: 16
+                    type: array
+                  rulesAdded:
+                    description: Number of new rules. Absent, like the next two counts, if the rules were not compared.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  rulesChanged:
+                    description: Number of rules that were edited or moved to another file.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  rulesRemoved:
+                    description: Number of removed rules.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  version:
+                    description: Number of the version.
+                    format: int64
+                    type: integer
+                required:
+                - findingsEnded
+                - findingsGained
+                - findingsLost
+                - openFindingsEnded
+                - version
+                type: object
               conditions:
                 default: []
                 description: Current conditions, each with a machine-readable reason and a human-readable message.
@@ -687,6 +771,10 @@ spec:
                     default: true
                     description: Present if the CRD has the fields of revision 1.
                     type: boolean
+                  v2:
+                    default: true
+                    description: Present if the CRD has the fields of revision 2.
+                    type: boolean
                 type: object
               site:
                 description: Site that manages this ruleset, as `NAMESPACE/NAME`.
@@ -704,6 +792,15 @@ spec:
                 - Refused
                 nullable: true
                 type: string
+              unacknowledgedVersions:
+                description: |-
+                  Versions that lost open findings which nobody has acknowledged with `dragnet rules acknowledge`. At most the
+                  newest 100 are listed. They affect no condition.
+                items:
+                  format: int64
+                  type: integer
+                maxItems: 100
+                type: array
               unansweredRules:
                 description: |-
                   A sample of the rules that failed on some files, with the reason. `dragnet receipt --exceptions` lists all such

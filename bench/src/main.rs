@@ -8,9 +8,12 @@
 //! kv ───► kv-server, Redis and Valkey (peers) ◄── load ──────────────► report ──► table, target/bench/kv.json
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
 //! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
+//! catalog ──► cluster, web server, grep (the peer) ──► measure ───────► report ──► table, target/bench/catalog.json
 //! lookup ──► cluster with a synthetic corpus, SQLite and grep (peers) ► report ──► table, target/bench/lookup.json
 //! hash-hunt ──► cluster with a synthetic corpus, sha256sum (the peer) ► report ──► table, target/bench/hash-hunt.json
 //! report ──► cluster, one rule with the same strings (the peer) ──────► report ──► table, target/bench/report.json
+//! query ──► cluster, yara (the peer) ──► measure ─────────────────────► report ──► table, target/bench/query.json
+//! losses ──► cluster, yara before and after an edit (the peer) ───────► report ──► table, target/bench/losses.json
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
 //! verdicts ──► cluster, MinIO, counting proxy ──► receiver ───────────► report ──► table, target/bench/verdicts.json
@@ -29,6 +32,7 @@
 mod alerts;
 mod arrivals;
 mod bucket;
+mod catalog;
 mod cells;
 mod cluster;
 mod compaction;
@@ -40,11 +44,13 @@ mod index;
 mod kv;
 mod listing;
 mod lookup;
+mod losses;
 mod machine;
 mod measure;
 mod on_demand;
 mod operator;
 mod peer;
+mod query;
 mod report;
 mod scale;
 mod scan;
@@ -78,12 +84,18 @@ enum Bench {
     OnDemand(on_demand::Args),
     /// Compare HTTP searches of 1,000,000 findings against SQLite, and measure `dragnet findings --rule`
     Findings(findings::Args),
+    /// Compare searching and sorting 50,000 rules over HTTP with grep over their sources
+    Catalog(catalog::Args),
     /// Compare look-ups of 1 and 10,000 hashes among 5,000,000 files with SQLite and grep
     Lookup(lookup::Args),
     /// Compare a hunt for 100,000 hashes in 5,000,000 files with sha256sum, and measure the bytes that it reads
     HashHunt(hash_hunt::Args),
     /// Compare a report of 200 mixed indicators with one rule that has the same strings
     Report(threat_report::Args),
+    /// Compare the files that a rule edit loses, and the time to find them, with yara over the whole corpus
+    Losses(losses::Args),
+    /// Measure the time from a rule to its first match as a query in 200,000 files, and compare the whole query with yara
+    Query(query::Args),
     /// Compare the delivery of alerts with a plain HTTP client, and measure the memory use of a backlog
     Alerts(alerts::Args),
     /// Measure hunts over files that arrived one by one, before and after compaction, against bulk-loaded files
@@ -122,9 +134,12 @@ fn main() -> ExitCode {
         Bench::Kv(args) => kv::run(&args),
         Bench::OnDemand(args) => on_demand::run(&args),
         Bench::Findings(args) => findings::run(&args),
+        Bench::Catalog(args) => catalog::run(&args),
         Bench::Lookup(args) => lookup::run(&args),
         Bench::HashHunt(args) => hash_hunt::run(&args),
         Bench::Report(args) => threat_report::run(&args),
+        Bench::Query(args) => query::run(&args),
+        Bench::Losses(args) => losses::run(&args),
         Bench::Alerts(args) => alerts::run(&args),
         Bench::Compaction(args) => compaction::run(&args),
         Bench::Events(args) => events::run(&args),

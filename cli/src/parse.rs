@@ -25,11 +25,23 @@ pub fn engine() -> impl TypedValueParser<Value = Engine> {
     PossibleValuesParser::new(Engine::ALL.map(Engine::name)).try_map(|name: String| name.parse::<Engine>())
 }
 
+/// Returns a parser of conventions, which lists them in help and completions.
+pub fn conventions() -> impl TypedValueParser<Value = types::Conventions> {
+    PossibleValuesParser::new(types::Conventions::ALL.map(types::Conventions::name))
+        .try_map(|name: String| name.parse::<types::Conventions>())
+}
+
 /// Returns a parser of severity levels, which lists them in help and completions. With `ignore_case` on the
 /// argument, it accepts any case.
 pub fn severity() -> impl TypedValueParser<Value = Severity> {
     PossibleValuesParser::new(Severity::ALL.map(Severity::as_str))
         .try_map(|name: String| name.to_ascii_lowercase().parse::<Severity>())
+}
+
+/// Parses a severity level, or `none`.
+pub fn default_severity() -> impl TypedValueParser<Value = client::default_severity::SeverityChange> {
+    PossibleValuesParser::new(Severity::ALL.map(Severity::as_str).into_iter().chain(["none"]))
+        .map(|name: String| client::default_severity::SeverityChange::Set(name.to_ascii_lowercase().parse().ok()))
 }
 
 /// Parses `RULE` or `NAMESPACE:RULE`. There is no `--namespace`, because `kubectl dragnet` passes that to kubectl.

@@ -31,6 +31,7 @@ use crate::{
     raft::Term,
     read_budget::ReadBudgets,
     records::Records,
+    rule_test::matches::TestMatches,
     storage::Storage,
 };
 
@@ -52,6 +53,7 @@ pub(crate) struct Node {
     pub(crate) corpus_locks: CorpusLocks,
     pub(crate) on_demand: Arc<Dispatcher>,
     pub(crate) dataset_warnings: DatasetWarnings,
+    pub(crate) test_matches: TestMatches,
 
     /// Name of the authentication mode.
     pub(crate) auth_mode: &'static str,
@@ -72,6 +74,8 @@ pub(crate) struct Node {
     pub(crate) keyring: Keyring,
     /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
+    /// Held from the choice of a query's name until its commit.
+    pub(crate) query_starts: tokio::sync::Mutex<()>,
 
     pub(crate) added_hashes: AddedHashes,
     pub(crate) backups: BackupRunner,
@@ -177,6 +181,7 @@ impl Node {
             corpus_locks: CorpusLocks::default(),
             on_demand,
             dataset_warnings: DatasetWarnings::default(),
+            test_matches: TestMatches::default(),
             auth_mode: authenticator.mode_name(),
             approvals: Approvals::new(replica.clone(), proposer.clone(), log_versions.clone(), has_certificates),
             ledger: cell.ledger.clone(),
@@ -195,6 +200,7 @@ impl Node {
             ),
             feeds,
             read_budgets,
+            query_starts: tokio::sync::Mutex::default(),
             outbound_writes: tokio::sync::Mutex::default(),
             alerts,
             keyring,

@@ -1123,6 +1123,10 @@ spec:
                     default: true
                     description: Present if the CRD has the fields of revision 1.
                     type: boolean
+                  v2:
+                    default: true
+                    description: Present if the CRD has the fields of revision 2.
+                    type: boolean
                 type: object
               servers:
                 description: 'Number of servers that serve the expected version, out of all servers: `4/4`.'

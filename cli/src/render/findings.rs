@@ -8,7 +8,7 @@ use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
 use serde::Serialize;
 use types::{Severity, Timestamp};
 
-use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
+use crate::render::{Align, Out, Table, count, escape_bytes, file_name, one_line, plural, utc};
 
 /// Maximum number of bytes or wide characters shown per match. For a longer match, its length is shown too.
 const MAX_MATCH_BYTES: usize = 60;
@@ -16,7 +16,8 @@ const MAX_MATCH_BYTES: usize = 60;
 /// Maximum number of bytes shown per dataset value.
 const MAX_VALUE_BYTES: usize = 80;
 
-/// Formats one finding: a line with the rule, severity, file and dataset values, followed by its matches.
+/// Formats one finding: a line with the rule, severity, file and dataset values, followed by its matches and the
+/// rule's author.
 ///
 /// `rule` is the rule's display name; see [`RuleSummary::name`].
 pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> String {
@@ -39,6 +40,11 @@ pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> Strin
     }
     if finding.matches_truncated && all_matches {
         text.push_str("\n    more matches were not stored");
+    }
+    // The first line stays as it is, because scripts read the file's path from its end.
+    if let Some(author) = finding.author() {
+        text.push_str("\n    rule author: ");
+        text.push_str(&one_line(&author));
     }
     text
 }
@@ -87,7 +93,9 @@ pub fn print_ndjson_with<T: Serialize>(rows: &[Finding], out: &mut Out, extra: i
 /// level, as in `high (75)`.
 fn severity_label(finding: &Finding) -> Option<String> {
     if let Some(level) = finding.severity_override {
-        return Some(format!("{level} (overridden)"));
+        // A rule that states no level has this one from its ruleset's default, or from an override.
+        let origin = if findings::stated_severity_level(finding).is_some() { "overridden" } else { "assigned" };
+        return Some(format!("{level} ({origin})"));
     }
     match (findings::severity_level(finding), severity(finding)) {
         (Some(level), Some(stated)) if findings::severity_of_word(&stated).is_none() => {
@@ -121,6 +129,7 @@ struct RuleStats {
     /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
     /// oldest.
     first_found: Option<Timestamp>,
+    author: Option<String>,
 }
 
 impl RuleSummary {
@@ -138,6 +147,9 @@ impl RuleSummary {
             if stats.findings == 1 { finding.first_found } else { stats.first_found.min(finding.first_found) };
         let found = severity_label(finding).map(|label| (findings::severity_level(finding), label));
         stats.severity = stats.severity.take().max(found);
+        if stats.author.is_none() {
+            stats.author = finding.author();
+        }
         for fact in &finding.enrichment {
             if let LookupResult::Unavailable(_) = fact.result {
                 *self.unavailable_datasets.entry(fact.dataset.clone()).or_default() += 1;
@@ -192,15 +204,22 @@ impl RuleSummary {
         let mut columns = vec![("ruleset", left), ("rule", left), ("severity", left), ("files", right)];
         columns.extend(with_members.then_some(("archive members", right)));
         columns.extend(with_times.then_some(("first found", left)));
+        let with_authors = self.stats().any(|stats| stats.author.is_some());
+        if with_authors {
+            columns.push(("author", left));
+        }
         let mut table = Table::new(&columns);
         let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
         for ((ruleset, rule), namespaces) in &self.rules {
-            for (namespace, RuleStats { files, members, severity, first_found, .. }) in namespaces {
+            for (namespace, RuleStats { files, members, severity, first_found, author, .. }) in namespaces {
                 let rule = if namespaces.len() > 1 { format!("{namespace}:{rule}") } else { rule.clone() };
                 let mut cells =
                     vec![ruleset.clone(), rule, or_dash(severity.clone().map(|(_, label)| label)), count(*files)];
                 cells.extend(with_members.then(|| count(*members)));
                 cells.extend(with_times.then(|| or_dash(first_found.map(|time| utc(time.0)))));
+                if with_authors {
+                    cells.push(or_dash(author.as_deref().map(one_line)));
+                }
                 table.cells(&cells);
             }
         }
@@ -241,7 +260,7 @@ pub(crate) mod tests {
             id_namespace: None,
             rule: "eval".to_owned(),
             tags: Vec::new(),
-            metadata: r#"[["author","us"],["severity","high"]]"#.to_owned(),
+            metadata: r#"[["date","2026"],["severity","high"]]"#.to_owned(),
             unit: Digest::of(b"u"),
             engine: "libyara".to_owned(),
             engine_version: "4.5.5".to_owned(),
@@ -267,6 +286,16 @@ pub(crate) mod tests {
         let text = format_finding(&in_member(0, &["b.tar", "c\n\x1b[2J\u{202e}.exe"]), "eval", false);
         let expected = r"web/eval  [high]  /in/x\xff!/b.tar!/c\x0a\x1b[2J\xe2\x80\xae.exe";
         assert_eq!(text.lines().next(), Some(expected));
+    }
+
+    #[test]
+    fn author_follows_the_matches_and_ends_the_table() {
+        let finding = Finding { metadata: r#"[["author","Ada\n\u001b[2J"]]"#.to_owned(), ..finding() };
+        let text = format_finding(&finding, "eval", false);
+        assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), [r"    rule author: Ada\n\x1b[2J"]);
+        let mut summary = RuleSummary::default();
+        summary.add(&finding);
+        assert!(summary.table().trim_end().ends_with(r"1  Ada\n\x1b[2J"), "{}", summary.table());
     }
 
     #[test]

@@ -13,18 +13,24 @@
 //! A program that uses [`submission`] calls [`submission::run_if_child`] first.
 
 pub mod catalog;
+pub mod changes;
+pub mod comparison;
 mod compile;
 pub mod draft;
 pub mod examples;
+pub mod export;
 pub mod file;
 pub mod push;
+pub mod query;
 pub mod related;
+pub mod rollback;
 pub mod search;
 pub mod search_export;
 pub mod selective;
 pub mod submission;
 pub mod test_report;
 pub mod unrouted;
+pub mod warnings;
 pub mod weak;
 
 pub use compile::{CompileErrors, Compiled, Error, Mode, compile, compile_with};

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use client::text::plural;
+use client::{coverage::Gap, text::plural};
 use serde::{Deserialize, Serialize};
 use types::Digest;
 use utoipa::ToSchema;
@@ -33,7 +33,7 @@ pub struct SeenMatches(HashSet<Digest>);
 
 /// A match with its first occurrence, or a problem.
 #[derive(Default, Serialize)]
-struct Row<'a> {
+pub(crate) struct Row<'a> {
     corpus: Option<&'a str>,
     path: Option<&'a str>,
     member: Option<&'a str>,
@@ -71,7 +71,7 @@ impl SearchExportFormat {
         let unlisted = (unlisted > 0).then(|| format!("{} could not be read", plural(unlisted, "unlisted file")));
         // Gaps add up over the pages, so only the last page reports them.
         let gaps = page.gaps.open_gaps().filter(|gap| page.next_cursor.is_none() && !gap.kind.is_read_failure());
-        let gaps = gaps.map(|gap| Row { corpus: gap.corpus.as_deref(), ..Row::of_error(gap.message.clone()) });
+        let gaps = gaps.map(Row::of_gap);
         let problems = page.errors.iter().cloned().chain(unlisted).map(Row::of_error).chain(gaps);
         let files = page.items.iter().map(Row::of_match).chain(page.unreadable.iter().map(Row::of_unreadable));
         files.map(|row| self.line(&row)).chain(problems.map(|row| self.line(&row))).collect()
@@ -82,32 +82,56 @@ impl SearchExportFormat {
         self.line(&Row::of_error(message))
     }
 
+    /// Like [`Self::header`], for the rows of [`Self::line_with_rule`].
+    pub(crate) fn header_with_rule(self) -> String {
+        match self {
+            Self::Csv => formats::csv_record(COLUMNS.into_iter().chain(["rule", "author"])),
+            Self::Ndjson => String::new(),
+        }
+    }
+
+    /// Returns a row with the additional columns `rule` and `author`.
+    pub(crate) fn line_with_rule(self, row: &Row<'_>, rule: Option<&str>, author: Option<&str>) -> String {
+        #[derive(Serialize)]
+        struct WithRule<'a> {
+            #[serde(flatten)]
+            row: &'a Row<'a>,
+            rule: Option<&'a str>,
+            author: Option<&'a str>,
+        }
+        match self {
+            Self::Csv => row.to_csv(&[rule, author].map(Option::unwrap_or_default)),
+            Self::Ndjson => json_line(&WithRule { row, rule, author }),
+        }
+    }
+
     fn line(self, row: &Row<'_>) -> String {
         match self {
-            Self::Csv => {
-                let [bytes, offset] = [row.bytes, row.offset].map(|number| number.map(|it| it.to_string()));
-                let (bytes, offset, error) = (bytes.as_deref(), offset.as_deref(), row.error.as_deref());
-                let cells = [
-                    row.corpus,
-                    row.path,
-                    row.member,
-                    row.sha256,
-                    row.member_sha256,
-                    bytes,
-                    offset,
-                    row.text,
-                    error,
-                    row.host,
-                ];
-                formats::csv_record(cells.map(Option::unwrap_or_default))
-            }
-            Self::Ndjson => serde_json::to_string(row).expect("strings and numbers always serialize to JSON") + "\n",
+            Self::Csv => row.to_csv(&[]),
+            Self::Ndjson => json_line(row),
         }
     }
 }
 
+fn json_line(row: &impl Serialize) -> String {
+    serde_json::to_string(row).expect("strings and numbers always serialize to JSON") + "\n"
+}
+
 impl<'a> Row<'a> {
-    fn of_match(found: &'a SearchMatch) -> Self {
+    /// Returns the row as a CSV record, followed by the `extra` cells.
+    fn to_csv(&self, extra: &[&str]) -> String {
+        let Self { corpus, path, member, sha256, member_sha256, text, host, .. } = *self;
+        let [bytes, offset] = [self.bytes, self.offset].map(|number| number.map(|it| it.to_string()));
+        let (bytes, offset, error) = (bytes.as_deref(), offset.as_deref(), self.error.as_deref());
+        let cells = [corpus, path, member, sha256, member_sha256, bytes, offset, text, error, host];
+        formats::csv_record(cells.map(Option::unwrap_or_default).into_iter().chain(extra.iter().copied()))
+    }
+
+    pub(crate) fn of_gap(gap: &'a Gap) -> Self {
+        Self { corpus: gap.corpus.as_deref(), ..Self::of_error(gap.message.clone()) }
+    }
+
+    pub(crate) fn of_match(found: &'a SearchMatch) -> Self {
         let first = found.occurrences.iter().min_by_key(|occurrence| occurrence.offset);
         let omitted = || format!("not listed: {}", plural(found.omitted_members, "more matching member"));
         Self {
@@ -130,7 +154,7 @@ impl<'a> Row<'a> {
         Self { corpus: Some(&file.corpus), path: Some(&file.path), ..Self::of_error(error) }
     }
 
-    fn of_error(message: String) -> Self {
+    pub(crate) fn of_error(message: String) -> Self {
         Self { error: Some(message), ..Self::default() }
     }
 }

@@ -8,9 +8,9 @@ use client::{
     names::key_name,
     text::plural,
 };
-use findings::Matcher;
+use findings::{Matcher, Severities};
 use serde::Serialize;
-use types::{AlertFilter, AlertFormat, Name, RulesetArtifact};
+use types::{AlertFilter, AlertFormat, Name, RulesetArtifact, Severity};
 use utoipa::ToSchema;
 
 use crate::catalog::units_by_source;
@@ -29,6 +29,18 @@ pub struct Unrouted {
     pub rules: Vec<String>,
     /// The warning as one line of text.
     pub message: String,
+    /// The lowest default severity with which the rules that state none would reach a destination. Absent if no
+    /// default severity would help.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, example = "high")]
+    pub suggested_default_severity: Option<Severity>,
+}
+
+/// A tenant's destinations, and all else that decides which findings they receive.
+pub(crate) struct Routing {
+    routes: Vec<Route>,
+    corpora: Vec<Name>,
+    matcher: Arc<Matcher>,
 }
 
 /// The destinations that select any hunt of one ruleset.
@@ -38,6 +50,7 @@ pub struct Routes {
     matcher: Arc<Matcher>,
 }
 
+#[derive(Clone)]
 struct Route {
     destination: Name,
     filter: AlertFilter,
@@ -49,7 +62,32 @@ impl Unrouted {
     /// Returns the warning for a tenant without any destination.
     pub fn without_destinations() -> Self {
         let message = "there is no alert destination, so findings are not sent anywhere".to_owned();
-        Self { has_destinations: false, rule_count: 0, rules: Vec::new(), message }
+        Self { has_destinations: false, rule_count: 0, rules: Vec::new(), message, suggested_default_severity: None }
+    }
+}
+
+impl Routing {
+    /// Returns `None` if the tenant has no destination.
+    pub(crate) async fn read(cluster: &Cluster) -> client::Result<Option<Self>> {
+        let destinations = cluster.destinations().await?;
+        if destinations.is_empty() {
+            return Ok(None);
+        }
+        let corpora = cluster.corpora().await?;
+        let corpora = corpora.iter().filter_map(|corpus| key_name(corpus.key.as_ref()).parse().ok()).collect();
+        let route = |Destination { name, settings, status, .. }| {
+            let is_active = !matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Paused);
+            Route { destination: name, filter: settings.filter, is_active }
+        };
+        let routes =
+            destinations.into_iter().filter(|it| it.settings.format != AlertFormat::S3Tags).map(route).collect();
+        Ok(Some(Self { routes, corpora, matcher: cluster.policy().await?.matcher }))
+    }
+
+    /// Returns the routes of a ruleset that hunts in `corpora`, or in all corpora if that is empty.
+    pub(crate) fn routes(&self, ruleset: &Name, corpora: &[Name]) -> Routes {
+        let corpora = if corpora.is_empty() { &self.corpora } else { corpora };
+        Routes::new(ruleset, corpora, self.routes.clone(), Arc::clone(&self.matcher))
     }
 }
 
@@ -57,21 +95,7 @@ impl Routes {
     /// Reads the routes of a ruleset that hunts in `corpora`, or in all corpora if that is empty. Returns `None` if the
     /// tenant has no destination.
     pub async fn read(cluster: &Cluster, ruleset: &Name, corpora: &[Name]) -> client::Result<Option<Self>> {
-        let destinations = cluster.destinations().await?;
-        if destinations.is_empty() {
-            return Ok(None);
-        }
-        let mut corpora = corpora.to_vec();
-        if corpora.is_empty() {
-            corpora.extend(cluster.corpora().await?.iter().filter_map(|it| key_name(it.key.as_ref()).parse().ok()));
-        }
-        let route = |Destination { name, settings, status, .. }| {
-            let is_active = !matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Paused);
-            Route { destination: name, filter: settings.filter, is_active }
-        };
-        let routes =
-            destinations.into_iter().filter(|it| it.settings.format != AlertFormat::S3Tags).map(route).collect();
-        Ok(Some(Self::new(ruleset, &corpora, routes, cluster.policy().await?.matcher)))
+        Ok(Routing::read(cluster).await?.map(|routing| routing.routes(ruleset, corpora)))
     }
 
     /// Keeps the routes that select a hunt. If there is no corpus yet, any may come, so only the ruleset decides.
@@ -87,30 +111,36 @@ impl Routes {
     ///
     /// Only the lexer reads the sources. That takes linear time, so call this on a blocking thread.
     pub fn unrouted(&self, artifact: &RulesetArtifact) -> Option<Unrouted> {
-        let (mut rule_count, mut names, mut without_severity, mut inactive) = (0, Vec::new(), 0, BTreeSet::new());
+        let (mut rule_count, mut names, mut inactive, mut suggested) = (0, Vec::new(), BTreeSet::new(), None);
         for (source, units) in artifact.sources.iter().zip(units_by_source(artifact)) {
             let (ruleset, namespace) = (self.ruleset.as_str(), source.namespace.as_str());
             let runs = |rule: &str| units.contains_key(rule) && !self.matcher.is_disabled(ruleset, namespace, rule);
             for rules::RuleHeader { name, tags, metadata } in rules::headers(&source.text).filter(|it| runs(&it.name)) {
                 let metadata: Vec<_> = metadata.into_iter().map(|(name, value)| (name, value.into())).collect();
-                let overridden = self.matcher.severity(ruleset, namespace, &name);
-                let severity = overridden.or_else(|| findings::severity_of_rule(&metadata, &tags));
-                let selecting = || self.routes.iter().filter(|it| it.filter.selects_finding(&name, &tags, severity));
-                if selecting().any(|route| route.is_active) {
+                let stated = findings::severity_of_rule(&metadata, &tags);
+                let severities = self.matcher.severities(ruleset, namespace, &name);
+                let is_routed = |default| {
+                    let severity = Severities { default, ..severities }.level(stated);
+                    self.selecting(&name, &tags, severity).any(|route| route.is_active)
+                };
+                if is_routed(severities.default) {
                     continue;
                 }
-                inactive.extend(selecting().map(|route| &route.destination));
-                without_severity += u64::from(severity.is_none());
+                suggested = suggested.max(Severity::ALL.into_iter().filter(|level| is_routed(Some(*level))).min());
+                inactive
+                    .extend(self.selecting(&name, &tags, severities.level(stated)).map(|it| it.destination.clone()));
                 rule_count += 1;
-                names.extend((names.len() < MAX_NAMED_RULES).then_some(name));
+                if names.len() < MAX_NAMED_RULES {
+                    names.push(name);
+                }
             }
         }
-        let cause = match inactive.first() {
-            Some(destination) => format!("; destination {destination} is paused or not approved"),
-            None if without_severity > 0 && self.routes.iter().any(|route| route.filter.min_severity.is_some()) => {
-                "; a rule without a severity passes no minimum severity".to_owned()
-            }
-            None => String::new(),
+        let default = self.matcher.policy().default_severities.get(&self.ruleset);
+        let cause = match (inactive.first(), suggested, default) {
+            (Some(destination), ..) => format!("; destination {destination} is paused or not approved"),
+            (None, Some(_), None) => "; a rule without a severity passes no minimum severity".to_owned(),
+            (None, Some(_), Some(default)) => format!("; the default severity, {}, is too low", default.severity),
+            (None, None, _) => String::new(),
         };
         let more = match rule_count - names.len() as u64 {
             0 => String::new(),
@@ -118,7 +148,30 @@ impl Routes {
         };
         let (counted, listed) = (plural(rule_count, "rule"), names.join(", "));
         let message = format!("no alert destination would receive the findings of {counted}: {listed}{more}{cause}");
-        (rule_count > 0).then_some(Unrouted { has_destinations: true, rule_count, rules: names, message })
+        let suggested_default_severity = suggested.filter(|_| inactive.is_empty());
+        (rule_count > 0).then_some(Unrouted {
+            has_destinations: true,
+            rule_count,
+            rules: names,
+            message,
+            suggested_default_severity,
+        })
+    }
+
+    /// Returns whether `destination` is active and selects a hunt of the ruleset.
+    pub(crate) fn includes(&self, destination: &Name) -> bool {
+        self.routes.iter().any(|route| route.destination == *destination && route.is_active)
+    }
+
+    /// Returns whether an active destination takes the findings of any rule, so that the rules need not be read.
+    pub(crate) fn selects_every_rule(&self) -> bool {
+        self.routes.iter().any(|Route { filter, is_active, .. }| {
+            *is_active && filter.min_severity.is_none() && filter.rules.is_empty() && filter.tags.is_empty()
+        })
+    }
+
+    fn selecting(&self, rule: &str, tags: &[String], severity: Option<Severity>) -> impl Iterator<Item = &Route> {
+        self.routes.iter().filter(move |route| route.filter.selects_finding(rule, tags, severity))
     }
 }
 
@@ -127,7 +180,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use types::{
-        Digest, Engine, FindingPolicy, OverrideSpec, RuleOverride, RuleRef, RulesetSource, Severity, Timestamp,
+        DefaultSeverity, Digest, Engine, FindingPolicy, OverrideSpec, RuleOverride, RuleRef, RulesetSource, Timestamp,
         UnitSource,
     };
 
@@ -155,8 +208,14 @@ mod tests {
         let (rules, ranges, file_types) = (rules::rule_names(text), Vec::new(), types::FileTypeConstraint::default());
         let units = vec![UnitSource { digest: Digest::of(b""), source: 0, rules, ranges, file_types }];
         let sources = vec![RulesetSource { namespace: "default".to_owned(), text: text.to_owned() }];
-        let artifact =
-            RulesetArtifact { format: 1, engine: Engine::Libyara, sources, units, extensions: BTreeMap::new() };
+        let artifact = RulesetArtifact {
+            format: 1,
+            engine: Engine::Libyara,
+            conventions: Default::default(),
+            sources,
+            units,
+            extensions: BTreeMap::new(),
+        };
         Routes::new(&name("rules"), corpora, routes, Arc::new(matcher)).unrouted(&artifact)
     }
 
@@ -193,6 +252,19 @@ mod tests {
         }
         let matcher = Matcher::new(Arc::new(policy), Timestamp(1));
         assert_eq!(check(RULES, &[], vec![at_least_high()], matcher).unwrap().rules, ["scored"]);
+    }
+
+    #[test]
+    fn default_severity_is_suggested_until_it_routes_the_rules_without_one() {
+        let with_default = |severity: Option<Severity>| {
+            let defaults = severity.map(|severity| (name("rules"), DefaultSeverity { severity, managed: false }));
+            let policy = FindingPolicy { default_severities: defaults.into_iter().collect(), ..Default::default() };
+            check(RULES, &[], vec![at_least_high()], Matcher::new(Arc::new(policy), Timestamp(1))).unwrap()
+        };
+        let [none, medium, high] = [None, Some(Severity::Medium), Some(Severity::High)].map(with_default);
+        assert_eq!([&none, &medium].map(|it| it.suggested_default_severity), [Some(Severity::High); 2]);
+        assert!(medium.message.ends_with("tagged, plain; the default severity, medium, is too low"), "{medium:?}");
+        assert_eq!((high.rules, high.suggested_default_severity), (vec!["tagged".to_owned()], None));
     }
 
     #[test]

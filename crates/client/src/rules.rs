@@ -1,10 +1,7 @@
-//! Requests for editing rules: reading a version, testing a draft, and saving it.
-
-use std::time::Duration;
+//! Requests for editing rules: reading a version, and saving a draft.
 
 use futures::future::BoxFuture;
 use protocol::{
-    MAX_MESSAGE_BYTES,
     client::Error as CallError,
     v1::{self, rules_client::RulesClient},
 };
@@ -17,12 +14,6 @@ use crate::{
     cluster::{PUSH_TIMEOUT, REQUEST_TIMEOUT},
     stream::{ChunkBuffer, next_message},
 };
-
-/// Time added to a rule test's time limit to get the request timeout.
-///
-/// It allows for waiting for a worker and compiling. It is also long enough for the test itself if the request relies
-/// on the default time limit.
-const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 
 impl Cluster {
     /// Reads a version of a ruleset, or the current version if `version` is `None`. Returns the response header and the
@@ -46,6 +37,20 @@ impl Cluster {
         Box::pin(async move {
             let (header, bytes) = self.read_encoded(name, version, false).await?;
             Ok((header, decode_artifact(name, bytes).await?))
+        })
+    }
+
+    /// Returns the measured costs of the units of a ruleset's current version, without waiting for its sources.
+    pub fn unit_costs<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Vec<v1::UnitCost>>> {
+        Box::pin(async move {
+            let request = v1::ReadRulesetRequest { key: Some(self.key(name)), ..Default::default() };
+            let (time_limit, operation) = (self.dialer().timeout(REQUEST_TIMEOUT), format!("read the costs of {name}"));
+            let mut messages = self
+                .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
+                    client.read_ruleset(request).await
+                })
+                .await?;
+            Ok(next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?.costs)
         })
     }
 
@@ -73,28 +78,6 @@ impl Cluster {
             object.add(message.chunk, message.object_bytes);
         }
         Ok((first, object.finish()?))
-    }
-
-    /// Runs draft rules on a sample of the tenant's corpora.
-    pub fn test_rules(&self, request: v1::TestRulesRequest) -> BoxFuture<'_, Result<v1::TestRulesResponse>> {
-        Box::pin(async move {
-            let time_limit = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
-            // The rules go to the leader, and from there to a worker.
-            let time_limit = time_limit + 2 * protocol::ruleset_allowance(request.artifact.len());
-            let response = self.call(time_limit, |channel| {
-                let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let request = request.clone();
-                async move { client.test(request).await }
-            });
-            let mut response: v1::TestRulesResponse = message("test the rules", response.await)?;
-            if response.gaps.is_none() {
-                let names: Vec<_> = response.samples.iter().map(|sample| sample.corpus.clone()).collect();
-                let mut gaps = self.listing_gaps(&names, protocol::coverage::Subject::Contents).await?;
-                response.samples.iter().for_each(|sample| gaps.add_sample(sample));
-                response.gaps = Some(gaps);
-            }
-            Ok(response)
-        })
     }
 
     /// Pushes an edited ruleset. Fails if the ruleset has changed since `request.base_version`.

@@ -33,6 +33,7 @@ mod schemas;
 mod shared;
 mod site;
 mod suppression_list;
+mod version_changes;
 mod web;
 mod yara_ruleset;
 
@@ -66,10 +67,11 @@ pub use site::{
     MoveStatus, Site, SiteCell, SiteCellStatus, SiteComponent, SiteSpec, SiteStatus, SiteTenant, SiteTenantStatus,
 };
 pub use suppression_list::{SuppressionEntry, SuppressionList, SuppressionListSpec, SuppressionListStatus};
+pub use version_changes::VersionChanges;
 pub use web::{GroupGrant, Oidc, UploadQuota, UserRole, Web, WebIngress};
 pub use yara_ruleset::{
-    ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetEngine, RulesetState, YaraRuleset,
-    YaraRulesetSpec, YaraRulesetStatus,
+    ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetConventions, RulesetEngine,
+    RulesetState, YaraRuleset, YaraRulesetSpec, YaraRulesetStatus,
 };
 
 /// The API group of all kinds.

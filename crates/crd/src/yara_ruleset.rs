@@ -7,7 +7,7 @@ use kube_derive::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Feed, FeedStatus, OrchestratorRef, RuleOverride, SiteRef, schemas};
+use crate::{Feed, FeedStatus, OrchestratorRef, RuleOverride, Severity, SiteRef, VersionChanges, schemas};
 
 /// A named set of YARA rules. Changing the rules creates a new version, for which only new and changed rules run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -61,6 +61,10 @@ pub struct YaraRulesetSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["rule", "namespace"]))]
     pub overrides: Vec<RuleOverride>,
+    /// Severity of the rules that state none and have no override. It also applies to existing findings. If set, it can
+    /// be changed only here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_severity: Option<Severity>,
     /// Skips rules that do not compile and lists them in the status. By default, one error rejects the whole version.
     #[serde(default)]
     pub skip_invalid: bool,
@@ -71,6 +75,10 @@ pub struct YaraRulesetSpec {
     /// Engine that runs the rules. Changing it rescans every file.
     #[serde(default)]
     pub engine: RulesetEngine,
+    /// Meaning of `filepath`, `filetype` and the other built-in variables. Rules for THOR and LOKI, such as
+    /// Signature-Base, need `thor`. Changing it runs the rules that use those variables again.
+    #[serde(default)]
+    pub conventions: RulesetConventions,
     /// Priority of the sweep over existing files. New files are always scanned first.
     #[serde(default)]
     pub priority_class: PriorityClass,
@@ -149,6 +157,24 @@ impl From<RulesetEngine> for types::Engine {
     }
 }
 
+/// Meaning of the built-in variables in a ruleset.
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RulesetConventions {
+    #[default]
+    Dragnet,
+    Thor,
+}
+
+impl From<RulesetConventions> for types::Conventions {
+    fn from(conventions: RulesetConventions) -> Self {
+        match conventions {
+            RulesetConventions::Dragnet => Self::Dragnet,
+            RulesetConventions::Thor => Self::Thor,
+        }
+    }
+}
+
 /// Priority of a sweep over existing files.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -205,6 +231,14 @@ pub struct YaraRulesetStatus {
     /// Number of rules that are new or changed since the previous version. Only these run again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules_new: Option<i64>,
+    /// Rules and findings that the active version changed. Absent if the cluster did not record them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<VersionChanges>,
+    /// Versions that lost open findings which nobody has acknowledged with `dragnet rules acknowledge`. At most the
+    /// newest 100 are listed. They affect no condition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    pub unacknowledged_versions: Vec<i64>,
     /// State of `spec.feed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<FeedStatus>,

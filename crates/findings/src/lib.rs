@@ -12,6 +12,7 @@
 //!
 //! Suppressions and rule overrides are not stored with findings. A [`Matcher`] applies them when findings are read.
 
+mod author;
 mod change;
 mod checksum;
 mod columns;
@@ -31,6 +32,7 @@ mod selection;
 mod severity;
 mod twins;
 
+pub use author::{MAX_AUTHOR_BYTES, author_of_json};
 pub use change::compare;
 pub use checksum::is_intact;
 pub use enrichment::{Enrichment, LookupResult};
@@ -41,10 +43,11 @@ pub use indicator::indicator;
 pub use lifecycle::{Chains, Lifecycle};
 pub use outline::decode_outlines;
 pub use parquet_file::{Error, decode, decode_stored, decoded_size, encode};
-pub use policy::{Location, Matcher, RulePolicy, Suppressed, Verdict, check_scope, covers_corpus};
+pub use policy::{Location, Matcher, RulePolicy, Severities, Suppressed, Verdict, check_scope, covers_corpus};
 pub use rule_failure::RuleFailureRecord;
 pub use selection::{Selection, decode_files, decode_rules};
 pub use severity::{
-    severity, severity_level, severity_of_rule, severity_of_word, stated_severity_level, states_severity,
+    severity, severity_level, severity_of_json, severity_of_rule, severity_of_word, stated_severity_level,
+    states_severity,
 };
 pub use twins::mark_twins;

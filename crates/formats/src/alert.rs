@@ -90,6 +90,7 @@ pub struct VerdictChange {
 pub struct CapNotice {
     pub ruleset: String,
     pub rule: String,
+    pub author: Option<String>,
     /// Maximum number of alerts per rule per hour.
     pub cap: u32,
     pub held_back: u64,
@@ -107,6 +108,8 @@ pub struct RetrohuntSummary {
     pub findings: u64,
     /// Rule names with their numbers of findings, in any order. The numbers may add up to less than `findings`.
     pub rules: Vec<(String, u64)>,
+    /// The authors of those rules that state one, by rule name.
+    pub authors: std::collections::BTreeMap<String, String>,
     /// Number of files that could not be scanned since the previous summary.
     pub unscanned: u64,
     /// The time of the first scan result that the summary covers.
@@ -146,7 +149,10 @@ impl Alert {
                 &[file.size],
             ),
             // The time is part of the ID, because a restored cluster reuses the revisions since its backup.
-            Subject::Triage(change) => id(&[change.finding_id.as_bytes()], &[change.revision, self.at.0]),
+            Subject::Triage(change) => {
+                let names = [&change.finding_id.as_bytes()[..]].into_iter().chain(change.reason.map(str::as_bytes));
+                id(&names.collect::<Vec<_>>(), &[change.revision, self.at.0])
+            }
             Subject::Verdict(file) => {
                 let version = file.version_id.as_deref().unwrap_or_default().as_bytes();
                 let verdict = file.verdict.as_str().as_bytes();

@@ -64,13 +64,7 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
             ("version_id", file.version_id.as_deref().into()),
             ("sha256", file.sha256.map(|sha256| sha256.to_string()).into()),
         ]),
-        Body::CapNotice(notice) => fields([
-            ("ruleset", notice.ruleset.as_str().into()),
-            ("rule", notice.rule.as_str().into()),
-            ("max_per_hour", notice.cap.into()),
-            ("held_back", notice.held_back.into()),
-            ("since", rfc3339(notice.since).into()),
-        ]),
+        Body::CapNotice(notice) => cap_fields(notice),
         Body::RetrohuntSummary(hunt) => summary_fields(hunt),
         Body::Test { destination } => fields([("destination", destination.into())]),
     });
@@ -162,8 +156,28 @@ fn member(member: &Member) -> Value {
     json!({"path": member.path, "size": member.size, "sha256": member.sha256})
 }
 
+fn cap_fields(notice: &crate::CapNotice) -> Map<String, Value> {
+    let mut data = fields([
+        ("ruleset", notice.ruleset.as_str().into()),
+        ("rule", notice.rule.as_str().into()),
+        ("max_per_hour", notice.cap.into()),
+        ("held_back", notice.held_back.into()),
+        ("since", rfc3339(notice.since).into()),
+    ]);
+    if let Some(author) = &notice.author {
+        data.insert("author".to_owned(), author.as_str().into());
+    }
+    data
+}
+
 fn summary_fields(hunt: &RetrohuntSummary) -> Map<String, Value> {
-    let rules = top_rules(hunt).into_iter().map(|(rule, findings)| json!({"rule": rule, "findings": findings}));
+    let rules = top_rules(hunt).into_iter().map(|(rule, findings)| {
+        let mut entry = json!({"rule": rule, "findings": findings});
+        if let Some(author) = hunt.authors.get(rule) {
+            entry["author"] = author.as_str().into();
+        }
+        entry
+    });
     fields([
         ("ruleset", hunt.ruleset.as_str().into()),
         ("version", hunt.version.into()),
@@ -202,6 +216,7 @@ fn triage(event: &Event<'_>) -> Value {
         ("note", decision.note.into()),
         ("assignee", non_empty(decision.assignee)),
         ("user", decision.user.into()),
+        ("reason", event.change.and_then(|change| change.reason).into()),
         ("at", rfc3339(decision.at).into()),
     ])
 }

@@ -18,6 +18,8 @@ pub(crate) const MAX_ALERTS: usize = 10;
 const MAX_SECTION_BYTES: usize = 2_000;
 const MAX_LINE_CHARS: usize = 200;
 const MAX_MATCHES: usize = 3;
+/// Maximum length of an author in a summary, so that all of its rules fit into one section.
+const MAX_SUMMARY_AUTHOR_CHARS: usize = 80;
 
 pub(crate) fn message(events: &[Event<'_>]) -> Value {
     let blocks: Vec<_> = events.iter().flat_map(|event| [section(event), context(event)]).collect();
@@ -36,7 +38,11 @@ fn notification(events: &[Event<'_>]) -> String {
     let [event] = events else { return format!("{} from Dragnet", plural(events.len() as u64, "alert")) };
     match event.body {
         Body::Finding(finding) if event.change.is_some() => {
-            format!("Triage changed for rule {} in {}", printable(&finding.rule), finding.corpus)
+            let (rule, corpus) = (printable(&finding.rule), &finding.corpus);
+            match event.change.and_then(TriageChange::transition) {
+                Some(transition) => format!("A finding of rule {rule} in {corpus} {transition}"),
+                None => format!("Triage changed for rule {rule} in {corpus}"),
+            }
         }
         Body::Finding(finding) => format!("Rule {} matched a file in {}", printable(&finding.rule), finding.corpus),
         Body::Unscanned(file) => format!("A file in {} was not scanned", file.corpus),
@@ -50,11 +56,15 @@ fn notification(events: &[Event<'_>]) -> String {
 
 fn section(event: &Event<'_>) -> Value {
     let details = match event.body {
-        Body::Finding(finding) => event.change.map_or_else(|| finding_lines(event, finding), change_lines),
+        Body::Finding(finding) => {
+            let lines = event.change.map_or_else(|| finding_lines(event, finding), change_lines);
+            author_line(finding.author().as_deref()).into_iter().chain(lines).collect()
+        }
         Body::UnknownFinding(_) => event.change.map(change_lines).unwrap_or_default(),
         Body::Unscanned(file) => vec![format!("Ruleset {} v{}, corpus {}", file.ruleset, file.version, file.corpus)],
         Body::CapNotice(notice) => {
-            vec![format!("Ruleset {}, in the hour from {}", notice.ruleset, rfc3339(notice.since))]
+            let hour = format!("Ruleset {}, in the hour from {}", notice.ruleset, rfc3339(notice.since));
+            author_line(notice.author.as_deref()).into_iter().chain([hour]).collect()
         }
         Body::RetrohuntSummary(hunt) => summary_lines(hunt),
         Body::Verdict(_) => Vec::new(),
@@ -64,6 +74,10 @@ fn section(event: &Event<'_>) -> Value {
     let host = event.host().map(|host| shorten(&format!("Host: {}", printable(host)), MAX_LINE_CHARS).into_owned());
     let lines: Vec<_> = [event.title()].into_iter().chain(host).chain(details).collect();
     json!({"type": "section", "text": plain_text(&lines.join("\n"))})
+}
+
+fn author_line(author: Option<&str>) -> Option<String> {
+    author.map(|author| format!("Rule author: {author}"))
 }
 
 fn finding_lines(event: &Event<'_>, finding: &Finding) -> Vec<String> {
@@ -83,6 +97,11 @@ fn finding_lines(event: &Event<'_>, finding: &Finding) -> Vec<String> {
 }
 
 fn change_lines(change: &TriageChange) -> Vec<String> {
+    if let Some(transition) = change.transition() {
+        let others =
+            (change.others > 0).then(|| format!("{} {transition} too", plural(change.others, "other finding")));
+        return [change.note.clone()].into_iter().chain(others).collect();
+    }
     let mut lines = vec![format!("Changed by {}", change.user)];
     lines.extend((!change.assignee.is_empty()).then(|| format!("Assignee: {}", change.assignee)));
     lines.extend((!change.note.is_empty()).then(|| format!("Note: {}", change.note)));
@@ -95,7 +114,13 @@ fn change_lines(change: &TriageChange) -> Vec<String> {
 fn summary_lines(hunt: &RetrohuntSummary) -> Vec<String> {
     let rules = data::top_rules(hunt);
     let others = rules.iter().fold(hunt.findings, |others, (_, findings)| others.saturating_sub(*findings));
-    let mut lines: Vec<_> = rules.iter().map(|(rule, findings)| format!("{rule}: {findings}")).collect();
+    let mut lines = Vec::new();
+    for (rule, findings) in &rules {
+        lines.push(match hunt.authors.get(rule) {
+            Some(author) => format!("{rule}: {findings} (by {})", shorten(author, MAX_SUMMARY_AUTHOR_CHARS)),
+            None => format!("{rule}: {findings}"),
+        });
+    }
     lines.extend((others > 0 && !rules.is_empty()).then(|| format!("Other rules: {others}")));
     lines.extend((hunt.unscanned > 0).then(|| format!("{} could not be scanned", plural(hunt.unscanned, "file"))));
     lines

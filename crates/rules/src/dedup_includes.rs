@@ -80,10 +80,11 @@ pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
 #[must_use]
 pub fn recompute_units_with(analyzer: &Analyzer<'_>, artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();
-    let RulesetArtifact { engine, mut sources, extensions, .. } = artifact;
+    let RulesetArtifact { engine, conventions, mut sources, extensions, .. } = artifact;
     sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
     let units = analyzer.split_once(engine, &sources);
-    let mut artifact = RulesetArtifact { extensions, ..RulesetArtifact::new(engine, sources, units) };
+    let artifact = RulesetArtifact { extensions, ..RulesetArtifact::new(engine, sources, units) };
+    let mut artifact = crate::with_conventions(artifact, conventions);
     if artifact.units.iter().all(|unit| claimed.contains(&unit.digest)) {
         return artifact;
     }
@@ -142,7 +143,7 @@ fn rule_origins<'a>(
 }
 
 /// Returns a digest of everything that the unit's result depends on, excluding its namespace.
-fn content_digest(text: &str, unit: &UnitSource) -> Digest {
+pub(crate) fn content_digest(text: &str, unit: &UnitSource) -> Digest {
     let pieces: Vec<&str> = match &unit.ranges[..] {
         [] => vec![text],
         ranges => ranges.iter().map(|(start, end)| &text[*start as usize..*end as usize]).collect(),

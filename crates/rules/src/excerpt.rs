@@ -9,7 +9,7 @@ use crate::units::{Selection, by_source};
 /// Returns an artifact with only the `wanted` units of the valid `artifact`, and only their text. Parses nothing.
 ///
 /// The units keep their digests, and give the same text to compile.
-pub(crate) fn excerpt<'a>(artifact: &'a RulesetArtifact, wanted: &[&UnitSource]) -> Cow<'a, RulesetArtifact> {
+pub fn excerpt<'a>(artifact: &'a RulesetArtifact, wanted: &[&UnitSource]) -> Cow<'a, RulesetArtifact> {
     if wanted.len() == artifact.units.len() {
         return Cow::Borrowed(artifact);
     }
@@ -26,7 +26,8 @@ pub(crate) fn excerpt<'a>(artifact: &'a RulesetArtifact, wanted: &[&UnitSource])
         }
     }
     units.sort_by_key(|unit| unit.digest);
-    Cow::Owned(RulesetArtifact::new(artifact.engine, sources, units))
+    let RulesetArtifact { format, engine, conventions, .. } = *artifact;
+    Cow::Owned(RulesetArtifact { format, conventions, ..RulesetArtifact::new(engine, sources, units) })
 }
 
 /// Returns a function that maps a range within `pieces` to its place once they are joined with line feeds. Without

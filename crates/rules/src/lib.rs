@@ -35,6 +35,8 @@ mod analyzer;
 pub mod as_bytes;
 mod cached_warnings;
 mod check;
+mod compare;
+mod conventions;
 mod dedup_includes;
 mod definition;
 mod delta;
@@ -57,6 +59,7 @@ mod opener;
 mod outline;
 mod parallel;
 mod preconditions;
+mod search;
 mod sets;
 mod silence;
 mod skipped_links;
@@ -65,18 +68,22 @@ mod statement;
 mod stream;
 mod syntax;
 mod units;
+mod unknown_names;
 mod variables;
 mod yara_x;
 
 pub use analyzer::{Analyzer, Cache};
 pub use check::{Checked, CompilerSettings, Warning};
+pub use compare::{ChangeKind, RuleChange, compare};
+pub use conventions::{InternalVariable, list_names, rules_needing_thor, thor_problem, thor_warning, with_conventions};
 pub use dedup_includes::{duplicates_among, recompute_units, recompute_units_with, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Disabled, Owners, Program, all_owners, has_enabled_rules, program, program_using, program_without};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
-pub use directory::{SymlinkPolicy, is_other_rule_path, is_rule_path, is_visible_path};
+pub use directory::{SymlinkPolicy, is_list_path, is_other_rule_path, is_rule_path, is_visible_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
+pub use excerpt::excerpt;
 pub use hash_list::{HashFragments, HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};
 pub use header::{RuleHeader, headers};
 pub use lexer::{
@@ -93,6 +100,9 @@ pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, renam
 pub use preconditions::{
     Comparison, Literal, Operator, Piece, Precondition, PreconditionDisplay, Requirement, Test, TextVariable, Value,
 };
+pub use search::{
+    Fingerprints, IndexedRule, Relevance, RuleField, RuleFieldKind, SearchExcerpt, SearchHit, SearchIndex, SearchQuery,
+};
 pub use sets::{MAX_SET_MEMBERS, oversized_sets};
 pub use skipped_links::{skipped_documents_file, skipped_extensions_file, skipped_links_file, skipped_lists_file};
 pub use split::{split, split_for};
@@ -100,6 +110,7 @@ pub use statement::{Statement, StatementKind, statements};
 pub use stream::is_stream;
 pub use syntax::{SyntaxProblem, syntax_problems};
 pub use units::{DecodedUnits, EncodedUnits, Unit, Units};
+pub use unknown_names::NameDependence;
 pub use variables::{DATASET_VARIABLES, Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 

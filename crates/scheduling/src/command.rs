@@ -22,7 +22,7 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 14;
+pub const NEWEST_FORMAT: u32 = 15;
 
 /// The log format that introduced [`ScanDone::partly_scanned`].
 pub const PARTLY_SCANNED_FORMAT: u32 = 13;
@@ -47,6 +47,9 @@ pub const FORMATS_RESCAN_FORMAT: u32 = 12;
 
 /// The log format that introduced ruleset versions and feeds whose engine is YARA-X.
 pub const YARA_X_FORMAT: u32 = 12;
+
+/// The log format that introduced ruleset versions with THOR's conventions.
+pub const CONVENTIONS_FORMAT: u32 = 15;
 
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
@@ -92,6 +95,9 @@ pub enum Command {
         /// The engine that runs the rules, which `digest` covers. Added in log format 12.
         #[serde(default, skip_serializing_if = "Engine::is_default")]
         engine: Engine,
+        /// The meaning of the built-in variables, which `digest` covers. Added in log format 15.
+        #[serde(default, skip_serializing_if = "types::Conventions::is_default")]
+        conventions: types::Conventions,
         /// The user who pushes. A new version records the name. Added in log format 12.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<String>,
@@ -282,11 +288,17 @@ pub enum Command {
     Budget(BudgetCommand),
     /// Creates, changes or deletes a report. Added in log format 13.
     Report(Box<crate::ReportCommand>),
+    /// Starts, changes, deploys or deletes a query. Added in log format 15.
+    Query(Box<crate::QueryCommand>),
     /// Records that every member supports log format 14, and changes nothing else.
     EnableFormat14,
+    /// Records that every member supports log format 15, and changes nothing else.
+    EnableFormat15,
     /// Makes results count for a ruleset's current version without jobs. Segments that need a job are ignored. Added in
     /// log format 14.
     AdvanceSegments(Advance),
+    /// Records or acknowledges the effects of results and versions. Added in log format 15.
+    Effects(Box<crate::EffectsCommand>),
     /// Starts to track findings across the versions of their files. Added in log format 14.
     EnableLifecycle,
     /// Like [`Self::AppendSegments`], for a listing that reports why entries ended. Added in log format 14.
@@ -334,6 +346,22 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Query(_) => crate::QUERIES_FORMAT,
+            Self::EnableFormat15 => 15,
+            Self::Alerts(crate::AlertCommand::Progress(progress))
+                if progress.tallies.as_ref().is_some_and(|tallies| !tallies.authors.is_empty()) =>
+            {
+                crate::TALLY_AUTHORS_FORMAT
+            }
+            Self::Effects(_) => crate::EFFECTS_FORMAT,
+            Self::PutRuleset { conventions: types::Conventions::Thor, .. } => CONVENTIONS_FORMAT,
+            Self::Policy(PolicyCommand { change: crate::PolicyChange::SetDefaultSeverity { .. }, .. }) => {
+                crate::DEFAULT_SEVERITY_FORMAT
+            }
+            Self::Feeds(FeedCommand::Put { spec, .. }) if spec.has_rule_options() => crate::FEED_OPTIONS_FORMAT,
+            Self::Feeds(FeedCommand::Block { review: Some(review), .. }) if review.has_losses() => {
+                crate::FEED_OPTIONS_FORMAT
+            }
             Self::EnableFormat14 => 14,
             Self::EnableLifecycle | Self::AppendTracked { .. } => LIFECYCLE_FORMAT,
             Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_comparison()) => {
@@ -550,10 +578,12 @@ impl Command {
             | Self::SetTriage(_)
             | Self::UpdateTriage(_)
             | Self::PinFindings(_)
+            | Self::Effects(_)
             | Self::PushChanges(_)
             | Self::Policy(_)
             | Self::Budget(_)
             | Self::Report(_)
+            | Self::Query(_)
             | Self::AdvanceSegments(_)
             | Self::AppendTracked { .. }
             | Self::Tokens(_)
@@ -569,6 +599,7 @@ impl Command {
             | Self::EnableRecovery
             | Self::EnableFormat13
             | Self::EnableFormat14
+            | Self::EnableFormat15
             | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }
@@ -610,9 +641,11 @@ impl Command {
             Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
             Self::UpdateTriage(command) => BASE_BYTES + command.estimated_size(),
             Self::PushChanges(changes) => changes.estimated_size(),
+            Self::Effects(command) => BASE_BYTES + command.estimated_size(),
             Self::PinFindings(command) => BASE_BYTES + command.estimated_size(),
             Self::Policy(command) => BASE_BYTES + command.estimated_size(),
             Self::Budget(command) => BASE_BYTES + command.estimated_size(),
+            Self::Query(command) => BASE_BYTES + command.estimated_size(),
             Self::Report(command) => BASE_BYTES + command.estimated_size(),
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::Access(command) => BASE_BYTES + command.estimated_size(),
@@ -654,6 +687,7 @@ impl Command {
             | Self::EnableRecovery
             | Self::EnableFormat13
             | Self::EnableFormat14
+            | Self::EnableFormat15
             | Self::EnableLifecycle
             | Self::SkipDisabledRules { .. }
             | Self::Rewind { .. }

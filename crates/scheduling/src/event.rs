@@ -234,6 +234,10 @@ pub enum Rejection {
     TooManyOverrides,
     #[error("the override of rule {rule:?} is managed by a YaraRuleset resource; change its spec.overrides instead")]
     OverrideManaged { rule: String },
+    #[error("a tenant can have at most {} default severities; clear one first", crate::MAX_DEFAULT_SEVERITIES)]
+    TooManyDefaultSeverities,
+    #[error("the default severity is managed by a YaraRuleset resource; change its spec.defaultSeverity instead")]
+    DefaultSeverityManaged,
     #[error("the ruleset is not active, or has a newer version; check it with `dragnet rules estimate` and try again")]
     StaleVersion,
     #[error("no rules are waiting for approval; `dragnet rules estimate` shows the ruleset's corpora")]
@@ -244,6 +248,18 @@ pub enum Rejection {
     TooManyReports,
     #[error("ruleset {name} belongs to a report; change it with `dragnet report`")]
     IsReport { name: Name },
+    #[error("there is no such query; `dragnet rules query list` shows them")]
+    UnknownQuery,
+    #[error("a tenant can have at most {} queries; delete one, or wait until one expires", crate::MAX_QUERIES)]
+    TooManyQueries,
+    #[error("{name} is a query; deploy or delete it with `dragnet rules query`, or choose another name")]
+    IsQuery { name: Name },
+    #[error("another query is already named {name}; replace it, or choose another name")]
+    QueryExists { name: Name },
+    #[error("a ruleset, a feed or a report is already named {name}; choose another name")]
+    NameTaken { name: Name },
+    #[error("the query has been replaced by one with other rules; review it before you deploy it")]
+    QueryReplaced,
     #[error("the corpus has no gating ruleset")]
     NotGated,
     #[error("a corpus can have at most {MAX_RELEASES} releases; withdraw one first")]

@@ -35,6 +35,7 @@ mod corpus;
 mod coverage;
 mod disabled;
 mod discovery;
+mod effects;
 mod encoding;
 mod event;
 mod feed;
@@ -55,6 +56,7 @@ mod pending_work;
 mod planner;
 mod policy;
 mod predecessors;
+mod query;
 mod reasons;
 mod recheck;
 mod report;
@@ -82,8 +84,8 @@ pub use access::{
 pub use advance::{ADVANCE_FORMAT, Advance, UnitDelta};
 pub use alerts::{
     ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, DELIVERY_FORMAT, Destination, HuntKey, HuntTally,
-    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TRIAGE_EVENTS_FORMAT,
-    Tallies, TriageEntry,
+    LIVE_LANE_FORMAT, Lane, MAX_DESTINATIONS, Outbox, OutboxEntry, Progress, Queued, RuleKey, TALLY_AUTHORS_FORMAT,
+    TRIAGE_EVENTS_FORMAT, Tallies, TriageEntry,
 };
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use archive_rescans::ArchiveRescans;
@@ -98,10 +100,10 @@ pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
-    ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, CONTAINERS_FORMAT, Command, FORMATS_RESCAN_FORMAT, Grant,
-    ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT,
-    RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work,
-    YARA_X_FORMAT,
+    ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, CONTAINERS_FORMAT, CONVENTIONS_FORMAT, Command,
+    FORMATS_RESCAN_FORMAT, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT,
+    RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp,
+    Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES, MergeInput,
@@ -113,10 +115,15 @@ pub use disabled::DISABLED_RULES_FORMAT;
 pub use discovery::{
     Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView, Relists,
 };
+pub use effects::{
+    Acknowledgement, Difference, EFFECTS_FORMAT, Effects, EffectsChange, EffectsCommand, EffectsGap, EffectsView,
+    EndedFinding, EventOrigin, EventReason, FindingSummary, ListedFinding, MAX_COMPARED_FINDINGS, MAX_LISTED_FINDINGS,
+    Replacement, ReplacementCause, RuleChanges, RuleNames, VersionRecord,
+};
 pub use event::{Event, Rejection};
 pub use feed::{
-    AppliedRevision, BlockKind, BlockedRevision, FEED_DETAILS_FORMAT, Feed, FeedCommand, FeedUpdate,
-    MAX_FEED_REASON_CHARS, MAX_FEEDS,
+    AppliedRevision, BlockKind, BlockedRevision, FEED_DETAILS_FORMAT, FEED_OPTIONS_FORMAT, Feed, FeedCommand,
+    FeedUpdate, MAX_FEED_REASON_CHARS, MAX_FEEDS,
 };
 pub use findings_journal::FindingsJournal;
 pub use gone_times::HOSTS_FORMAT;
@@ -129,8 +136,15 @@ pub use pending_work::{PendingWork, PendingWorkCache};
 pub use planner::{
     ADVANCE_TIMEOUT_MS, Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets,
 };
-pub use policy::{MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange, PolicyCommand};
+pub use policy::{
+    DEFAULT_SEVERITY_FORMAT, MAX_DEFAULT_SEVERITIES, MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange,
+    PolicyCommand,
+};
 pub use predecessors::{PREDECESSORS_FORMAT, Predecessors};
+pub use query::{
+    ExistingMatches, MAX_QUERIES, MAX_QUERY_RULES, NewQuery, QUERIES_FORMAT, QUERY_LIFETIME_MS, Query, QueryChange,
+    QueryCommand, QuietDeployment,
+};
 pub use reasons::Reasons;
 pub use recheck::{DueRechecks, Rechecks};
 pub use report::{

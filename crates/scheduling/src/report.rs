@@ -112,9 +112,19 @@ impl Ruleset {
         is_behind && !was_reset && !coverage.is_fresh(segment)
     }
 
-    /// Returns whether this is a report that has never been active, and whose findings are listed only on request.
+    /// Returns whether this is a query or a report that has never been active. Its findings are listed only on request.
     pub fn is_hidden(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| !report.is_published)
+        self.is_query() || self.report.as_ref().is_some_and(|report| !report.is_published)
+    }
+
+    /// Returns whether this is a query or an inactive report. It searches the stored files once, and sends no alerts.
+    pub fn is_silent(&self) -> bool {
+        self.is_query() || self.is_inactive_report()
+    }
+
+    /// Returns whether this is a query or a report, which the leader pauses at the end of a search.
+    pub fn is_search(&self) -> bool {
+        self.is_query() || self.report.is_some()
     }
 
     /// Returns whether this is a report that does not check new files.
@@ -126,7 +136,17 @@ impl Ruleset {
 impl ReportRules {
     pub(crate) fn into_push(self, corpora: CorpusSelection, state: RulesetState) -> Push {
         let Self { digest, units, source_bytes, by } = self;
-        Push { digest, units, corpora, source_bytes, state, feed: None, engine: Default::default(), by: Some(by) }
+        Push {
+            digest,
+            units,
+            corpora,
+            source_bytes,
+            state,
+            feed: None,
+            engine: Default::default(),
+            conventions: Default::default(),
+            by: Some(by),
+        }
     }
 }
 
@@ -160,7 +180,15 @@ impl ReportCommand {
 }
 
 impl Command {
-    /// Returns the ruleset that the command would change in a way that a report does not allow.
+    /// Returns the report or the query that the command changes.
+    pub fn searching_ruleset(&self) -> Option<&RulesetKey> {
+        if let Self::Query(command) = self {
+            return Some(&command.key);
+        }
+        if let Self::Report(command) = self { Some(&command.key) } else { None }
+    }
+
+    /// Returns the ruleset that the command would change in a way that a report or a query does not allow.
     pub(crate) fn plain_ruleset(&self) -> Option<&RulesetKey> {
         let (Self::PutRuleset { key, .. }
         | Self::SetRulesetState { key, .. }

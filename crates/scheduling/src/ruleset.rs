@@ -3,9 +3,12 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, DisabledRules, Engine, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
+use types::{
+    Conventions, CorpusSelection, Digest, DisabledRules, Engine, FeedRevision, RuleSupport, RulesetKey, RulesetVersion,
+    Timestamp,
+};
 
-use crate::{Report, disabled::DisabledHistory, lifecycle::IdNamespaces};
+use crate::{Query, QuietDeployment, Report, disabled::DisabledHistory, lifecycle::IdNamespaces};
 
 /// The log format that introduced the authors of ruleset versions.
 pub const AUTHORS_FORMAT: u32 = 12;
@@ -67,6 +70,12 @@ pub struct Ruleset {
     /// Set if the ruleset is a report. Added in log format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Report>,
+    /// Set if the ruleset is a query. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query: Option<Query>,
+    /// Set if the ruleset was a query whose existing matches must not alert. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quiet_deployment: Option<QuietDeployment>,
     /// The namespaces in the finding IDs of each rule. Added in log format 14.
     #[serde(default, skip_serializing_if = "IdNamespaces::is_empty")]
     pub(crate) namespaces: IdNamespaces,
@@ -89,9 +98,19 @@ pub struct Version {
     /// The engine that runs the rules. Added in log format 12.
     #[serde(default, skip_serializing_if = "Engine::is_default")]
     pub engine: Engine,
+    /// The meaning of the built-in variables. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Conventions::is_default")]
+    pub conventions: Conventions,
     /// The user who pushed the version, if known. A version from a feed has none. Added in log format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+}
+
+impl Version {
+    /// Returns the level of support that a worker needs to read or run this version.
+    pub fn needed_support(&self) -> RuleSupport {
+        RuleSupport::needed_by(self.engine, self.conventions)
+    }
 }
 
 /// The sources and settings that a user or a feed pushes to a ruleset.
@@ -103,6 +122,7 @@ pub(crate) struct Push {
     pub(crate) state: RulesetState,
     pub(crate) feed: Option<FeedRevision>,
     pub(crate) engine: Engine,
+    pub(crate) conventions: Conventions,
     pub(crate) by: Option<String>,
 }
 
@@ -117,6 +137,8 @@ impl Ruleset {
             priority: Priority::default(),
             disabled: DisabledHistory::default(),
             report: None,
+            query: None,
+            quiet_deployment: None,
             namespaces: IdNamespaces::default(),
         }
     }
@@ -143,9 +165,9 @@ impl Ruleset {
 
     /// Returns a push of the current sources and settings.
     pub(crate) fn same_sources(&self) -> Push {
-        let Version { digest, source_bytes, feed, engine, .. } = self.current().clone();
+        let Version { digest, source_bytes, feed, engine, conventions, .. } = self.current().clone();
         let (units, corpora) = (self.units.clone(), self.corpora.clone());
-        Push { digest, units, corpora, source_bytes, state: self.state, feed, engine, by: None }
+        Push { digest, units, corpora, source_bytes, state: self.state, feed, engine, conventions, by: None }
     }
 
     /// Adds a version with the sources and disabled rules of the current one, and returns its number.
@@ -159,7 +181,7 @@ impl Ruleset {
 
     /// Applies a push, and returns whether it added a version. That version does not run the `disabled` rules.
     pub(crate) fn push(&mut self, push: Push, disabled: &DisabledRules, now: Timestamp) -> bool {
-        let Push { digest, units, corpora, source_bytes, state, feed, engine, by } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, by } = push;
         (self.state, self.corpora) = (state, corpora);
         if self.versions.last().is_some_and(|it| it.digest == digest && self.disabled.of(it.number) == *disabled) {
             return false;
@@ -177,6 +199,7 @@ impl Ruleset {
             units_carried: count(true),
             feed,
             engine,
+            conventions,
             by,
         };
         self.versions.push(version);

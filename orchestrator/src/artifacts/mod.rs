@@ -111,6 +111,9 @@ impl Artifacts {
         mut sent: RulesetArtifact,
     ) -> Result<RulesetArtifact, Status> {
         self.log_versions.require_engine(sent.engine).await?;
+        if !sent.conventions.is_default() {
+            self.log_versions.require_format(scheduling::CONVENTIONS_FORMAT).await?;
+        }
         if sent.source_bytes() > EARLIER_MAX_BYTES {
             self.log_versions.require_format(RECOVERY_FORMAT).await?;
         }
@@ -210,16 +213,21 @@ fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
     received.len() == recomputed.len() && received.iter().zip(recomputed).all(is_same)
 }
 
+/// Reads the stored artifact whose sources have this digest.
+pub(crate) async fn read_stored(store: &Store, digest: Digest) -> Result<RulesetArtifact, Status> {
+    let stored = store.get(&keys::ruleset(&digest)).await.map_err(|error| {
+        tracing::warn!(%error, "failed to read a ruleset");
+        Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
+    })?;
+    decoding(stored.len(), move || read(&stored)).await?
+}
+
 /// Returns the sources that were skipped in the ruleset's latest version, as recorded in its artifact.
 pub(crate) async fn skipped_sources(store: &Store, ruleset: &v1::Ruleset) -> Result<Vec<v1::LeftOutFile>, Status> {
     let Some(version) = ruleset.versions.last().and_then(|version| version.version.as_ref()) else {
         return Ok(Vec::new());
     };
-    let stored = store.get(&keys::ruleset(&version.digest()?)).await.map_err(|error| {
-        tracing::warn!(%error, "failed to read a ruleset's skipped sources");
-        Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
-    })?;
-    let artifact = decoding(stored.len(), move || read(&stored)).await??;
+    let artifact = read_stored(store, version.digest()?).await?;
     Ok(SkippedSource::from_sources(&artifact.sources).into_iter().map(v1::LeftOutFile::from).collect())
 }
 

@@ -81,7 +81,7 @@ impl Cell {
             let stage = CellCommand::Stage { tenant: id.tenant.clone(), epoch: id.epoch, manifest, chunks };
             self.propose(stage, None).await?;
         }
-        if let Some(enable) = self.replica.view.read(|state| state.format_to_enable(&id.tenant)) {
+        while let Some(enable) = self.replica.view.read(|state| state.format_to_enable(&id.tenant)) {
             self.proposer.propose(enable, None).await?;
         }
         self.replica.view.read(|state| staged(state, &id))

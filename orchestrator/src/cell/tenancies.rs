@@ -56,7 +56,7 @@ impl Cell {
     async fn record_format(&self, common: u32) {
         let is_due = |state: &State| state.site().is_some() && state.format() < NEWEST_FORMAT;
         if common >= NEWEST_FORMAT && self.replica.view.read(is_due) {
-            _ = Box::pin(self.proposer.propose(Command::EnableFormat14, None)).await; // the next call retries
+            _ = Box::pin(self.proposer.propose(Command::EnableFormat15, None)).await; // the next call retries
         }
     }
 

@@ -15,7 +15,7 @@ use scheduling::{
 };
 use tonic::Status;
 use tracing::{info, warn};
-use types::{Digest, FeedReport, RulesetArtifact, RulesetKey, Timestamp};
+use types::{Conventions, Digest, FeedReport, RulesetArtifact, RulesetKey, Timestamp};
 
 use super::{Feeds, review::Hold, worker};
 
@@ -107,6 +107,7 @@ impl<'a> Poll<'a> {
             let (actual, expected) = (artifact.engine, self.feed.spec.engine);
             return Err(Status::internal(format!("the worker compiled the rules for {actual}, not {expected}")));
         }
+        let (artifact, json) = with_conventions(artifact, json, self.feed.spec.conventions).await?;
         let skips = report.as_ref().map_or(self.feed.spec.skip_invalid, |it| !it.skipped.is_empty());
         if self.accepted != Some(revision.as_str())
             && let Some(hold) = self.check(&artifact, json, lost_rules.map(mask), skips).boxed().await?
@@ -130,6 +131,7 @@ impl<'a> Poll<'a> {
             source: &spec.source,
             credentials,
             token_header: spec.token_header.as_deref(),
+            hash_lists: spec.hash_lists,
             ca_pem: spec.ca_pem.as_deref(),
             known: &known,
             cached,
@@ -160,17 +162,37 @@ impl<'a> Poll<'a> {
         lost_rules: Option<String>,
         skips: bool,
     ) -> Result<Option<Hold>, Status> {
+        let mut holds = Vec::from_iter(self.check_rules(update, json, lost_rules, skips).boxed().await?);
+        if self.feed.spec.hold_losses {
+            holds.extend(Hold::for_losses(&worker::compare(self.feeds, self.key, update).boxed().await?));
+        }
+        Ok(holds.into_iter().reduce(Hold::and))
+    }
+
+    /// Checks that an update removes few rules, breaks none, and matches no known-good file.
+    async fn check_rules(
+        &self,
+        update: &RulesetArtifact,
+        json: Bytes,
+        lost_rules: Option<String>,
+        skips: bool,
+    ) -> Result<Option<Hold>, Status> {
         let (rules, units) = self.current_rules();
         let loss = policy::excessive_loss(rules, rule_count(update), self.feed.spec.max_loss_percent);
         let broken = policy::broken_rules(update, &units, lost_rules.as_deref(), skips);
         // Accepting the update overrides both, so the reviewer must see both.
         if let Some(reason) = loss.into_iter().chain(broken).reduce(|loss, broken| format!("{loss}; {broken}")) {
-            return Ok(Some(Hold { reason, rules: Vec::new() }));
+            return Ok(Some(Hold { reason, ..Hold::default() }));
         }
         let changed = self.without_disabled(ChangedRules::new(update, &units));
         let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
         let disabled = self.feeds.replica.view.read(|state| state.disabled_rules(self.key));
-        let rules = crate::rule_test::Rules { engine: update.engine, artifact: json.into(), disabled };
+        let rules = crate::rule_test::Rules {
+            engine: update.engine,
+            conventions: update.conventions,
+            artifact: json.into(),
+            disabled,
+        };
         let matches = worker::matches(self.feeds, &self.key.tenant, corpus, rules).await?;
         // A user may have disabled more rules during the test.
         Ok(Hold::for_matches(&self.without_disabled(changed), corpus.as_str(), matches))
@@ -222,7 +244,7 @@ impl<'a> Poll<'a> {
         let review = if self.feeds.proposer.can_propose(HELD_REVIEW_FORMAT).await {
             // Store the sources before the log references them.
             let digest = self.feeds.artifacts.store(self.key, artifact).await?.digest();
-            Some(Box::new(HeldReview::new(digest, hold.rules)))
+            Some(Box::new(HeldReview::new(digest, hold.rules).with_losses(hold.losses)))
         } else {
             None
         };
@@ -290,6 +312,23 @@ impl<'a> Poll<'a> {
     async fn propose(&self, command: FeedCommand, action: AuditAction) -> Result<Vec<Event>, Status> {
         self.feeds.proposer.propose(Command::Feeds(command), Some(action)).boxed().await
     }
+}
+
+/// Gives a compiled artifact the feed's conventions, and returns it with its JSON. Workers need not know them.
+async fn with_conventions(
+    artifact: RulesetArtifact,
+    json: Bytes,
+    conventions: Conventions,
+) -> Result<(RulesetArtifact, Bytes), Status> {
+    if artifact.conventions == conventions {
+        return Ok((artifact, json));
+    }
+    let convert = move || {
+        let artifact = rules::with_conventions(artifact, conventions);
+        let json = serde_json::to_vec(&artifact).map_err(|error| Status::internal(error.to_string()))?;
+        Ok((artifact, Bytes::from(json)))
+    };
+    service::task::blocking(convert).await
 }
 
 /// Resolves `text` to the feed revision that is held for review.

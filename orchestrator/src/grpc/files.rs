@@ -48,9 +48,8 @@ impl files_server::Files for Service {
         inspection.validate()?;
         let action = caller.audit_action("Files/Inspect");
         let read = Read::prepare(&self.0, action, &tenant, file.clone(), Action::Inspect(inspection.clone())).await?;
-        let (store, file, (_, state)) =
-            (&self.0.storage.store, file.unwrap_or_default(), self.0.replica.view.clone_state());
-        Box::pin(match_windows::check(store, &state, &caller, &read.tenant, &file, &inspection)).await?;
+        let (file, (_, state)) = (file.unwrap_or_default(), self.0.replica.view.clone_state());
+        Box::pin(match_windows::check(&self.0, &state, &caller, &read.tenant, &file, &inspection)).await?;
         drop(state);
         read.inspect(&self.0, OrderKind::ReadFile).await.map(Response::new)
     }
@@ -71,10 +70,16 @@ impl files_server::Files for Service {
         &self,
         request: Request<v1::DownloadFileRequest>,
     ) -> Result<Response<Self::DownloadStream>, Status> {
-        let (caller, v1::DownloadFileRequest { tenant, file }) = admit(request)?;
+        let (caller, v1::DownloadFileRequest { tenant, file, member }) = admit(request)?;
+        let member_sha256 = member.as_ref().map(v1::WantedMember::digest).transpose()?;
         let action = caller.audit_action("Files/Download");
-        let Read { tenant, order, action } =
+        let Read { tenant, mut order, mut action } =
             Read::prepare(&self.0, action, &tenant, file, Action::DownloadCredits(DOWNLOAD_CREDITS)).await?;
+        order.member = member;
+        if let Some(sha256) = member_sha256 {
+            // The record has the hash of the content that is sent.
+            action = AuditAction { about: format!("{}, archive member", action.about), ..action.with_digest(sha256) };
+        }
         let (sender, mut chunks) = mpsc::channel(1);
         let node = Arc::clone(&self.0);
         self.0.tasks.spawn(async move {
@@ -101,7 +106,7 @@ impl files_server::Files for Service {
 /// A validated request to read a stored file.
 struct Read {
     tenant: Tenant,
-    order: Part,
+    order: v1::ReadFileOrder,
     /// The audit record, which must be written before any data is returned.
     action: AuditAction,
 }
@@ -125,20 +130,21 @@ impl Read {
         let action = file_action(action, &tenant, &file.corpus, &file.path, file.digest()?);
         let store = &node.storage.store;
         let candidates = Box::pin(candidates_for(store, &state, CorpusId(corpus.id), &file)).await;
-        let order = Part::ReadFile(v1::ReadFileOrder {
+        let order = v1::ReadFileOrder {
             storage_url: store.url().to_owned(),
             storage_marker: store.marker().unwrap_or_default().to_owned(),
             corpus: Some(corpus),
             file: Some(file),
             action: Some(worker_action),
             candidates,
-        });
+            member: None,
+        };
         Ok(Self { tenant, order, action })
     }
 
     /// Runs an order that a worker answers with one report, and audits it. Repeated reads of a file share one record.
     async fn inspect(self, node: &Node, kind: OrderKind) -> Result<v1::InspectFileResponse, Status> {
-        match orders::run(&node.on_demand, &self.tenant, kind, self.order, WORKER_TIMEOUT).await? {
+        match orders::run(&node.on_demand, &self.tenant, kind, Part::ReadFile(self.order), WORKER_TIMEOUT).await? {
             (_, scan_done_report::Result::Inspected(response)) => {
                 node.read_audit.record_inspection(self.action).await?;
                 Ok(response)
@@ -181,10 +187,11 @@ pub(super) fn file_action(
 ///
 /// The worker may send one more chunk for each chunk that the client consumes. A slow client therefore neither fills
 /// the leader's memory nor blocks the worker's connection.
-async fn relay(node: &Node, tenant: &Tenant, order: Part, client: &ChunkSender) -> Result<(), Status> {
-    let (assignment, result) = orders::assign(&node.on_demand, tenant, OrderKind::ReadFile).await?;
+async fn relay(node: &Node, tenant: &Tenant, order: v1::ReadFileOrder, client: &ChunkSender) -> Result<(), Status> {
+    let kind = if order.member.is_some() { OrderKind::DownloadMember } else { OrderKind::ReadFile };
+    let (assignment, result) = orders::assign(&node.on_demand, tenant, kind).await?;
     let (worker, mut chunks) = (&assignment.worker, assignment.receive_chunks());
-    assignment.send(order).await.map_err(|()| orders::disconnected(worker))?;
+    assignment.send(Part::ReadFile(order)).await.map_err(|()| orders::disconnected(worker))?;
     let stalled = |_| orders::timed_out(worker, WORKER_TIMEOUT);
     let mut next = timeout(WORKER_TIMEOUT, chunks.recv()).await.map_err(stalled)?;
     let time_limit = transfer_timeout(next.as_ref().map_or(0, |chunk| chunk.size));

@@ -13,7 +13,7 @@ use scheduling::{Corpus, RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{ArchiveLimits, CorpusId, Digest, Engine, RulesetId, Tenant};
+use types::{ArchiveLimits, CorpusId, Digest, RuleSupport, RulesetId, Tenant};
 
 use super::{
     candidates, files::file_action, first_message, gate, overrides::ScanRules, search, verdicts::unavailable,
@@ -83,7 +83,7 @@ impl on_demand_server::OnDemand for Service {
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
         let mut order = build_order(&state, &tenant, header, &self.0.storage.store)?;
         order.candidates = Box::pin(select_segments(&self.0, &state, &order)).await?;
-        let needs_yara_x = uses_yara_x(&state, &order.targets);
+        let needed_kind = orders::kind_for_support(needed_support(&state, &order.targets));
         let scan_rules = ScanRules::new(&state, &tenant, &order.targets);
         drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
@@ -96,12 +96,17 @@ impl on_demand_server::OnDemand for Service {
         let digest = |target: &v1::ScanTarget| target.to.as_ref().map_or(Ok(Digest::of(b"")), v1::VersionRef::digest);
         let rules = order.targets.iter().map(digest).collect::<Result<Vec<_>, _>>()?;
         let dispatcher = &self.0.on_demand;
-        let assigned = match needs_yara_x {
-            true => dispatcher.assign_yara_x(&tenant, &rules).await,
-            false => dispatcher.assign(&tenant, &rules).await,
+        let assigned = match needed_kind {
+            Some(kind) => dispatcher.assign_newer(&tenant, kind, &rules).await,
+            None => dispatcher.assign(&tenant, &rules).await,
         };
         let (assignment, mut response) = assigned.map_err(|none| match none {
-            NoWorker::Missing if needs_yara_x && dispatcher.has_workers(&tenant) => orders::lacks_yara_x(),
+            NoWorker::Missing
+                if let Some(kind) = needed_kind
+                    && dispatcher.has_workers(&tenant) =>
+            {
+                orders::lacks(kind)
+            }
             NoWorker::Missing => Status::failed_precondition(
                 "no worker is connected that serves on-demand scans for this tenant; `dragnet status` lists workers",
             ),
@@ -329,14 +334,14 @@ fn check_passwords(header: &v1::ScanFileWish) -> Result<(), Status> {
     Ok(())
 }
 
-fn uses_yara_x(state: &State, targets: &[v1::ScanTarget]) -> bool {
-    let mut rulesets = targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
-    rulesets.any(|ruleset| ruleset.current().engine == Engine::YaraX)
+fn needed_support(state: &State, targets: &[v1::ScanTarget]) -> RuleSupport {
+    let rulesets = targets.iter().filter_map(|target| state.ruleset(RulesetId(target.ruleset_id)));
+    rulesets.map(|ruleset| ruleset.current().needed_support()).max().unwrap_or_default()
 }
 
 fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {
     let requested = protocol::names("rulesets", requested)?;
-    let own = || state.rulesets().filter(|(_, ruleset)| ruleset.key.tenant == *tenant);
+    let own = || state.rulesets().filter(|(_, ruleset)| ruleset.key.tenant == *tenant && !ruleset.is_query());
     for name in &requested {
         match own().find(|(_, ruleset)| ruleset.key.name == *name).map(|(_, ruleset)| ruleset.state) {
             None => return Err(Status::not_found(format!("there is no ruleset {name}"))),

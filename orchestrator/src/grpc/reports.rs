@@ -103,6 +103,9 @@ impl Service {
     async fn store(&self, caller: &Caller, key: &RulesetKey, artifact: Vec<u8>) -> Result<ReportRules, Status> {
         self.0.log_versions.require_format(REPORTS_FORMAT).await?;
         let sent = self.0.artifacts.parse_and_recompute(&key.tenant, Bytes::from(artifact)).await?;
+        if !sent.conventions.is_default() {
+            return Err(Status::invalid_argument("the rules of a report must have Dragnet's conventions"));
+        }
         if !sent.engine.is_default() {
             return Err(Status::invalid_argument("the rules of a report must be for libyara"));
         }
@@ -140,11 +143,7 @@ pub(super) async fn status(node: &Node, state: &State, key: &RulesetKey) -> Resu
     let (ids, corpora): (Vec<_>, _) = selected.map(|(id, corpus)| (id, corpus.key.name.to_string())).unzip();
     let mut response = v1::GetReportResponse { report: Some(message(ruleset, report)), corpora, ..Default::default() };
     if report.needs_scan {
-        response.searching = state.is_searching(id);
-        response.gaps = Some(coverage::of_listings(node, state, ids.iter().copied(), Subject::Contents));
-        ids.iter().for_each(|&corpus| add_search(&mut response, state, corpus, (id, ruleset)));
-        let disabled = ruleset.disabled_rules(ruleset.current().number).entries().map(|it| it.rule).collect();
-        add_rules_gap(&mut response, disabled, v1::CoverageGap::new(Kind::RuleDisabled, "", 0));
+        add_searches(&mut response, node, state, &ids, (id, ruleset));
     }
     Box::pin(super::unsearched_hosts::add(node, state, id, &ids, &mut response)).await;
     Ok(response)
@@ -169,6 +168,21 @@ fn message(ruleset: &Ruleset, report: &Report) -> v1::Report {
         published: report.is_published,
         needs_scan: report.needs_scan,
     }
+}
+
+/// Adds the progress and the gaps of a report's or a query's search in `corpora`.
+pub(super) fn add_searches(
+    response: &mut v1::GetReportResponse,
+    node: &Node,
+    state: &State,
+    corpora: &[CorpusId],
+    (id, ruleset): (RulesetId, &Ruleset),
+) {
+    response.searching = state.is_searching(id);
+    response.gaps = Some(coverage::of_listings(node, state, corpora.iter().copied(), Subject::Contents));
+    corpora.iter().for_each(|&corpus| add_search(response, state, corpus, (id, ruleset)));
+    let disabled = ruleset.disabled_rules(ruleset.current().number).entries().map(|it| it.rule).collect();
+    add_rules_gap(response, disabled, v1::CoverageGap::new(Kind::RuleDisabled, "", 0));
 }
 
 /// Adds the progress and the gaps of the search in one corpus.

@@ -41,9 +41,10 @@ fn has_valid_token(state: &State, tenant: &Tenant, id: &str, now: Timestamp) -> 
     })
 }
 
-/// Returns whether a ruleset is hidden from the caller. The rules of a report spell out its indicators.
+/// Returns whether a ruleset is hidden from the caller. The rules of a report spell out its indicators, and
+/// those of a query are not deployed.
 pub(super) fn hides(caller: &Caller, state: &State, key: &RulesetKey) -> bool {
-    applies_to(caller) && state.report(key).is_some()
+    applies_to(caller) && (state.report(key).is_some() || state.query(key).is_some())
 }
 
 /// Returns the names of the tenant's rulesets that [`hides`] selects.
@@ -58,6 +59,7 @@ pub(super) fn hidden_rulesets(caller: &Caller, state: &State, tenant: &Tenant) -
 pub(super) fn redact_policy(mut policy: v1::GetPolicyResponse, hidden: &BTreeSet<String>) -> v1::GetPolicyResponse {
     policy.suppressions.retain(|it| it.target.as_ref().is_none_or(|target| !hidden.contains(&target.ruleset)));
     policy.overrides.retain(|it| !hidden.contains(&it.ruleset));
+    policy.default_severities.retain(|it| !hidden.contains(&it.ruleset));
     policy
 }
 

@@ -72,6 +72,7 @@ pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, dig
         None if base == 0 => return Ok(()),
         Some(current) if base_digest == Some(current.digest) || current.digest == digest => return Ok(()),
         None => format!("there is no ruleset {name}; use base version 0 to create it"),
+        Some(_) if state.query(key).is_some() => scheduling::Rejection::IsQuery { name: name.clone() }.to_string(),
         Some(_) if base == 0 => format!("ruleset {name} already exists; edit it, or choose another name"),
         Some(Version { number, .. }) => {
             format!("ruleset {name} is now at version {number}, not {base}; merge your changes into that version")
@@ -94,6 +95,20 @@ pub(super) fn check_engine(state: &State, key: &RulesetKey, engine: Engine) -> R
         ))),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Checks that a push does not return the ruleset to Dragnet's conventions, as a client that predates them would.
+pub(super) fn check_conventions(state: &State, key: &RulesetKey, pushed: types::Conventions) -> Result<(), Status> {
+    let Some(ruleset) = state.ruleset_id(key).and_then(|id| state.ruleset(id)) else { return Ok(()) };
+    let current = ruleset.current().conventions;
+    if pushed.is_default() && current != pushed {
+        return Err(Status::failed_precondition(format!(
+            "ruleset {} has the conventions {current}, but these rules have {pushed}; choose the conventions \
+             explicitly, and upgrade the client if it has no such option",
+            key.name
+        )));
+    }
+    Ok(())
 }
 
 /// Streams a ruleset version: first its metadata and unit costs, then the stored ruleset artifact in chunks.

@@ -238,6 +238,7 @@ pub(crate) fn ruleset(id: RulesetId, ruleset: &Ruleset) -> v1::Ruleset {
         priority: priority.into(),
         left_out: Vec::new(),
         engine: ruleset.current().engine.to_string(),
+        conventions: ruleset.current().conventions.to_string(),
     }
 }
 
@@ -264,6 +265,7 @@ fn version(ruleset: Option<&Ruleset>, version: &Version) -> v1::RulesetVersion {
         units_carried: version.units_carried,
         feed: version.feed.clone().map(v1::FeedRevision::from),
         engine: version.engine.to_string(),
+        conventions: version.conventions.to_string(),
         author: version.by.clone().unwrap_or_default(),
         units_dropped: ruleset.and_then(|ruleset| units_dropped(ruleset, version)),
         disabled_rules: ruleset.map_or(0, |it| it.disabled_rules(version.number).len()).try_into().unwrap_or(u32::MAX),
@@ -338,10 +340,15 @@ pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &
             let are_outdated = || sessions.all_lack(feature, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
             hunt.needs_newer_workers = *by_tenant.entry((&corpus.key.tenant, feature)).or_insert_with(are_outdated);
         }
-        hunt.needs_yara_x = hunt.state() == v1::HuntState::Running
-            && state.needs_yara_x(CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id))
-            && sessions.all_lack(WorkerFeature::YaraX, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
-        hunt.needs_newer_workers |= hunt.needs_yara_x;
+        if hunt.state() == v1::HuntState::Running {
+            let all_lack = |feature| sessions.all_lack(feature, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
+            match state.needed_support(CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id)) {
+                types::RuleSupport::Libyara => {}
+                types::RuleSupport::YaraX => hunt.needs_yara_x = all_lack(WorkerFeature::YaraX),
+                types::RuleSupport::Conventions => hunt.needs_conventions = all_lack(WorkerFeature::Conventions),
+            }
+        }
+        hunt.needs_newer_workers |= hunt.needs_yara_x || hunt.needs_conventions;
     }
 }
 
@@ -394,6 +401,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         archives: Some(hunt.archives.into()),
         needs_newer_workers: false,
         needs_yara_x: false,
+        needs_conventions: false,
         no_rules: false,
         awaited_datasets: Vec::new(),
         uncommitted_files: 0,
@@ -421,7 +429,7 @@ fn rule_failures(failures: RuleFailures) -> Option<v1::Gaps> {
     (!failures.is_empty()).then(|| failures.into())
 }
 
-/// A filter for hunts by tenant, ruleset and corpus. An empty name matches all, except reports that were never active.
+/// A filter for hunts by tenant, ruleset and corpus. An empty name matches all, except hidden rulesets.
 pub(crate) struct HuntFilter<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) ruleset: &'a str,

@@ -56,8 +56,8 @@ pub(crate) enum NoWorker {
 enum Need<'r> {
     /// A scan with the rulesets that have these digests.
     Scan(&'r [Digest]),
-    /// Like `Scan`, but some of the rulesets use YARA-X.
-    YaraXScan(&'r [Digest]),
+    /// Like `Scan`, but some of the rulesets need a worker that supports this kind of order.
+    NewerScan(v1::OrderKind, &'r [Digest]),
     Order(v1::OrderKind),
     /// Like `Order`, but in a given lane.
     InLane(v1::OrderKind, Lane),
@@ -71,9 +71,9 @@ impl Need<'_> {
     /// Returns whether the result depends on the archives that the worker can open.
     fn unpacks(self) -> bool {
         match self {
-            Self::Scan(_) | Self::YaraXScan(_) => true,
+            Self::Scan(_) | Self::NewerScan(..) => true,
             Self::Order(kind) | Self::InLane(kind, _) => {
-                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent)
+                matches!(kind, v1::OrderKind::ReadFile | v1::OrderKind::ReadContent | v1::OrderKind::DownloadMember)
             }
         }
     }
@@ -139,8 +139,7 @@ impl Worker {
     fn supports(&self, need: Need<'_>) -> bool {
         match need {
             Need::Scan(_) => true,
-            Need::YaraXScan(_) => self.supports(Need::Order(v1::OrderKind::YaraX)),
-            Need::Order(kind) | Need::InLane(kind, _) => self.kinds.contains(&kind.into()),
+            Need::NewerScan(kind, _) | Need::Order(kind) | Need::InLane(kind, _) => self.kinds.contains(&kind.into()),
         }
     }
 
@@ -258,13 +257,14 @@ impl Dispatcher {
         self.acquire(tenant, Need::Scan(rules), ACQUIRE_TIMEOUT).await
     }
 
-    /// Like [`Self::assign`], but waits for a worker that has YARA-X.
-    pub(crate) async fn assign_yara_x(
+    /// Like [`Self::assign`], but waits for a worker that supports `kind`.
+    pub(crate) async fn assign_newer(
         &self,
         tenant: &Tenant,
+        kind: v1::OrderKind,
         rules: &[Digest],
     ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
-        self.acquire(tenant, Need::YaraXScan(rules), ACQUIRE_TIMEOUT).await
+        self.acquire(tenant, Need::NewerScan(kind, rules), ACQUIRE_TIMEOUT).await
     }
 
     /// Waits for a free slot in `lane`, on a worker that serves the tenant and supports this kind of on-demand request.
@@ -364,7 +364,7 @@ impl Dispatcher {
         };
         let free = inner.workers.iter_mut().filter(|(_, worker)| worker.has_free_slot(need) && is_eligible(worker));
         let has_rules =
-            |worker: &Worker| matches!(need, Need::Scan(rules) | Need::YaraXScan(rules) if worker.rules == rules);
+            |worker: &Worker| matches!(need, Need::Scan(rules) | Need::NewerScan(_, rules) if worker.rules == rules);
         let rank = |worker: &Worker| {
             (has_rules(worker), worker.tenant.is_some(), Reverse(worker.active.len()), worker.rules.is_empty())
         };
@@ -372,7 +372,7 @@ impl Dispatcher {
         let (reply, receiver) = oneshot::channel();
         let lane = worker.lane_for(need);
         worker.active.insert(order, ActiveOrder { lane, tenant: tenant.clone(), reply, chunks: None });
-        if let Need::Scan(rules) | Need::YaraXScan(rules) = need {
+        if let Need::Scan(rules) | Need::NewerScan(_, rules) = need {
             worker.rules = rules.to_vec();
         }
         let (stream, worker, orders) = (*stream, worker.name.clone(), worker.orders.clone());
@@ -642,10 +642,13 @@ mod tests {
     fn yara_x_scan_goes_only_to_a_worker_that_has_yara_x() {
         let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
         let _older = worker(&dispatcher, "older");
-        assert!(dispatcher.try_assign(&Tenant::default(), Need::YaraXScan(&[])).is_none());
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::NewerScan(v1::OrderKind::YaraX, &[])).is_none());
         let newer = v1::ScanReady { kinds: vec![v1::OrderKind::YaraX.into()], ..ready("newer", true) };
         let _newer = dispatcher.register(newer, None, orders);
-        assert_eq!(dispatcher.try_assign(&Tenant::default(), Need::YaraXScan(&[])).unwrap().0.worker, "newer");
+        assert_eq!(
+            dispatcher.try_assign(&Tenant::default(), Need::NewerScan(v1::OrderKind::YaraX, &[])).unwrap().0.worker,
+            "newer"
+        );
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub(super) struct Planning {
     /// Whether the planner should run again, because it may now be able to assign more jobs.
     replan: bool,
     is_lifecycle_proposed: bool,
+    are_effects_proposed: bool,
     /// Whether all rulesets are known to skip their disabled rules. Only an imported or resumed tenant can change that.
     skips_disabled_rules: bool,
     /// The rulesets whose scans have started since the last check for disabled rules.
@@ -57,6 +58,7 @@ impl Planning {
             in_live_slots: Vec::new(),
             replan: true,
             is_lifecycle_proposed: false,
+            are_effects_proposed: false,
             skips_disabled_rules: false,
             scanned: BTreeSet::new(),
             advance_look_ups: None,
@@ -91,6 +93,7 @@ impl Planning {
             object_versions,
             compares,
             containers,
+            conventions,
             watches: _,
             scoped_manifests: _,
         } = capabilities;
@@ -106,6 +109,7 @@ impl Planning {
                 object_versions,
                 compares,
                 containers,
+                conventions,
             },
         );
         self.identities.attach(session, capabilities);
@@ -175,6 +179,17 @@ impl Planning {
             && !self.identities.is_empty()
             && self.is_readable(state, &command);
         self.is_lifecycle_proposed |= is_due;
+        is_due.then_some(command)
+    }
+
+    /// Like [`Self::enable_lifecycle`], for the command that starts to record the effects of versions.
+    pub(super) fn enable_effects(&mut self, state: &State) -> Option<Command> {
+        let command = Command::EnableFormat15;
+        let is_due = state.format() < scheduling::EFFECTS_FORMAT
+            && !self.are_effects_proposed
+            && !self.identities.is_empty()
+            && self.is_readable(state, &command);
+        self.are_effects_proposed |= is_due;
         is_due.then_some(command)
     }
 

@@ -205,6 +205,7 @@ impl LeaderState {
             capabilities.incremental,
         );
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::YaraX, capabilities.yara_x);
+        self.metrics.sessions.set_feature(attached.session, WorkerFeature::Conventions, capabilities.conventions);
         self.metrics.sessions.set_feature(attached.session, WorkerFeature::Containers, capabilities.containers);
         self.metrics.sessions.set_feature(
             attached.session,
@@ -436,6 +437,9 @@ impl LeaderState {
             batch.push(command, Origin::Driver);
         }
         if let Some(command) = view.read(|state| self.planning.enable_lifecycle(state)) {
+            batch.push(command, Origin::Driver);
+        }
+        if let Some(command) = view.read(|state| self.planning.enable_effects(state)) {
             batch.push(command, Origin::Driver);
         }
         if let Some(command) = view.read(|state| self.planning.enable_large_merges(state)) {

@@ -103,6 +103,8 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         Rejection::UnknownApproval { .. } | Rejection::UnknownToken => Status::not_found(text),
         Rejection::UnknownDestination | Rejection::UnknownFeed => Status::not_found(text),
         Rejection::UnknownSuppression { .. } | Rejection::UnknownReport => Status::not_found(text),
+        Rejection::UnknownQuery => Status::not_found(text),
+        Rejection::QueryExists { .. } | Rejection::NameTaken { .. } => Status::already_exists(text),
         Rejection::NotApproved { .. } | Rejection::Curated { .. } | Rejection::OutsideAllowedPrefixes { .. } => {
             Status::permission_denied(text)
         }
@@ -117,9 +119,14 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         | Rejection::TooManyReleases
         | Rejection::NotGated
         | Rejection::IsReport { .. }
+        | Rejection::IsQuery { .. }
+        | Rejection::TooManyQueries
+        | Rejection::QueryReplaced
         | Rejection::TooManySuppressions
         | Rejection::TooManyOverrides
         | Rejection::OverrideManaged { .. }
+        | Rejection::TooManyDefaultSeverities
+        | Rejection::DefaultSeverityManaged
         | Rejection::OutboxFull
         | Rejection::StaleProgress
         | Rejection::StalePoll

@@ -1,5 +1,11 @@
 //! Tests rules on a worker, on a sample of the files of some corpora. Drafts and feed updates are tested this way.
+//!
+//! A test can also scan [`chosen`] files, and [`compare`] a draft with a deployed ruleset.
 
+pub(crate) mod chosen;
+pub(crate) mod compare;
+pub(crate) mod files;
+pub(crate) mod matches;
 mod sample;
 
 use std::time::Duration;
@@ -11,6 +17,7 @@ use tonic::Status;
 use types::{CorpusId, Engine, Name, Tenant};
 
 use crate::leader::{job, on_demand::Dispatcher, orders};
+pub(crate) use compare::compare_update;
 use sample::SampleSize;
 
 /// Limits on the sample size of a rule test, per second that the test may run.
@@ -25,6 +32,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Rules {
     /// The engine that the rules need.
     pub(crate) engine: Engine,
+    pub(crate) conventions: types::Conventions,
     pub(crate) artifact: Vec<u8>,
     /// The rules of `artifact` that need not run.
     pub(crate) disabled: types::DisabledRules,
@@ -35,7 +43,7 @@ pub(crate) async fn run(
     dispatcher: &Dispatcher,
     store: &Store,
     tenant: &Tenant,
-    Rules { engine, artifact, disabled }: Rules,
+    Rules { engine, conventions, artifact, disabled }: Rules,
     samples: Vec<v1::CorpusSample>,
     seconds: u32,
     seed: u32,
@@ -51,8 +59,21 @@ pub(crate) async fn run(
         max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
         seed,
         disabled: v1::RuleRef::entries_of(&disabled),
+        ..Default::default()
     });
-    let kind = orders::kind_for(v1::OrderKind::TestRules, engine);
+    let kind = orders::kind_for_support(types::RuleSupport::needed_by(engine, conventions))
+        .unwrap_or(v1::OrderKind::TestRules);
+    send(dispatcher, tenant, kind, order, timeout).await
+}
+
+/// Runs a test's order on a worker. Fails with `INVALID_ARGUMENT` if the worker cannot run the rules.
+async fn send(
+    dispatcher: &Dispatcher,
+    tenant: &Tenant,
+    kind: v1::OrderKind,
+    order: scan_order::Part,
+    timeout: Duration,
+) -> Result<v1::TestRulesResponse, Status> {
     let (worker, result) = orders::run(dispatcher, tenant, kind, order, timeout).await?;
     let scan_done_report::Result::Tested(response) = result else {
         return Err(orders::unexpected_result(&worker));

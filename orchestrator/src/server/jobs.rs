@@ -9,7 +9,7 @@ use crate::{
     config::Config,
     jobs::{Failure, Job, Pass, Scope, Spec},
     leader::watches::tenants_needing_workers,
-    maintenance::{hash_index, reports, retention, scrub, shared_segments, too_large},
+    maintenance::{effects, hash_index, reports, retention, scrub, shared_segments, too_large},
     node::Node,
     records, storage,
     verdicts::datasets,
@@ -155,6 +155,13 @@ impl List<'_> {
             let spec = leader("file_retries", (delay / 4).clamp(SECOND / 10, MINUTE));
             self.add(spec, move |node, timers, _| Box::pin(node.rescans.retry_failed_files(delay, timers)));
         }
+        self.add(leader("query_expiry", MINUTE), |node, (), pass| {
+            Box::pin(crate::maintenance::queries::expire(&node.replica, &node.proposer, &node.storage.store, pass))
+        });
+        let spec = Spec { max_backoff: SECOND, stuck_after: HOUR, ..leader("effects", SECOND / 10) };
+        self.add(spec, |node, comparer: &mut effects::Comparer, pass| {
+            Box::pin(comparer.step(&node.replica, &node.proposer, &node.storage.store, pass))
+        });
         self.add(leader("reports", SECOND), |node, searches, pass| {
             Box::pin(reports::step(&node.replica, &node.proposer, searches, pass))
         });

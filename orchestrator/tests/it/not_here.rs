@@ -9,10 +9,11 @@ use protocol::{
     v1::{
         self, MoveStep, alerts_client::AlertsClient, approvals_client::ApprovalsClient, batch_client::BatchClient,
         discovery_client::DiscoveryClient, feeds_client::FeedsClient, files_client::FilesClient,
-        on_demand_client::OnDemandClient, policy_client::PolicyClient, receipts_client::ReceiptsClient,
-        reports_client::ReportsClient, rules_client::RulesClient, scan_client::ScanClient, scan_file_request::Part,
-        search_client::SearchClient, state_part, storage_client::StorageClient, tables_client::TablesClient,
-        tenancies_client::TenanciesClient, tokens_client::TokensClient, triage_client::TriageClient,
+        on_demand_client::OnDemandClient, policy_client::PolicyClient, queries_client::QueriesClient,
+        receipts_client::ReceiptsClient, reports_client::ReportsClient, rules_client::RulesClient,
+        scan_client::ScanClient, scan_file_request::Part, search_client::SearchClient, state_part,
+        storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
+        tokens_client::TokensClient, triage_client::TriageClient,
     },
 };
 use tokio_stream::StreamExt as _;
@@ -138,11 +139,16 @@ async fn reads(cell: &Cluster) -> Replies {
         "Scan/ReadRuleset" =>
             scan.read_ruleset(v1::ReadRulesetRequest { key: Some(key("one")), ..Default::default() }),
         "Rules/Test" => RulesClient::new(channel(cell)).test(of_tenant!(TestRulesRequest)),
+        "Rules/ListEffects" => RulesClient::new(channel(cell)).list_effects(of_tenant!(ListEffectsRequest)),
+        "Rules/ListEndedFindings" => RulesClient::new(channel(cell))
+            .list_ended_findings(v1::ListEndedFindingsRequest { key: Some(key("one")), version: 1, offset: 0, limit: 0 }),
         "Rules/EstimateReads" =>
             RulesClient::new(channel(cell)).estimate_reads(v1::EstimateReadsRequest { key: Some(key("one")), wait_ms: 0 }),
         "Reports/ListReports" => ReportsClient::new(channel(cell)).list_reports(of_tenant!(ListReportsRequest)),
         "Reports/GetReport" =>
             ReportsClient::new(channel(cell)).get_report(v1::GetReportRequest { key: Some(key("one")) }),
+        "Queries/ListQueries" => QueriesClient::new(channel(cell)).list_queries(of_tenant!(ListQueriesRequest)),
+        "Queries/GetQuery" => QueriesClient::new(channel(cell)).get_query(v1::GetQueryRequest { key: Some(key("one")) }),
         "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
         "Search/GetVerdict" => SearchClient::new(channel(cell))
@@ -210,8 +216,16 @@ async fn writes(cell: &Cluster) -> Replies {
             DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), ..Default::default() }),
         "Rules/Save" => RulesClient::new(channel(cell))
             .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
+        "Rules/AcknowledgeLosses" => RulesClient::new(channel(cell))
+            .acknowledge_losses(v1::AcknowledgeLossesRequest { key: key(), version: 1, seen: None }),
         "Rules/ApproveReads" =>
             RulesClient::new(channel(cell)).approve_reads(v1::ApproveReadsRequest { key: key(), ..Default::default() }),
+        "Queries/StartQuery" =>
+            QueriesClient::new(channel(cell)).start_query(v1::StartQueryRequest { tenant: tenant(), ..Default::default() }),
+        "Queries/ChangeQuery" =>
+            QueriesClient::new(channel(cell)).change_query(v1::ChangeQueryRequest { key: key(), ..Default::default() }),
+        "Queries/DeployQuery" =>
+            QueriesClient::new(channel(cell)).deploy_query(v1::DeployQueryRequest { key: key(), ..Default::default() }),
         "Reports/PutReport" =>
             ReportsClient::new(channel(cell)).put_report(v1::PutReportRequest { key: key(), ..Default::default() }),
         "Reports/ChangeReport" =>
@@ -227,6 +241,8 @@ async fn writes(cell: &Cluster) -> Replies {
             policy.put_suppression(v1::PutSuppressionRequest { tenant: tenant(), ..Default::default() }),
         "Policy/DeleteSuppression" =>
             policy.delete_suppression(v1::DeleteSuppressionRequest { tenant: tenant(), id: "0".repeat(16) }),
+        "Policy/SetDefaultSeverity" =>
+            policy.set_default_severity(v1::SetDefaultSeverityRequest { key: key(), ..Default::default() }),
         "Policy/SetOverrides" => policy.set_overrides(v1::SetOverridesRequest { key: key(), ..Default::default() }),
         "Search/ReleaseFile" => SearchClient::new(channel(cell))
             .release_file(v1::ReleaseFileRequest { corpus: key(), ..Default::default() }),

@@ -53,10 +53,12 @@ use crate::{
 const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::ReadFile,
     v1::OrderKind::TestRules,
+    v1::OrderKind::TestFiles,
     v1::OrderKind::CompileFeed,
     v1::OrderKind::Search,
     v1::OrderKind::SearchRelated,
     v1::OrderKind::YaraX,
+    v1::OrderKind::Conventions,
     v1::OrderKind::LookUpFiles,
     v1::OrderKind::ReadContent,
     v1::OrderKind::HashIndex,
@@ -64,6 +66,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::EstimateReads,
     v1::OrderKind::Lanes,
     v1::OrderKind::Preview,
+    v1::OrderKind::DownloadMember,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);

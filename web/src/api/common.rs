@@ -106,6 +106,39 @@ impl Engine {
     }
 }
 
+/// The scanner whose definitions of `filepath`, `filename`, `extension`, `filetype` and `owner` a ruleset follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Conventions {
+    Dragnet,
+    Thor,
+}
+
+impl Conventions {
+    /// Parses the `conventions` field of a response from the cluster.
+    pub(crate) fn from_wire(name: &str) -> Result<Self, ApiError> {
+        protocol::conventions(name).map(Self::from).map_err(|error| ApiError::internal(&error))
+    }
+}
+
+impl From<types::Conventions> for Conventions {
+    fn from(conventions: types::Conventions) -> Self {
+        match conventions {
+            types::Conventions::Dragnet => Self::Dragnet,
+            types::Conventions::Thor => Self::Thor,
+        }
+    }
+}
+
+impl From<Conventions> for types::Conventions {
+    fn from(conventions: Conventions) -> Self {
+        match conventions {
+            Conventions::Dragnet => Self::Dragnet,
+            Conventions::Thor => Self::Thor,
+        }
+    }
+}
+
 impl From<types::Engine> for Engine {
     fn from(engine: types::Engine) -> Self {
         match engine {
@@ -140,5 +173,9 @@ pub(crate) fn page_size(limit: Option<u32>) -> Result<usize, ApiError> {
 /// Parses a `cursor` parameter that consists of two numbers and a dot between them.
 pub(crate) fn parse_cursor<T: std::str::FromStr>(cursor: &str) -> Result<(T, T), ApiError> {
     let numbers = cursor.split_once('.').and_then(|(first, second)| first.parse().ok().zip(second.parse().ok()));
-    numbers.ok_or_else(|| ApiError::invalid("invalid cursor; use the next_cursor of the previous page"))
+    numbers.ok_or_else(invalid_cursor)
+}
+
+pub(crate) fn invalid_cursor() -> ApiError {
+    ApiError::invalid("invalid cursor; use the next_cursor of the previous page")
 }

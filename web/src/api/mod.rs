@@ -15,7 +15,9 @@ pub(crate) mod ingest;
 mod lookup;
 mod openapi;
 mod overview;
+mod page;
 mod pool;
+mod queries;
 mod reports;
 mod rules;
 mod search;
@@ -46,6 +48,7 @@ pub(crate) struct Features {
     pub(crate) findings: findings::Indexes,
     pub(crate) files: files::Files,
     pub(crate) documents: documents::Documents,
+    pub(crate) rule_catalog: rules::Catalog,
     pub(crate) rule_compiler: rules::Compiler,
     pub(crate) hunts: hunts::Hunts,
 }
@@ -57,6 +60,7 @@ impl Features {
             findings: findings::Indexes::new(&state_dir.join("findings"))?,
             files: files::Files::new(&args.files, state_dir)?,
             documents: documents::Documents::default(),
+            rule_catalog: rules::Catalog::default(),
             rule_compiler: rules::Compiler::default(),
             hunts: hunts::Hunts::default(),
         })
@@ -73,6 +77,7 @@ fn routes() -> OpenApiRouter<AppState> {
         files::routes(),
         rules::routes(),
         search::routes(),
+        queries::routes(),
         lookup::routes(),
         reports::routes(),
         documents::routes(),

@@ -159,13 +159,14 @@ test("does not overwrite a newer version without consent", async ({ page, cluste
 
   await page.getByRole("button", { name: "Versions" }).click();
   await expect(page.getByRole("button", { name: /^Version 3/ })).toContainText(
-    /1 rule new or changed, 1 replaced or removed · 1 reused.*By .*analyst/,
+    /1 rule changed · 1 reused.*By .*analyst/,
   );
   await expect(page.getByRole("button", { name: /^Version 1/ })).toContainText("2 rules added");
   await page.getByRole("button", { name: /^Version 2/ }).click();
   await expect(page.getByRole("textbox", { name: "Changes in b.yar" })).toContainText(/original text.*their other/);
   await page.getByRole("button", { name: /^Version 1/ }).click();
   await page.getByRole("button", { name: "Restore as draft" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Restore as draft" }).click();
   await expect(editor(page)).toContainText("original text");
 
   for (const [action, state] of [
@@ -249,7 +250,7 @@ test("finds a rule by name, overrides it and edits it", async ({ page, cluster, 
   await signIn({ role: "analyst", tenant, path: "/rules" });
   await page.getByRole("searchbox").fill("MINER");
   const results = page.getByRole("table", { name: "Matching rules" });
-  await expect(results.getByRole("cell")).toHaveText(["noisy_miner", "notes", "b.yar:7"]);
+  await expect(results.getByRole("row")).toHaveText([/^Rule/, /^noisy_miner\s*notes\s*b\.yar:7/]);
   await results.getByRole("link").click();
   const findings = page.getByRole("group", { name: "Findings", exact: true });
   await expect(findings).toHaveText(/^Findings\s*2\s*0 suppressed$/);

@@ -1,25 +1,18 @@
 //! `dragnet feeds diff` and `accept`: reviews and applies an update that is held.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use clap::ArgGroup;
-use client::feeds::{HeldReview, SourceChange, Without};
+use client::feeds::{HeldReview, HeldRule, Without};
 use serde_json::json;
-use similar::TextDiff;
-use tokio::time::Instant;
 use types::{MEMBER_SEPARATOR, Name, RuleRef};
 
 use super::{poll, short_revision};
 use crate::{
     commands::Context,
     parse,
-    render::{one_line, plural},
+    render::{one_line, plural, unified_diffs},
     report::notify,
 };
-
-/// Time to spend on finding the shortest diffs, which can take quadratic time. Later diffs are correct, but longer.
-const DIFF_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -65,9 +58,7 @@ pub(super) async fn accept(args: Accept, ctx: &mut Context) -> Result<()> {
 
 pub(super) async fn diff(name: &Name, ctx: &mut Context) -> Result<()> {
     let update = ctx.cluster.held_update(name).await?;
-    let deadline = Instant::now() + DIFF_TIMEOUT;
-    for file in &update.files {
-        let diff = unified_diff(file, deadline);
+    for (file, diff) in unified_diffs(&update.files) {
         if ctx.out.is_json() {
             ctx.out.value(&json!({ "revision": update.revision, "path": file.path, "diff": diff }))?;
         } else {
@@ -80,50 +71,34 @@ pub(super) async fn diff(name: &Name, ctx: &mut Context) -> Result<()> {
     Ok(())
 }
 
-/// Formats the changes to a file. CRLF is read as LF, so that a change of line endings does not hide the others.
-fn unified_diff(file: &SourceChange, deadline: Instant) -> String {
-    let side = |text: &Option<String>, prefix: &str| match text {
-        Some(text) => (format!("{prefix}/{}", one_line(&file.path)), text.replace("\r\n", "\n")),
-        None => ("/dev/null".to_owned(), String::new()),
-    };
-    let ((old_name, old), (new_name, new)) = (side(&file.before, "a"), side(&file.after, "b"));
-    let diff = TextDiff::configure().deadline(deadline.into_std()).diff_lines(old.as_str(), new.as_str());
-    let is_edit = file.before.is_some() && file.after.is_some();
-    let note = if is_edit && old == new { "\\ Only the line endings differ\n" } else { "" };
-    format!("--- {old_name}\n+++ {new_name}\n{note}{}", diff.unified_diff())
+/// Lists the rules that matched known-good files, and those that would lose files. Returns `None` if there are none.
+pub(super) fn describe_review(review: &HeldReview) -> Option<String> {
+    let sections = [
+        describe_rules("rules that match known-good files:", "finding", &review.rules, review.rules_omitted),
+        describe_rules("rules that would lose findings or samples:", "file", &review.losses, review.losses_omitted),
+    ];
+    sections.into_iter().flatten().reduce(|first, second| format!("{first}\n\n{second}"))
 }
 
-/// Lists the rules that matched known-good files, each followed by some of those files.
-pub(super) fn describe_review(review: &HeldReview) -> Vec<String> {
-    let mut lines = Vec::new();
-    for rule in &review.rules {
-        lines.push(one_line(&format!("  {}:{}  {}", rule.namespace, rule.rule, plural(rule.findings, "finding"))));
+/// Lists rules, each followed by some of its files.
+fn describe_rules(title: &str, noun: &str, rules: &[HeldRule], omitted: u32) -> Option<String> {
+    if rules.is_empty() {
+        return None;
+    }
+    let mut lines = vec![title.to_owned()];
+    for rule in rules {
+        lines.push(one_line(&format!("  {}:{}  {}", rule.namespace, rule.rule, plural(rule.findings, noun))));
         for file in &rule.files {
             let member = file.member.as_ref().map_or(String::new(), |member| format!("{MEMBER_SEPARATOR}{member}"));
             lines.push(one_line(&format!("      {}{member}  {}", file.path, file.sha256)));
         }
+        let unlisted = rule.findings.saturating_sub(rule.files.len() as u64);
+        if unlisted > 0 && !rule.files.is_empty() {
+            lines.push(format!("      and {unlisted} more"));
+        }
     }
-    if review.rules_omitted > 0 {
-        lines.push(format!("  and {}", plural(review.rules_omitted.into(), "more rule")));
+    if omitted > 0 {
+        lines.push(format!("  and {}", plural(omitted.into(), "more rule")));
     }
-    lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn diff(before: Option<&str>, after: Option<&str>) -> String {
-        let (before, after) = (before.map(str::to_owned), after.map(str::to_owned));
-        unified_diff(&SourceChange { path: "x\n.yar".to_owned(), before, after }, Instant::now() + 100 * DIFF_TIMEOUT)
-    }
-
-    #[test]
-    fn diff_shows_added_edited_and_removed_files() {
-        assert_eq!(diff(None, Some("a\n")), "--- /dev/null\n+++ b/x\\n.yar\n@@ -0,0 +1 @@\n+a\n");
-        assert_eq!(diff(Some("a\n"), None), "--- a/x\\n.yar\n+++ /dev/null\n@@ -1 +0,0 @@\n-a\n");
-        let header = "--- a/x\\n.yar\n+++ b/x\\n.yar\n";
-        assert_eq!(diff(Some("a\nb\n"), Some("a\r\nc\r\n")), format!("{header}@@ -1,2 +1,2 @@\n a\n-b\n+c\n"));
-        assert_eq!(diff(Some("a\n"), Some("a\r\n")), format!("{header}\\ Only the line endings differ\n"));
-    }
+    Some(lines.join("\n"))
 }

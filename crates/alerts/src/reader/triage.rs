@@ -10,34 +10,83 @@ use std::{
 
 use findings::{Finding, FindingId, Lifecycle};
 use formats::{Alert, Subject};
-use scheduling::{Cursor, TriageChange, TriageEntry, TriageState};
+use scheduling::{Cursor, EventOrigin, EventReason, TriageChange, TriageState};
 use types::{AlertFilter, Tenant};
 
-use super::{Content, Item, ReadError, ReadPlan, selection::lifecycle_of};
+use super::{Content, Item, ReadError, ReadPlan, Reader, ended, selection::lifecycle_of};
 use crate::{Host, blocking};
 
-/// Maximum number of changes in one request that a chat destination receives one by one.
+/// Maximum number of changes with one cause that a chat destination receives one by one.
 const MAX_CHAT_CHANGES: usize = 10;
 
+/// Each finding that is in storage, or `None` if the filter excludes it. The key has the sequence number of an entry
+/// with an origin, because such an entry names its own object.
+type Found = HashMap<(Option<u64>, FindingId), Option<Finding>>;
+
+/// One finding of one change.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    position: Cursor,
+    origin: Option<&'a EventOrigin>,
+    change: &'a TriageChange,
+    id: FindingId,
+}
+
 /// Returns the events of the plan's triage entries, in order.
-pub(super) async fn read(host: &dyn Host, plan: ReadPlan) -> Result<Vec<Item>, ReadError> {
-    let changes = plan.triage.iter().flat_map(|(_, entry)| &entry.changes);
-    let ids: BTreeSet<u128> = changes.flat_map(|change| change.findings.iter().copied()).collect();
+pub(super) async fn read(reader: &Reader, host: &dyn Host, plan: ReadPlan) -> Result<Vec<Item>, ReadError> {
+    let ids: BTreeSet<u128> = changes(&plan).map(|change| change.id.into()).collect();
     let lifecycles = lifecycles(host, &plan.tenant, &ids);
+    let triaged = changes(&plan).filter(|change| change.origin.is_none()).map(|change| change.id.into());
+    let triaged: BTreeSet<u128> = triaged.collect();
     let failed = |reason| ReadError { key: "the triaged findings".to_owned(), reason };
-    let found = host.find_findings(plan.tenant.clone(), ids).await.map_err(failed)?;
+    let triaged = match triaged.is_empty() {
+        true => Vec::new(),
+        false => host.find_findings(plan.tenant.clone(), triaged).await.map_err(failed)?,
+    };
+    let ended = Box::pin(ended::read(reader, &plan)).await?;
     let hidden = hidden_rulesets(host, &plan.tenant);
     let convert = move || {
-        let selected = |finding: Finding| select(&plan, finding).filter(|finding| !hidden.contains(&finding.ruleset));
-        let by_id = |finding: Finding| {
+        let triaged = triaged.into_iter().map(|finding| (None, finding));
+        let mut found = Found::new();
+        for (sequence, finding) in triaged.chain(ended.into_iter().map(|(sequence, finding)| (Some(sequence), finding)))
+        {
             let id = finding.id();
-            (id, selected(Finding { lifecycle: lifecycles.get(&id).copied(), ..finding }))
-        };
-        let found: HashMap<_, _> = found.into_iter().map(by_id).collect();
-        let items = plan.triage.iter().flat_map(|(sequence, entry)| of_entry(&plan, *sequence, entry, &found));
-        items.filter(|item| item.position >= plan.from).collect()
+            let selected = select(&plan, Finding { lifecycle: lifecycles.get(&id).copied(), ..finding });
+            found.insert((sequence, id), selected.filter(|finding| !hidden.contains(&finding.ruleset)));
+        }
+        items(&plan, &found)
     };
     Ok(blocking(convert).await)
+}
+
+/// Returns the changes of the plan's entries from its start on, before any filtering.
+fn changes(plan: &ReadPlan) -> impl Iterator<Item = Change<'_>> {
+    let all = plan.triage.iter().flat_map(|(sequence, entry)| {
+        let findings = entry.changes.iter().flat_map(|change| change.findings.iter().map(move |id| (change, *id)));
+        findings.zip(0_u32..).map(move |((change, id), offset)| Change {
+            position: Cursor { sequence: *sequence, offset },
+            origin: entry.origin.as_ref(),
+            change,
+            id: id.into(),
+        })
+    });
+    all.filter(|change| change.position >= plan.from)
+}
+
+impl Change<'_> {
+    fn key(&self) -> (Option<u64>, FindingId) {
+        (self.origin.map(|_| self.position.sequence), self.id)
+    }
+
+    fn is_return(&self) -> bool {
+        self.origin.is_some_and(|origin| origin.reason == EventReason::Returned)
+    }
+
+    /// Returns whether both changes come from one request, or from one cause in any number of segments.
+    fn has_same_cause(&self, other: &Self) -> bool {
+        let cause = |it: &Self| it.origin.map(|origin| (origin.reason, origin.version, origin.object.ruleset.clone()));
+        self.position.sequence == other.position.sequence || (self.origin.is_some() && cause(self) == cause(other))
+    }
 }
 
 /// Returns the life cycles of those of `ids` that have a chain.
@@ -50,7 +99,7 @@ fn lifecycles(host: &dyn Host, tenant: &Tenant, ids: &BTreeSet<u128>) -> HashMap
     found
 }
 
-/// Returns the names of the tenant's reports that have never been active, and so must send nothing.
+/// Returns the names of the tenant's queries and never active reports, which must send nothing.
 fn hidden_rulesets(host: &dyn Host, tenant: &Tenant) -> HashSet<String> {
     let mut names = HashSet::new();
     host.with_state(&mut |state| {
@@ -62,49 +111,51 @@ fn hidden_rulesets(host: &dyn Host, tenant: &Tenant) -> HashSet<String> {
 
 /// Applies the tenant's policy to a finding. Returns `None` if the destination's filter excludes it.
 ///
-/// The severity that the rule states passes too. Otherwise lowering a noisy rule's severity would leave the tickets of
-/// its earlier findings open.
+/// The severity that the rule has without its override passes too. Otherwise lowering a noisy rule's severity would
+/// leave the tickets of its earlier findings open.
 fn select(plan: &ReadPlan, mut finding: Finding) -> Option<Finding> {
     plan.matcher.override_severity(&mut finding);
     plan.hosts.set_host(&mut finding);
-    let severity = findings::severity_level(&finding).max(findings::stated_severity_level(&finding));
+    let severities = plan.matcher.severities(&finding.ruleset, &finding.namespace, &finding.rule);
+    let original = findings::Severities { overridden: None, ..severities };
+    let severity = findings::severity_level(&finding).max(original.level(findings::stated_severity_level(&finding)));
     let is_selected = plan.filter.selects_hunt(&finding.ruleset.parse().ok()?, &finding.corpus.parse().ok()?)
         && plan.filter.selects_finding(&finding.rule, &finding.tags, severity);
     is_selected.then_some(finding)
 }
 
-/// Returns the events of one entry.
+/// Returns the events of the plan's entries.
 ///
 /// A filter cannot be applied to a finding that is not in `found`. Its event is still sent, because it may close a
 /// ticket, but without the note, which may describe a finding that the filter excludes. Chat has no tickets to close.
-fn of_entry(
-    plan: &ReadPlan,
-    sequence: u64,
-    entry: &TriageEntry,
-    found: &HashMap<FindingId, Option<Finding>>,
-) -> Vec<Item> {
-    let all = entry.changes.iter().flat_map(|change| {
-        change.findings.iter().map(move |finding| (change, FindingId::from_bytes(finding.to_be_bytes())))
-    });
+fn items(plan: &ReadPlan, found: &Found) -> Vec<Item> {
     let has_filter = *plan.filter != AlertFilter::default();
-    let is_selected = |id: &FindingId| found.get(id).map_or(!(has_filter && plan.summarizes), Option::is_some);
-    let mut selected: Vec<_> = all.zip(0_u32..).filter(|((_, id), _)| is_selected(id)).collect();
-    let others = if plan.summarizes && selected.len() > MAX_CHAT_CHANGES { selected.len() - 1 } else { 0 };
-    selected.truncate(selected.len() - others);
-    let others = others as u64;
-    // A receiver knows an item by the ID of its alert.
-    let alert_ids: HashMap<u128, u128> = entry.changes.iter().flat_map(|change| &change.alerts).copied().collect();
-    let items = selected.into_iter().map(|((change, id), offset)| {
-        let finding = found.get(&id).cloned().flatten();
-        let has_note = finding.is_some() || !has_filter;
-        let id = alert_ids.get(&u128::from(id)).copied().map_or(id, FindingId::from);
-        let alert = Arc::new(event(change, id, finding, others, has_note));
-        Item { position: Cursor { sequence, offset }, content: Content::Triage { alert, others } }
-    });
-    items.collect()
+    let is_selected = |change: &Change<'_>| match found.get(&change.key()) {
+        // A return opens a ticket, as an alert does, so suppressions apply to it.
+        Some(Some(finding)) if change.is_return() => plan.matcher.verdict(finding).suppression.is_none(),
+        Some(selected) => selected.is_some(),
+        None => !(has_filter && plan.summarizes),
+    };
+    let selected: Vec<_> = changes(plan).filter(is_selected).collect();
+    let mut items = Vec::new();
+    for group in selected.chunk_by(Change::has_same_cause) {
+        let others = if plan.summarizes && group.len() > MAX_CHAT_CHANGES { group.len() - 1 } else { 0 };
+        for change in &group[..group.len() - others] {
+            let finding = found.get(&change.key()).cloned().flatten();
+            let (has_note, others) = (finding.is_some() || !has_filter, others as u64);
+            let alert = Arc::new(event(change, finding, others, has_note));
+            items.push(Item { position: change.position, content: Content::Triage { alert, others } });
+        }
+    }
+    items
 }
 
-fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>, others: u64, has_note: bool) -> Alert {
+fn event(
+    &Change { origin, change, id, .. }: &Change<'_>,
+    finding: Option<Finding>,
+    others: u64,
+    has_note: bool,
+) -> Alert {
     let scheduling::Decision { state, note, user, at, assignee, .. } = change.decision.clone();
     let state = match state {
         TriageState::New => formats::TriageState::New,
@@ -112,7 +163,11 @@ fn event(change: &TriageChange, finding_id: FindingId, finding: Option<Finding>,
         TriageState::Resolved => formats::TriageState::Resolved,
         TriageState::FalsePositive => formats::TriageState::FalsePositive,
     };
-    let (revision, note) = (change.revision, if has_note { note } else { String::new() });
-    let change = formats::TriageChange { finding_id, finding, revision, state, note, assignee, user, others };
+    // A receiver knows an item by the ID of its alert.
+    let alert = change.alerts.binary_search_by_key(&u128::from(id), |(finding, _)| *finding);
+    let finding_id = alert.map_or(id, |index| change.alerts[index].1.into());
+    let note = origin.map_or_else(|| if has_note { note } else { String::new() }, ended::note);
+    let (revision, reason) = (change.revision, origin.map(|origin| origin.reason.as_str()));
+    let change = formats::TriageChange { finding_id, finding, revision, state, note, assignee, user, others, reason };
     Alert { at, subject: Subject::Triage(Box::new(change)) }
 }

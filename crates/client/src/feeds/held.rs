@@ -50,7 +50,10 @@ impl Cluster {
             let (_, after) = self.read_held(ruleset, held).await?;
             let exists = self.rulesets().await?.iter().any(|it| has_name(it.key.as_ref(), ruleset.as_str()));
             let before = if exists { Some(self.read_artifact(ruleset, None).await?.1) } else { None };
-            Ok(HeldUpdate { revision: held.revision.clone(), files: blocking(move || compare(before, after)).await })
+            Ok(HeldUpdate {
+                revision: held.revision.clone(),
+                files: blocking(move || SourceChange::between(before, after)).await,
+            })
         })
     }
 
@@ -146,16 +149,19 @@ fn rules_to_disable(without: Without<'_>, review: &HeldReview, catalog: &RuleCat
     Ok(rules)
 }
 
-fn compare(before: Option<RulesetArtifact>, after: RulesetArtifact) -> Vec<SourceChange> {
-    let mut before = before.map(texts_by_path).unwrap_or_default();
-    let mut files = Vec::new();
-    for (path, text) in texts_by_path(after) {
-        files.push(SourceChange { before: before.remove(&path), after: Some(text), path });
+impl SourceChange {
+    /// Returns the files that differ between two versions, sorted by path.
+    pub fn between(before: Option<RulesetArtifact>, after: RulesetArtifact) -> Vec<Self> {
+        let mut before = before.map(texts_by_path).unwrap_or_default();
+        let mut files = Vec::new();
+        for (path, text) in texts_by_path(after) {
+            files.push(Self { before: before.remove(&path), after: Some(text), path });
+        }
+        files.extend(before.into_iter().map(|(path, text)| Self { path, before: Some(text), after: None }));
+        files.retain(|file| file.before != file.after);
+        files.sort_by(|a, b| a.path.cmp(&b.path));
+        files
     }
-    files.extend(before.into_iter().map(|(path, text)| SourceChange { path, before: Some(text), after: None }));
-    files.retain(|file| file.before != file.after);
-    files.sort_by(|a, b| a.path.cmp(&b.path));
-    files
 }
 
 fn texts_by_path(mut artifact: RulesetArtifact) -> BTreeMap<String, String> {
@@ -186,14 +192,14 @@ mod tests {
     #[test]
     fn only_files_that_differ_are_compared() {
         let before = artifact(&[("same", "a"), ("edited", "b"), ("deleted", "c")]);
-        let files = compare(Some(before), artifact(&[("same", "a"), ("edited", "d"), ("new", "e")]));
+        let files = SourceChange::between(Some(before), artifact(&[("same", "a"), ("edited", "d"), ("new", "e")]));
         let files: Vec<_> =
             files.iter().map(|it| (it.path.as_str(), it.before.as_deref(), it.after.as_deref())).collect();
         assert_eq!(
             files,
             [("deleted.yar", Some("c"), None), ("edited.yar", Some("b"), Some("d")), ("new.yar", None, Some("e"))]
         );
-        assert_eq!(compare(None, artifact(&[("first", "a")])).len(), 1);
+        assert_eq!(SourceChange::between(None, artifact(&[("first", "a")])).len(), 1);
     }
 
     #[test]
@@ -201,8 +207,13 @@ mod tests {
         let catalog = RuleCatalog::of(artifact(&[("x", "once twice"), ("y", "twice")]));
         let matched =
             |rule: &str| HeldRule { namespace: "x".into(), rule: rule.into(), findings: 1, files: Vec::new() };
-        let review =
-            HeldReview { digest: Digest::of(b""), rules: vec![matched("twice"), matched("once")], rules_omitted: 0 };
+        let review = HeldReview {
+            digest: Digest::of(b""),
+            rules: vec![matched("twice"), matched("once")],
+            rules_omitted: 0,
+            losses: Vec::new(),
+            losses_omitted: 0,
+        };
         let select = |without: Without<'_>, review: &HeldReview| match rules_to_disable(without, review, &catalog) {
             Ok(rules) => rules.iter().map(RuleRef::to_string).collect::<Vec<_>>().join(" "),
             Err(error) => error.to_string(),

@@ -18,7 +18,13 @@ fn resolved() -> TriageChange {
         assignee: "bob".to_owned(),
         user: "ada".to_owned(),
         others: 0,
+        reason: None,
     }
+}
+
+fn ended() -> TriageChange {
+    let (note, user) = ("The rule was removed.".to_owned(), "dragnet".to_owned());
+    TriageChange { note, user, assignee: String::new(), reason: Some("rule_removed"), ..resolved() }
 }
 
 fn event(change: TriageChange) -> Alert {
@@ -89,6 +95,7 @@ fn slack_shows_the_note_as_text_and_counts_the_other_findings() {
     let message = body(AlertFormat::Slack, event(TriageChange { others: 249, ..resolved() }));
     let lines = [
         "Triage (resolved): Rule eval_post matched /srv/up/x.php",
+        "Rule author: Ada",
         "Changed by ada",
         "Assignee: bob",
         "Note: host &lt;!here&gt; reimaged",
@@ -96,4 +103,30 @@ fn slack_shows_the_note_as_text_and_counts_the_other_findings() {
     ];
     assert_eq!(message["blocks"][0]["text"], json!({"type": "plain_text", "emoji": false, "text": lines.join("\n")}));
     assert_eq!(message["text"], "Triage changed for rule eval_post in www");
+}
+
+#[test]
+fn ended_finding_is_a_resolution_with_a_reason() {
+    for (format, triage) in [
+        (AlertFormat::Json, "/data/triage"),
+        (AlertFormat::SplunkHec, "/event/data/triage"),
+        (AlertFormat::Ocsf, "/unmapped/triage"),
+        (AlertFormat::Ecs, "/dragnet/triage"),
+    ] {
+        let document = body(format, event(ended()));
+        let fields = pick(document.pointer(triage).unwrap(), ["/state", "/reason", "/user"]);
+        assert_eq!(fields, json!(["resolved", "rule_removed", "dragnet"]), "{format}");
+    }
+    assert_eq!(body(AlertFormat::Ocsf, event(ended()))["activity_name"], "Close");
+    assert_ne!(event(ended()).id("acme"), event(resolved()).id("acme"));
+}
+
+#[test]
+fn slack_says_that_findings_ended_or_returned() {
+    let message = body(AlertFormat::Slack, event(TriageChange { others: 20, ..ended() }));
+    let lines = message["blocks"][0]["text"]["text"].as_str().unwrap();
+    assert!(lines.starts_with("Finding ended: Rule eval_post matched /srv/up/x.php\n"), "{lines}");
+    assert!(lines.ends_with("\nThe rule was removed.\n20 other findings ended too"), "{lines}");
+    let returned = TriageChange { state: TriageState::New, reason: Some("returned"), ..ended() };
+    assert_eq!(body(AlertFormat::Slack, event(returned))["text"], "A finding of rule eval_post in www returned");
 }

@@ -35,6 +35,7 @@ impl Model {
             Command::Cell(command) => self.apply_cell(stamp, command),
             Command::SetTriage(command) => self.set_triage(command),
             Command::UpdateTriage(command) => self.update_triage(command),
+            Command::Effects(command) => self.apply_effects(*command),
             Command::PinFindings(command) => self.pin_findings(command),
             Command::Policy(command) => self.apply_policy(command),
             Command::SkipDisabledRules { key } => {
@@ -42,6 +43,7 @@ impl Model {
                 self.skip_disabled_rules(key)
             }
             Command::Budget(command) => self.apply_budget(command),
+            Command::Query(command) => self.apply_query(*command),
             Command::Report(command) => self.apply_report(*command),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
@@ -49,9 +51,11 @@ impl Model {
             Command::Alerts(command) => self.apply_alert(stamp, command),
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
-            Command::EnableScale | Command::EnableRecovery | Command::EnableFormat13 | Command::EnableFormat14 => {
-                Ok(Vec::new())
-            }
+            Command::EnableScale
+            | Command::EnableRecovery
+            | Command::EnableFormat13
+            | Command::EnableFormat14
+            | Command::EnableFormat15 => Ok(Vec::new()),
             Command::EnableLifecycle => {
                 self.triage.has_lifecycle = true;
                 Ok(Vec::new())
@@ -74,9 +78,18 @@ impl Model {
             }
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _, engine, by } => {
-                let push =
-                    Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine, by };
+            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _, engine, conventions, by } => {
+                let push = Push {
+                    digest,
+                    units,
+                    corpora,
+                    source_bytes,
+                    state: RulesetState::Active,
+                    feed: None,
+                    engine,
+                    conventions,
+                    by,
+                };
                 self.put_ruleset(key, push)
             }
             Command::PushChanges(changes) => self.push_changes(stamp, *changes),
@@ -222,7 +235,7 @@ impl Model {
     }
 
     pub(super) fn put_ruleset(&mut self, key: RulesetKey, push: Push) -> Result<Vec<Event>> {
-        let Push { digest, units, corpora, source_bytes, state, feed, engine, by } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, by } = push;
         let mut sorted = units.clone();
         sorted.sort();
         sorted.dedup();
@@ -234,8 +247,9 @@ impl Model {
         let id = existing.unwrap_or(RulesetId(self.rulesets_created + 1));
         self.rulesets_created = self.rulesets_created.max(id.0);
         let disabled = self.rules_to_skip(&key);
-        let report = self.rulesets.remove(&id).and_then(|row| row.report);
-        self.rulesets.insert(id, RulesetRow { key, state, corpora, report });
+        let marks = self.rulesets.remove(&id).map(|row| (row.report, row.query, row.quiet_deployment));
+        let (report, query, quiet_deployment) = marks.unwrap_or_default();
+        self.rulesets.insert(id, RulesetRow { key, state, corpora, report, query, quiet_deployment });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
         let created = last.is_none_or(|row| row.version.digest != digest || row.disabled != disabled);
         if created {
@@ -251,6 +265,7 @@ impl Model {
                 units_carried: carried,
                 feed,
                 engine,
+                conventions,
                 by,
             };
             self.versions.insert((id, number), VersionRow { version, units, disabled });

@@ -151,15 +151,20 @@ impl Model {
         differences.compare("life cycle", &state.has_lifecycle(), &self.triage.has_lifecycle);
         let chains = state.tenants().into_iter().filter_map(|tenant| Some((tenant, state.chains(tenant)?)));
         differences.compare_all("chains", chains, self.triage.chains.iter());
+        differences.compare_all(
+            "ended findings",
+            super::effects::effects_rows(state).iter(),
+            self.triage.effects.iter(),
+        );
         let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
         let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));
         differences.compare_all("token", state.tenants().into_iter().flat_map(of_tenant), rows);
     }
 
     fn compare_alerts(&self, state: &State, differences: &mut Differences) {
-        // A replay's plan has only the carried files, which the model does not track.
+        // The plan of a replay or a deployed query has only the carried files, which the model does not track.
         let modelled = |entry: &OutboxEntry| {
-            let plan = entry.plan.clone().filter(|_| entry.replay_for.is_none());
+            let plan = entry.plan.clone().filter(|plan| plan.carried.is_empty());
             (entry.sequence, OutboxEntry { plan, ..entry.clone() })
         };
         for lane in crate::Lane::ALL {
@@ -273,6 +278,9 @@ impl Model {
         let rulesets = state.rulesets().map(|(id, it)| (id, (it.key.clone(), it.state, it.corpora.clone())));
         let rows = self.rulesets.iter().map(|(id, row)| (*id, (row.key.clone(), row.state, row.corpora.clone())));
         differences.compare_all("ruleset", rulesets, rows);
+        let queries = state.rulesets().map(|(id, it)| (id, (&it.query, &it.quiet_deployment)));
+        let rows = self.rulesets.iter().map(|(id, row)| (*id, (&row.query, &row.quiet_deployment)));
+        differences.compare_all("query", queries, rows);
         let reports = state.rulesets().map(|(id, it)| (id, it.report.clone()));
         differences.compare_all("report", reports, self.rulesets.iter().map(|(id, row)| (*id, row.report.clone())));
         for (id, ruleset) in state.rulesets() {

@@ -18,6 +18,7 @@ mod commands;
 mod compare;
 mod disabled;
 mod discovery;
+mod effects;
 mod expiry;
 mod feeds;
 mod hunts;
@@ -30,6 +31,7 @@ mod moves;
 mod outbox;
 mod policy;
 mod predecessors;
+mod queries;
 mod ranges;
 mod releases;
 mod reports;
@@ -82,6 +84,8 @@ pub(crate) struct RulesetRow {
     state: RulesetState,
     corpora: CorpusSelection,
     report: Option<crate::Report>,
+    query: Option<crate::Query>,
+    quiet_deployment: Option<crate::QuietDeployment>,
 }
 
 #[derive(Clone)]

@@ -21,6 +21,7 @@ impl Model {
             }
         }
         self.access.rewind(to);
+        self.triage.effects.values_mut().for_each(|row| row.tickets.rewind(to));
         self.triage.chains.values_mut().for_each(|chains| chains.rewind(to));
         for at in self.times().into_iter().filter(|at| **at > to) {
             *at = to;
@@ -44,7 +45,11 @@ impl Model {
         times.extend(self.expiry.values_mut().map(|row| &mut row.stamped_at));
         times.extend(self.merge_backoffs.values_mut().map(|(_, until)| until));
         times.extend(self.versions.values_mut().map(|row| &mut row.version.put_at));
-        times.extend(self.rulesets.values_mut().flat_map(|row| &mut row.report).flat_map(crate::Report::times_mut));
+        for row in self.rulesets.values_mut() {
+            times.extend(row.report.iter_mut().flat_map(crate::Report::times_mut));
+            times.extend(row.query.iter_mut().flat_map(crate::Query::times_mut));
+            times.extend(row.quiet_deployment.iter_mut().map(|quiet| &mut quiet.at));
+        }
         times.extend(self.attempts.values_mut().map(|row| &mut row.not_before));
         times.extend(self.reset_at.values_mut().chain(self.ended.values_mut()));
         times.extend(self.sessions.values_mut().map(|row| &mut row.opened_at));

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use roaring::RoaringBitmap;
-use types::{CorpusId, Engine, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
+use types::{CorpusId, RuleSupport, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 
 use super::{Advances, Reservations, Selectivity, live};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
@@ -28,11 +28,11 @@ pub(super) struct BacklogCache {
     pub(super) corpora: Vec<CorpusBacklog>,
     /// The hunts that are left out, because no worker can run them.
     pub(super) blocked: BTreeSet<(CorpusId, RulesetId)>,
-    /// Whether any ruleset has a YARA-X version.
-    pub(super) has_yara_x: bool,
+    /// The highest level that any ruleset version needs.
+    pub(super) needed_support: RuleSupport,
     /// The time at which the cache was computed.
     since: Timestamp,
-    /// When the earliest backoff ends.
+    /// When the earliest backoff or head start ends.
     until: Timestamp,
 }
 
@@ -50,9 +50,9 @@ impl BacklogCache {
             .collect();
         let until = corpora.iter().map(|pending| pending.until).min().unwrap_or(Timestamp(u64::MAX));
         corpora.retain(|pending| !pending.rulesets.is_empty());
-        let mut versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions);
-        let has_yara_x = versions.any(|version| version.engine == Engine::YaraX);
-        Self { corpora, blocked, has_yara_x, since: now, until }
+        let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions);
+        let needed_support = versions.map(crate::Version::needed_support).max().unwrap_or_default();
+        Self { corpora, blocked, needed_support, since: now, until }
     }
 
     /// Returns whether the cache is valid at `now`, that is, no backoff has ended since it was computed.
@@ -70,17 +70,19 @@ pub(crate) struct CorpusBacklog {
     /// The rulesets whose scans may be deferred because the content index lets them skip few files. This is a subset of
     /// `rulesets`, and never includes urgent ones.
     weak: Vec<RulesetId>,
+    /// The queries that have a head start. Their segments are in [`WorkClass::Fresh`], after the new files.
+    queries: Vec<RulesetId>,
     /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
     /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
     pub(crate) classes: [RoaringBitmap; CLASSES],
     /// The part of each class that goes first, because it is fresh for some ruleset. New files therefore do not wait
-    /// for an urgent or a background sweep. Empty for [`WorkClass::Fresh`].
+    /// for an urgent or a background sweep. Empty for [`WorkClass::Fresh`], unless it has a query.
     first: [RoaringBitmap; CLASSES],
     /// The small fresh segments, which may take live slots. They are in `classes` too.
     live: RoaringBitmap,
     /// The segments that the sweep scans last, in order.
     last: Vec<u32>,
-    /// When the earliest backoff ends.
+    /// When the earliest backoff or head start ends.
     until: Timestamp,
 }
 
@@ -105,6 +107,7 @@ impl CorpusBacklog {
             corpus: id,
             rulesets: Vec::new(),
             weak: Vec::new(),
+            queries: Vec::new(),
             classes: Default::default(),
             first: Default::default(),
             live: RoaringBitmap::new(),
@@ -145,6 +148,11 @@ impl CorpusBacklog {
             segments -= coverage.outdated();
             let fresh = coverage.fresh(&segments) - &*corpus.discovery.first_listed;
             all_fresh |= &fresh;
+            if let Some(end) = ruleset.head_start_until().filter(|end| now < *end) {
+                *pending.class_mut(WorkClass::Fresh) |= &segments;
+                pending.queries.push(ruleset_id);
+                pending.until = pending.until.min(end);
+            }
             match ruleset.priority {
                 Priority::Urgent => *pending.class_mut(WorkClass::Urgent) |= &segments,
                 Priority::Background => *pending.class_mut(WorkClass::Background) |= &segments,
@@ -183,7 +191,8 @@ impl CorpusBacklog {
 
     /// Records which of the classified segments are fresh for any ruleset.
     fn set_fresh(&mut self, fresh: &RoaringBitmap, corpus: &Corpus) {
-        for class in (0..CLASSES).filter(|class| *class != WorkClass::Fresh as usize) {
+        let has_queries = !self.queries.is_empty();
+        for class in (0..CLASSES).filter(|class| has_queries || *class != WorkClass::Fresh as usize) {
             self.first[class] = fresh & &self.classes[class];
         }
         let is_small =
@@ -299,6 +308,12 @@ impl<'a> Candidates<'a> {
         let may_defer = class != WorkClass::Fresh as usize && self.corpus.index.format_of(segment).is_some();
         if may_defer && targets.iter().any(is_selective) {
             targets.retain(is_selective);
+        }
+        // A pending sweep of many rules would make each of a query's jobs slow.
+        let is_query = |target: &Target| self.backlog.queries.contains(&target.ruleset);
+        let is_for_queries = class == WorkClass::Fresh as usize && !self.backlog.first[class].contains(segment.0);
+        if is_for_queries && targets.iter().any(is_query) {
+            targets.retain(is_query);
         }
         self.advance(class);
         Some(Work::Scan { corpus: self.backlog.corpus, segment, targets })

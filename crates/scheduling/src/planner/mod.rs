@@ -19,8 +19,8 @@ mod listings;
 mod live;
 mod reachability;
 mod reservations;
+mod rule_support;
 mod selectivity;
-mod yara_x;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +42,8 @@ use listings::Listings;
 use live::SlotKind;
 use reachability::Reachability;
 pub use reservations::Reservations;
+use rule_support::NewerScans;
 use selectivity::Selectivity;
-use yara_x::YaraXScans;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
@@ -152,7 +152,8 @@ impl Planner {
     /// its smallest segments. Scans and lower classes have a minimum share, so that they do not starve.
     ///
     /// A scan normally includes every ruleset that is pending for its segment. Rulesets for which the content index
-    /// excludes few files are deferred, so that they do not slow down the others.
+    /// excludes few files are deferred, so that they do not slow down the others. A new query is scanned by itself,
+    /// after fresh segments and before sweeps.
     ///
     /// Sessions are filled round robin, one job at a time, and ended ones are skipped. The result depends only on the
     /// arguments and on earlier calls to the planner.
@@ -182,7 +183,7 @@ impl Planner {
         if sessions.is_empty() && by_owner.is_empty() {
             return Vec::new();
         }
-        let (mut pending, yara_x_only) = self.take_backlog(state, now, free);
+        let (mut pending, restricted) = self.take_backlog(state, now, free);
         let mut tenant_work = by_tenant(state, reservations, now, &mut pending);
         let waiting = tenant_work.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
@@ -206,7 +207,7 @@ impl Planner {
                     && !dataset_waits.holds(session, id, work)
                     && match work {
                         Some(work) => fleet.can_run(session, corpus, work),
-                        None => !yara_x_only.contains(&id) || fleet.of(session).yara_x,
+                        None => restricted.get(&id).is_none_or(|needed| fleet.of(session).rule_support() >= *needed),
                     }
             };
             let can_serve =
@@ -260,13 +261,13 @@ impl Planner {
         state: &State,
         now: Timestamp,
         free: &[FreeSlots],
-    ) -> (BacklogCache, BTreeSet<CorpusId>) {
+    ) -> (BacklogCache, BTreeMap<CorpusId, types::RuleSupport>) {
         let cached = self.backlog.take().filter(|pending| pending.is_valid_at(now));
         let pending =
             cached.unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity, &self.advances, BTreeSet::new()));
-        let is_affected = pending.has_yara_x && free.iter().any(|free| !self.fleet.of(free.session).yara_x);
-        let YaraXScans { restricted, blocked } =
-            if is_affected { self.yara_x_scans(state) } else { YaraXScans::default() };
+        let is_affected = free.iter().any(|free| self.fleet.of(free.session).rule_support() < pending.needed_support);
+        let NewerScans { restricted, blocked } =
+            if is_affected { self.newer_scans(state) } else { NewerScans::default() };
         if blocked == pending.blocked {
             return (pending, restricted);
         }

@@ -86,10 +86,12 @@ impl State {
                 | ApprovalCommand::Revoke { tenant, .. },
             ) => Some(&*tenant),
             Command::PushChanges(changes) => return self.check_command(&mut changes.push, events),
+            Command::Effects(command) => Some(&command.tenant),
             Command::Tokens(command) => Some(command.tenant()),
             Command::Alerts(command) => Some(&command.key().tenant),
             Command::Feeds(command) => Some(&command.key().tenant),
             Command::Budget(command) => Some(&command.key.tenant),
+            Command::Query(command) => Some(&command.key.tenant),
             Command::Report(command) => Some(&command.key.tenant),
             Command::AdvanceSegments(advance) => self.owner_of(advance.corpus),
             Command::Repair { corpus, .. }
@@ -136,6 +138,7 @@ impl State {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
+            | Command::EnableFormat15
             | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Cell(

@@ -11,6 +11,7 @@ mod cell;
 mod compaction;
 mod disabled;
 mod discovery;
+mod effects;
 mod expiry;
 mod feeds;
 mod gate;
@@ -26,7 +27,9 @@ mod outbox;
 mod policy;
 mod predecessors;
 mod prefixes;
+mod queries;
 mod repair;
+mod replacements;
 mod reports;
 mod rescan;
 mod restore;
@@ -136,6 +139,9 @@ pub struct State {
     /// The chains of each tenant whose scans have reported a step. Added in log format 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     chains: BTreeMap<Tenant, Arc<Chains>>,
+    /// The effects of each tenant's versions and results. Added in log format 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    effects: BTreeMap<Tenant, Arc<crate::Effects>>,
 }
 
 impl State {
@@ -150,7 +156,7 @@ impl State {
         if let Err(rejection) = self.check_not_report(&command) {
             return vec![Event::Rejected { rejection }];
         }
-        let format = command.format();
+        let (format, format_before) = (command.format(), self.format);
         let may_switch_archives = matches!(
             command,
             Command::PutCorpus { .. }
@@ -161,6 +167,7 @@ impl State {
                 | Command::Feeds(_)
                 | Command::Budget(_)
                 | Command::Report(_)
+                | Command::Query(_)
         );
         let result = match command {
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec, &mut events),
@@ -168,9 +175,18 @@ impl State {
                 self.delete_corpus(&key, &mut events);
                 Ok(())
             }
-            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, by } => {
-                let push =
-                    Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None, engine, by };
+            Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, conventions, by } => {
+                let push = Push {
+                    digest,
+                    units,
+                    corpora,
+                    source_bytes,
+                    state: RulesetState::Active,
+                    feed: None,
+                    engine,
+                    conventions,
+                    by,
+                };
                 self.put_ruleset(&key, push, &mut events).map(|id| self.set_priority(id, priority))
             }
             Command::PushChanges(changes) => self.push_changes(stamp, *changes, &mut events),
@@ -178,6 +194,7 @@ impl State {
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetTriage(command) => self.set_triage(command),
             Command::UpdateTriage(command) => self.update_triage(command),
+            Command::Effects(command) => self.apply_effects(*command),
             Command::PinFindings(command) => self.pin_findings(&command),
             Command::Policy(command) => self.apply_policy(&command, &mut events),
             Command::SkipDisabledRules { key } => {
@@ -185,6 +202,7 @@ impl State {
                 self.skip_disabled_rules(&key, &mut events)
             }
             Command::Budget(command) => self.apply_budget(command, &mut events),
+            Command::Query(command) => self.apply_query(*command, &mut events),
             Command::Report(command) => self.apply_report(*command, &mut events),
             Command::Tokens(command) => self.apply_token(command),
             Command::Access(command) => self.apply_access(command),
@@ -203,7 +221,8 @@ impl State {
             | Command::EnableScale
             | Command::EnableRecovery
             | Command::EnableFormat13
-            | Command::EnableFormat14 => Ok(()),
+            | Command::EnableFormat14
+            | Command::EnableFormat15 => Ok(()),
             Command::EnableLifecycle => {
                 self.has_lifecycle = true;
                 Ok(())
@@ -266,6 +285,7 @@ impl State {
             Ok(()) => {}
             Err(rejection) => events.push(Event::Rejected { rejection }),
         }
+        self.open_records(format_before, &events);
         events
     }
 
@@ -397,6 +417,7 @@ impl State {
         for lease in leases {
             self.take_lease(lease, events); // late results will be rejected
         }
+        self.queue_corpus_removal(id);
         self.forget_alert_history(id, None);
         let pattern = self.corpora.remove(&id).and_then(|corpus| corpus.spec.host_pattern.clone());
         if let Some(triage) = self.triage.get_mut(&key.tenant) {

@@ -30,17 +30,23 @@ impl State {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
     }
 
-    /// Returns a command that enables the log format required to import `tenant`, or `None` if no command is needed.
-    /// The command must be committed before the move's `Prepare` step.
+    /// Returns the next command that enables the log format required to import `tenant`, or `None` if none is needed.
+    /// These commands must be committed before the move's `Prepare` step.
     pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
-        let is_missing = |format: &u32| *format > self.format || (*format == LIFECYCLE_FORMAT && !self.has_lifecycle);
-        match self.staging(tenant)?.format().filter(is_missing)? {
+        let format = self.staging(tenant)?.format()?;
+        if format >= LIFECYCLE_FORMAT && !self.has_lifecycle {
+            return Some(Command::EnableLifecycle);
+        }
+        if format <= self.format {
+            return None;
+        }
+        match format {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
             ALERTS_FORMAT => Some(Command::EnableAlerts),
             SCALE_FORMAT => Some(Command::EnableScale),
             RECOVERY_FORMAT => Some(Command::EnableRecovery),
             13 => Some(Command::EnableFormat13),
-            LIFECYCLE_FORMAT => Some(Command::EnableLifecycle),
+            15 => Some(Command::EnableFormat15),
             _ => None,
         }
     }
@@ -254,7 +260,7 @@ impl State {
         // findings cannot overwrite them.
         let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
         let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
-        let pinned = copy.0.pins().map(|pin| pin.lease);
+        let pinned = copy.0.pins().chain(copy.0.objects_of_effects()).map(|pin| pin.lease);
         let leases = findings.map(|(_, found)| found.lease).chain(queued).chain(pinned);
         let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
         // Do not subtract the current log index from the floor. This cell may be restored from a backup and activate

@@ -26,9 +26,12 @@ impl State {
         self.alerts.values_mut().for_each(|alerts| Arc::make_mut(alerts).visit_times(&clamp));
         self.triage.values_mut().for_each(|triage| Arc::make_mut(triage).rewind(to));
         self.chains.values_mut().for_each(|chains| Arc::make_mut(chains).rewind(to));
+        self.effects.values_mut().for_each(|effects| Arc::make_mut(effects).rewind(to));
         Arc::make_mut(&mut self.access).rewind(to);
         for ruleset in self.rulesets.values_mut().map(Arc::make_mut) {
             ruleset.versions.iter_mut().for_each(|version| clamp(&mut version.put_at));
+            ruleset.query.iter_mut().flat_map(crate::Query::times_mut).for_each(clamp);
+            ruleset.quiet_deployment.iter_mut().for_each(|quiet| clamp(&mut quiet.at));
             ruleset.report.iter_mut().flat_map(crate::Report::times_mut).for_each(clamp);
         }
         for feed in self.feeds.values_mut().flat_map(|feeds| Arc::make_mut(feeds).values_mut()) {

@@ -124,6 +124,7 @@ fn tallies(rng: &mut Rng) -> Tallies {
     Tallies {
         windows: [(RuleKey { ruleset: name.clone(), rule: text }, window)].into(),
         hunts: [(HuntKey { ruleset: name.clone(), corpus: name }, hunt)].into(),
+        ..Tallies::default()
     }
 }
 
@@ -190,8 +191,11 @@ fn feed_spec(rng: &mut Rng) -> Box<FeedSpec> {
         skip_invalid: rng.one_in(2),
         definitions: vec!["a=1".to_owned(); rng.index(2)],
         engine: types::Engine::Libyara,
+        conventions: types::Conventions::Dragnet,
         read_budget: None,
         selective_first: false,
         token_header: None,
+        hold_losses: false,
+        hash_lists: false,
     })
 }

@@ -69,6 +69,9 @@ pub(crate) struct Contents {
     /// The chains of the tenant's findings. Added in log format 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) chains: Option<Arc<Chains>>,
+    /// The effects of the tenant's versions and results. Added in log format 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) effects: Option<Arc<crate::Effects>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -160,9 +163,22 @@ impl TenantCorpus {
 impl Contents {
     /// Returns the oldest log format that can represent the state.
     pub(crate) fn required_format(&self) -> u32 {
+        if self.effects.is_some() {
+            return crate::EFFECTS_FORMAT;
+        }
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
         let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
-        if self.uses_lifecycle() {
+        if self.rulesets.iter().any(|ruleset| ruleset.is_query() || ruleset.quiet_deployment.is_some()) {
+            crate::QUERIES_FORMAT
+        } else if self.policy.as_ref().is_some_and(|policy| !policy.default_severities.is_empty()) {
+            crate::DEFAULT_SEVERITY_FORMAT
+        } else if self.feeds.iter().flat_map(|feeds| feeds.values()).any(crate::Feed::needs_options_format) {
+            crate::FEED_OPTIONS_FORMAT
+        } else if versions.clone().any(|version| !version.conventions.is_default()) {
+            crate::CONVENTIONS_FORMAT
+        } else if self.has_tally_authors() {
+            crate::TALLY_AUTHORS_FORMAT
+        } else if self.uses_lifecycle() {
             crate::LIFECYCLE_FORMAT
         } else if self.needs_gates_format() {
             crate::GATES_FORMAT
@@ -242,6 +258,12 @@ impl Contents {
         self.triage.iter().flat_map(|triage| triage.pins()).map(|(pin, _)| pin)
     }
 
+    /// Returns the findings objects that comparisons and their events need, possibly with duplicates.
+    pub(crate) fn objects_of_effects(&self) -> impl Iterator<Item = &Pin> {
+        let announced = self.alerts.iter().flat_map(|alerts| alerts.event_objects());
+        self.effects.iter().flat_map(|effects| effects.objects()).chain(announced)
+    }
+
     fn reviews(&self) -> impl Iterator<Item = &HeldReview> {
         self.feeds.iter().flat_map(|feeds| feeds.values()).filter_map(|feed| feed.review())
     }
@@ -276,6 +298,13 @@ impl Contents {
     fn has_feed_details(&self) -> bool {
         let mut feeds = self.feeds.iter().flat_map(|feeds| feeds.values());
         feeds.any(|feed| feed.spec.has_header_or_query() || feed.report().is_some())
+    }
+
+    fn has_tally_authors(&self) -> bool {
+        let mut destinations = self.alerts.iter().flat_map(|alerts| alerts.destinations());
+        destinations.any(|(_, destination)| {
+            crate::Lane::ALL.iter().any(|lane| !destination.tallies_in(*lane).authors.is_empty())
+        })
     }
 
     fn uses_yara_x(&self) -> bool {

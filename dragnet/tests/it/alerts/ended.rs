@@ -119,6 +119,24 @@ fn edit_closes_tickets_and_each_rollback_reopens_them() {
 }
 
 #[test]
+fn rollback_opens_no_ticket_for_a_suppressed_finding() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add tickets --url {}/tickets --triage", receiver.origin()));
+    fixture.ok("suppression add --rule needle --path */noise/1 --reason benign");
+    fixture.add_files("noise", 2, "needle");
+    fixture.deploy(&[NEEDLE]);
+    fixture.wait_receipt("tickets", [1, 0, 1, 0]);
+    let [open, suppressed] = ["noise/0", "noise/1"].map(|file| fixture.id_of(file));
+    fixture.deploy(&[TIGHT]);
+    fixture.wait_receipt("tickets", [3, 0, 1, 0]);
+
+    fixture.deploy(&[NEEDLE]);
+    fixture.wait_receipt("tickets", [5, 0, 2, 0]);
+    let tickets = tickets(&receiver, "/tickets");
+    assert_eq!([tickets[&open].trim(), tickets[&suppressed].trim()], ["alert rule_changed returned", "rule_changed"]);
+}
+
+#[test]
 fn loss_and_its_events_move_with_the_tenant() {
     let site = start_site();
     site.ok(&["tenant", "pin", "default", "a"]);

@@ -3,11 +3,14 @@
 mod changes;
 mod commands;
 mod compaction;
+mod default_severity;
 mod delivery;
 mod durability;
+mod ended;
 mod gates;
 mod hosts;
 mod lifecycle;
+mod queries;
 mod releases;
 mod reports;
 mod secrets;
@@ -27,7 +30,8 @@ pub(crate) use testkit::receiver;
 use crate::cluster::{Cluster, eventually, stderr, stdout};
 
 const NEEDLE: &str = r#"rule needle : sharp { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
-const THREAD: &str = r#"rule thread { meta: severity = "low" strings: $a = "thread" condition: $a }"#;
+const THREAD: &str =
+    r#"rule thread { meta: severity = "low" author = "<!here>" strings: $a = "thread" condition: $a }"#;
 
 /// A cluster with the corpus `files`. Its commands run in the test directory, and are split at spaces.
 struct Fixture {

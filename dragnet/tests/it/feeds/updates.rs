@@ -89,6 +89,49 @@ fn ruleset_follows_its_source_through_good_and_bad_updates() {
 }
 
 #[test]
+fn update_that_loses_a_finding_is_held_with_its_file() {
+    let fixture = Fixture::start();
+    let wait_for_hunt = || fixture.cluster.ok(&["hunt", "watch", "team", "--until-caught-up"]);
+    fixture.commit(&rules("alpha delta"));
+    fixture.add_team("--token-file token --hold-losses", 0);
+    wait_for_hunt();
+    let edit = |condition: &str| fixture.commit(&(rules("alpha").replace("condition:", condition) + &rules("delta")));
+    edit("condition: filesize < 100 and");
+    assert!(fixture.feeds("poll team", 0).contains("to version 2"));
+    wait_for_hunt();
+
+    let losing = edit("condition: filesize < 5 and");
+    let held = fixture.feeds("poll team", 1);
+    assert!(held.contains("is held: the update loses 1 open finding"), "{held}");
+    let losses = fixture.feed("team")["blocked"]["review"]["losses"].take();
+    let [loss] = losses.as_array().unwrap().as_slice() else { panic!("{losses}") };
+    let sha256 = types::Digest::of(b"alpha delta").to_string();
+    assert_eq!(json!([loss["rule"], loss["findings"], loss["files"][0]["sha256"]]), json!(["alpha", 1, sha256]));
+    assert!(fixture.feeds("show team", 0).contains("would lose findings or samples:\n  main:alpha  1 file\n"));
+    assert!(fixture.feeds(&format!("accept team {losing}"), 0).contains("to version 3"));
+}
+
+#[test]
+fn feed_loads_hash_lists_and_takes_conventions_on_request() {
+    let fixture = Fixture::start();
+    let hive = r#"rule hive { condition: filepath contains "\\System32\\config" }"#;
+    let list = format!("{}\n", types::Digest::of(b"alpha delta"));
+    fixture.server.commit(&[("yara/main.yar", hive), ("yara/case/samples.sha256", &list)]);
+    let added = fixture.add_team("--token-file token", 0);
+    assert!(added.contains("1 hash list beside the rule files is not loaded"), "{added}");
+    assert!(added.contains("hive; add the feed again with --conventions thor"), "{added}");
+
+    let added = fixture.add_team("--hash-lists --conventions thor", 0);
+    assert!(added.contains("read 1 hash and 1 rule from 2 files") && !added.contains("warning"), "{added}");
+    eventually("the listed file is found", || fixture.cluster.objects(&["findings"]).len() == 1);
+
+    assert!(fixture.add_team("--max-loss 100", 0).contains("no longer has --hash-lists"));
+    let feed = fixture.feed("team");
+    assert_eq!(json!([feed["conventions"], feed["warnings"]["conventions"]]), json!(["thor", null]));
+    assert_eq!(feed["applied"]["report"]["hashes"], 0);
+}
+
+#[test]
 fn held_update_is_reviewed_and_accepted_without_the_offending_rule() {
     let fixture = Fixture::start();
     let cluster = &fixture.cluster;
@@ -147,6 +190,9 @@ fn nothing_is_fetched_before_approval(fixture: &Fixture) {
     fixture.wait_for_revision("team", &commit);
     assert_eq!(fixture.current_version("team")["feed"], json!({ "source": source, "revision": commit }));
     assert!(fixture.cluster.ok(&["rules", "show", "team"]).contains(&commit[..12]));
+    let rollback = fixture.cluster.run(&["rules", "rollback", "team"]);
+    let refusal = String::from_utf8_lossy(&rollback.stderr);
+    assert!(!rollback.status.success() && refusal.contains("team follows a feed"), "{refusal}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests `dragnet web` over HTTP, with real clusters.
 
+mod catalog;
 mod client;
 mod documents;
 mod files;
@@ -12,10 +13,13 @@ mod hunts;
 mod ingest;
 mod login;
 mod lookup;
+mod matches;
 mod outbound;
 mod overview;
+mod pages;
 mod policy;
 pub(crate) mod provider;
+mod queries;
 mod reports;
 mod rules;
 mod secured;

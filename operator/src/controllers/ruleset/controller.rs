@@ -23,7 +23,7 @@ use super::{
     CompileOptions, Compiler, SentFeeds, WebhookProbe,
     compile_cache::{Checked, CompileCache, CompiledEntry},
     compiler::{CompileReport, remove_dropped},
-    feed, overrides,
+    effects, feed, overrides,
     plan::{Desired, Intent, Step, plan},
     rescan,
     sources::{Gathered, Rejection, config_maps, gather},
@@ -204,6 +204,8 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     };
     let (mut status, mut updates) = status(&inputs);
     feed::amend(&feed, &key.1, &mut status, &mut updates);
+    let client = resolved.as_ref().ok().filter(|_| unreachable.is_none()).map(|resolved| &*resolved.client);
+    let effects_due = Box::pin(effects::report(&key.1, client, &before, &mut status)).await;
     if let (Some(unapplied), None) = (&unapplied, &unreachable) {
         unapplied.amend(desired.intent, &mut updates);
     }
@@ -223,6 +225,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         shared.webhook_probe.is_bypassed().then_some(webhook_probe::PROBE_INTERVAL),
         probe_changed.then_some(Duration::ZERO),
         has_feed.then_some(outbound::POLL_INTERVAL),
+        effects_due,
     ];
     let soonest = [requeue_after, waits.then_some(MISSING_REQUEUE_DELAY), pending.then_some(PENDING_REQUEUE_DELAY)];
     let soonest = soonest.into_iter().chain(then).flatten().min();
@@ -285,6 +288,7 @@ async fn check(
     };
     let rules = match report {
         Ok(report) => {
+            warnings.extend(report.needs_thor.iter().map(|warning| format!("{warning}; set spec.conventions to thor")));
             Ok(CompiledEntry { cache_key, report, locations: Arc::new(locations), warnings: warnings.into() })
         }
         Err(error) if error.is_caused_by_rules() => {
@@ -411,8 +415,8 @@ async fn push(
     Ok(client.put_ruleset(&key.1, artifact, corpora, ruleset.spec.priority_class).await?)
 }
 
-/// Retires a deleted ruleset, clears the overrides of its spec, and then removes the finalizer. The ruleset's findings
-/// are kept.
+/// Retires a deleted ruleset, clears the overrides and the default severity of its spec, and then removes the
+/// finalizer. The ruleset's findings are kept.
 async fn retire(
     ruleset: &YaraRuleset,
     before: &YaraRulesetStatus,
@@ -432,6 +436,7 @@ async fn retire(
                 client.delete_feed(&name).await?;
             }
             client.set_ruleset_state(&name, v1::RulesetState::Retired).await?;
+            client.set_managed_severity(&name, None).await?;
             client.set_managed_overrides(&name, Vec::new()).await.map(drop)
         };
         if let Some(blocked) = finalizer::check_cleanup(Box::pin(retired).await, &cleanup) {

@@ -33,7 +33,9 @@ use crate::{
 
 /// Number of segments in one message. Their manifests are read concurrently.
 const BATCH_SEGMENTS: usize = 32;
-const MAX_UNSCANNED_FILES: usize = 100;
+const DEFAULT_UNSCANNED_FILES: usize = 100;
+/// The largest page of the HTTP API, and one file that shows whether there is another page.
+const MAX_UNSCANNED_FILES: usize = 1001;
 
 /// One call of `Search/ListHosts`.
 pub(in crate::grpc) struct Survey {
@@ -48,6 +50,8 @@ pub(in crate::grpc) struct Survey {
     current: Option<Part>,
     /// Number of unscanned files that later messages may name.
     unscanned_left: usize,
+    /// The position after which unscanned files are named.
+    unscanned_after: Option<(CorpusId, SegmentOrdinal, FileOrdinal)>,
 }
 
 /// The corpus that is being counted.
@@ -88,9 +92,19 @@ impl Survey {
         for (name, _) in state.kept_host_patterns(tenant) {
             corpora.push(v1::HostCorpus { name: name.to_string(), has_pattern: true, ..Default::default() });
         }
-        let unscanned_left = if host.is_empty() { 0 } else { MAX_UNSCANNED_FILES };
+        let unscanned_left = if host.is_empty() { 0 } else { DEFAULT_UNSCANNED_FILES };
         let host = (!host.is_empty()).then_some(host);
-        Self { store, cache, state, host, corpora, remaining, current: None, unscanned_left }
+        Self { store, cache, state, host, corpora, remaining, current: None, unscanned_left, unscanned_after: None }
+    }
+
+    /// Selects the unscanned files to name, as the fields of [`v1::ListHostsRequest`] do.
+    pub(in crate::grpc) fn with_unscanned_page(mut self, limit: u32, after: Option<v1::HostFilePosition>) -> Self {
+        if self.host.is_some() && limit > 0 {
+            self.unscanned_left = MAX_UNSCANNED_FILES.min(limit as usize);
+        }
+        self.unscanned_after =
+            after.map(|last| (CorpusId(last.corpus_id), SegmentOrdinal(last.segment), FileOrdinal(last.file)));
+        self
     }
 
     /// Returns the state, and the corpora in it that have a host pattern.
@@ -299,6 +313,8 @@ impl Survey {
         mut files: Vec<(FileOrdinal, BTreeSet<Cause>)>,
         named: &mut Vec<v1::HostUnscannedFile>,
     ) -> Result<(), Status> {
+        files.retain(|(file, _)| Some((part.id, segment, *file)) > self.unscanned_after);
+        files.sort_by_key(|(file, _)| *file);
         files.truncate(self.unscanned_left);
         if files.is_empty() {
             return Ok(());
@@ -306,12 +322,13 @@ impl Survey {
         self.unscanned_left -= files.len();
         let ordinals = files.iter().map(|(file, _)| file.0).collect();
         let keys = self.keys_of(manifest_of(part, segment)?, ordinals).await?;
-        named.extend(files.into_iter().zip(keys).filter_map(|((_, causes), key)| {
+        named.extend(files.into_iter().zip(keys).filter_map(|((file, causes), key)| {
             Some(v1::HostUnscannedFile {
                 corpus: part.corpus.key.name.to_string(),
                 path: path_of(&part.corpus.spec.url, &key),
                 exception: v1::FileException::from(causes.first()?.exception()).into(),
                 causes: Cause::codes(&causes),
+                position: Some(v1::HostFilePosition { corpus_id: part.id.0, segment: segment.0, file: file.0 }),
             })
         }));
         Ok(())
@@ -351,7 +368,7 @@ fn hunts<'s>(state: &'s State, id: CorpusId, corpus: &Corpus) -> Vec<(&'s Rulese
 /// Returns whether the findings of a corpus depend on a ruleset, which may be paused.
 fn applies_to(ruleset: &Ruleset, corpus: &Corpus) -> bool {
     let is_selected = ruleset.key.tenant == corpus.key.tenant && ruleset.corpora.contains(&corpus.key.name);
-    is_selected && ruleset.state != RulesetState::Retired && !ruleset.is_inactive_report()
+    is_selected && ruleset.state != RulesetState::Retired && !ruleset.is_silent()
 }
 
 /// Returns whether some ruleset has yet to start on the corpus, or on its archives.

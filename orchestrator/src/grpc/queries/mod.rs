@@ -192,11 +192,19 @@ fn check_corpora(state: &State, tenant: &Tenant, corpora: &CorpusSelection) -> R
 }
 
 fn new_query(artifact: &RulesetArtifact, corpora: CorpusSelection, caller: &Caller) -> Result<NewQuery, Status> {
-    let rules = u32::try_from(rule_names(artifact).count()).unwrap_or(u32::MAX);
-    if rules > MAX_QUERY_RULES {
+    let total = rule_names(artifact).count();
+    if total > MAX_QUERY_RULES as usize {
         return Err(Status::invalid_argument(format!(
-            "a query can have at most {MAX_QUERY_RULES} rules, not {rules}; split it, or use `dragnet lookup` for hashes"
+            "a query can have at most {MAX_QUERY_RULES} rules, not {total}; split it, or use `dragnet lookup` for hashes"
         )));
+    }
+    let public = public_rules(artifact);
+    let reported = rule_names(artifact).filter(|name| public.contains(name.as_str())).count();
+    // Such a query would answer that no file matches.
+    if reported == 0 {
+        return Err(Status::invalid_argument(
+            "a query needs a rule that is not private, because private rules report no matches",
+        ));
     }
     Ok(NewQuery {
         digest: artifact.digest(),
@@ -204,7 +212,7 @@ fn new_query(artifact: &RulesetArtifact, corpora: CorpusSelection, caller: &Call
         source_bytes: artifact.source_bytes() as u64,
         engine: artifact.engine,
         conventions: artifact.conventions,
-        rules,
+        rules: u32::try_from(reported).unwrap_or(u32::MAX),
         corpora,
         by: caller.user_name(),
     })
@@ -212,6 +220,15 @@ fn new_query(artifact: &RulesetArtifact, corpora: CorpusSelection, caller: &Call
 
 fn rule_names(artifact: &RulesetArtifact) -> impl Iterator<Item = &String> {
     artifact.units.iter().flat_map(|unit| &unit.rules)
+}
+
+/// Returns the names of the rules that are not private.
+fn public_rules(artifact: &RulesetArtifact) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    for source in &artifact.sources {
+        names.extend(rules::public_rule_names(&source.text).map(|name| &source.text[name]));
+    }
+    names
 }
 
 /// Returns whether `key` names an ordinary ruleset whose current sources have this digest.

@@ -6,11 +6,14 @@ use types::{Name, RulesetArtifact, RulesetKey};
 /// The name of a query whose first rule has no letter or digit in its name.
 const FALLBACK: &str = "query";
 
-/// Derives a name from the artifact's first rule.
+/// Derives a name from the artifact's first rule that is not private.
 pub(super) fn derive(artifact: &RulesetArtifact) -> Name {
-    // A unit's last range ends with its own rule.
-    let first = artifact.units.iter().min_by_key(|unit| (unit.source, unit.ranges.last().map(|range| range.1)));
-    of_rule(first.and_then(|unit| unit.rules.first()).map_or("", String::as_str))
+    for source in &artifact.sources {
+        if let Some(name) = rules::public_rule_names(&source.text).next() {
+            return of_rule(&source.text[name]);
+        }
+    }
+    of_rule("")
 }
 
 /// Converts a rule's identifier to a name, for example `SUSP_PHP_Eval` to `susp-php-eval`.

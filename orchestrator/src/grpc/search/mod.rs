@@ -37,7 +37,11 @@ use super::{
     candidates, coverage, gate,
     hosts::{self, PathHosts, Survey},
 };
-use crate::{auth::admit, leader::orders, node::Node};
+use crate::{
+    auth::{Caller, admit},
+    leader::orders,
+    node::Node,
+};
 
 const MAX_CORPORA: usize = 64;
 
@@ -96,47 +100,12 @@ impl Service {
         Ok(Scope { snapshot, position, corpora, gaps })
     }
 
-    /// Audits a query. It may be a secret, so only its digest is recorded. Its pages share one record.
-    async fn audit(&self, action: AuditAction, tenant: &Tenant, query: Digest) -> Result<(), Status> {
-        let action = AuditAction { tenant: Some(tenant.clone()), ..action.with_digest(query) };
-        self.node.read_audit.record_inspection(action).await
-    }
-}
-
-#[tonic::async_trait]
-impl search_server::Search for Service {
-    async fn find(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
-        let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor, reads_gaps }) = admit(request)?;
-        let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
-        let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
-        pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let Scope { snapshot, position, corpora, mut gaps } =
-            self.scope((index, &state), &tenant, &corpora, &cursor, Subject::Contents)?;
-        let page = Page::at(&state, &snapshot, &position, GoneFiles::Skipped);
-        let hosts = PathHosts::new(&state, &tenant);
-        drop(state); // a page takes seconds
-        let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
-        self.audit(action, &tenant, pattern.digest()).await?;
-
-        let mut reports = self.read_ahead.take(&Key::new(&snapshot, &pattern, &cursor));
-        let mut response = match &page {
-            Some(page) => search(&self.node, &tenant, &pattern, page, &mut reports, &mut gaps).await?,
-            None => v1::SearchResponse::default(),
-        };
-        self.read_ahead.put(Key::new(&snapshot, &pattern, &response.cursor), reports);
-        hosts.add_to_matches(&mut response.matches);
-        if !reads_gaps {
-            response.errors.extend(coverage::as_errors(&gaps));
-        }
-        Ok(Response::new(v1::SearchResponse { gaps: Some(gaps), ..response }))
-    }
-
-    async fn look_up(
+    /// Returns the next page of a look-up, and records it in the audit log as the `caller`'s.
+    pub(super) async fn look_up_page(
         &self,
-        request: Request<v1::LookUpFilesRequest>,
-    ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
-        let (caller, request) = admit(request)?;
+        caller: &Caller,
+        request: v1::LookUpFilesRequest,
+    ) -> Result<v1::LookUpFilesResponse, Status> {
         let v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping, path_match, skipped } =
             request;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
@@ -193,7 +162,51 @@ impl search_server::Search for Service {
         if !reads_gaps && !look_up::finds_everything(&query, &response.places) {
             response.errors.extend(coverage::as_errors(&gaps));
         }
-        Ok(Response::new(v1::LookUpFilesResponse { gaps: Some(gaps), ..response }))
+        Ok(v1::LookUpFilesResponse { gaps: Some(gaps), ..response })
+    }
+
+    /// Audits a query. It may be a secret, so only its digest is recorded. Its pages share one record.
+    async fn audit(&self, action: AuditAction, tenant: &Tenant, query: Digest) -> Result<(), Status> {
+        let action = AuditAction { tenant: Some(tenant.clone()), ..action.with_digest(query) };
+        self.node.read_audit.record_inspection(action).await
+    }
+}
+
+#[tonic::async_trait]
+impl search_server::Search for Service {
+    async fn find(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
+        let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor, reads_gaps }) = admit(request)?;
+        let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
+        let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
+        pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let Scope { snapshot, position, corpora, mut gaps } =
+            self.scope((index, &state), &tenant, &corpora, &cursor, Subject::Contents)?;
+        let page = Page::at(&state, &snapshot, &position, GoneFiles::Skipped);
+        let hosts = PathHosts::new(&state, &tenant);
+        drop(state); // a page takes seconds
+        let action = caller.audit_action("Search/Find").about_cluster(format!("{} in {corpora}", describe(&pattern)));
+        self.audit(action, &tenant, pattern.digest()).await?;
+
+        let mut reports = self.read_ahead.take(&Key::new(&snapshot, &pattern, &cursor));
+        let mut response = match &page {
+            Some(page) => search(&self.node, &tenant, &pattern, page, &mut reports, &mut gaps).await?,
+            None => v1::SearchResponse::default(),
+        };
+        self.read_ahead.put(Key::new(&snapshot, &pattern, &response.cursor), reports);
+        hosts.add_to_matches(&mut response.matches);
+        if !reads_gaps {
+            response.errors.extend(coverage::as_errors(&gaps));
+        }
+        Ok(Response::new(v1::SearchResponse { gaps: Some(gaps), ..response }))
+    }
+
+    async fn look_up(
+        &self,
+        request: Request<v1::LookUpFilesRequest>,
+    ) -> Result<Response<v1::LookUpFilesResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        Box::pin(self.look_up_page(&caller, request)).await.map(Response::new)
     }
 
     async fn get_verdict(
@@ -235,13 +248,14 @@ impl search_server::Search for Service {
         &self,
         request: Request<v1::ListHostsRequest>,
     ) -> Result<Response<Self::ListHostsStream>, Status> {
-        let (caller, v1::ListHostsRequest { tenant, host }) = admit(request)?;
+        let (caller, v1::ListHostsRequest { tenant, host, max_unscanned, unscanned_after }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let about = if host.is_empty() { "every host" } else { "one host" };
         let action = caller.audit_action("Search/ListHosts").about_cluster(about.to_owned());
         self.audit(action, &tenant, Digest::of(&host)).await?;
-        let survey = Survey::new(self.node.storage.store.clone(), Arc::clone(&self.hosts), state, &tenant, host);
+        let survey = Survey::new(self.node.storage.store.clone(), Arc::clone(&self.hosts), state, &tenant, host)
+            .with_unscanned_page(max_unscanned, unscanned_after);
         let (state, corpora) = survey.scope();
         let gaps = coverage::of_listings(&self.node, state, corpora, Subject::Contents);
         Ok(Response::new(survey.into_stream(gaps).take_until(self.node.stop.clone().cancelled_owned()).boxed()))

@@ -37,8 +37,9 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         }
         Command::Approvals(ApprovalCommand::Approve { url, .. }) => format!("approved {url}"),
         Command::Approvals(ApprovalCommand::Revoke { url, .. }) => format!("revoked the approval of {url}"),
-        Command::PutRuleset { key, digest, corpora, priority, engine, .. } => {
-            describe_push(ruleset(key), *digest, corpora, *priority, *engine)
+        Command::PutRuleset { key, digest, corpora, priority, engine, conventions, .. } => {
+            let change = describe_conventions(ruleset(key), *conventions);
+            describe_push(ruleset(key), *digest, corpora, *priority, *engine) + &change
         }
         Command::SetRulesetState { key, state } => match ruleset(key) {
             Some(before) if before.state != *state => format!("state {} -> {state}", before.state),
@@ -73,6 +74,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::UpdateTriage(command) => describe_triage(command),
         Command::Policy(command) => describe_policy(state, command),
         Command::Budget(command) => describe_budget(state, command),
+        Command::Query(command) => super::queries::describe(state, command),
         Command::Report(command) => describe_report(state, command),
         Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, ingest_only, verdict_only, .. }) => {
             let lifetime = match lifetime_ms / 1_000 {
@@ -106,6 +108,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Cell(_) // described by the caller
         | Command::Access(_) // described by the caller
         | Command::PushChanges(_) // described in its full form
+        | Command::Effects(_) // an acknowledgement is described by the caller
         | Command::PinFindings(_)
         | Command::EnableTriage
         | Command::EnableAlerts
@@ -113,6 +116,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::EnableRecovery
         | Command::EnableFormat13
         | Command::EnableFormat14
+        | Command::EnableFormat15
         | Command::EnableLifecycle
         | Command::SkipDisabledRules { .. }
         | Command::Rewind { .. } // described by the leader
@@ -200,6 +204,15 @@ fn describe_push(
         settings(current.number.0, &before.state, &before.corpora, before.priority, current.engine),
         settings(version, &"active", corpora, priority, engine),
     )
+}
+
+/// Returns the suffix for a push that changes a ruleset's conventions, or an empty string.
+fn describe_conventions(before: Option<&Ruleset>, after: types::Conventions) -> String {
+    match before.map(|ruleset| ruleset.current().conventions) {
+        Some(before) if before != after => format!("; conventions {before} -> {after}"),
+        None if !after.is_default() => format!("; conventions {after}"),
+        Some(_) | None => String::new(),
+    }
 }
 
 fn share_settings(share: Share) -> Vec<Setting> {

@@ -32,13 +32,14 @@ pub(crate) struct FileSummary {
     /// Size in bytes.
     pub(crate) size: u64,
     /// The places where this content or one of its archive members matched, newest first. If it has no findings,
-    /// the places that have or had it, existing files first. At most 1,000.
+    /// the places that have or had it, existing files first. At most 1,000; `look_up_hashes` has all of them.
     pub(crate) locations: Vec<FileLocation>,
     /// Number of places, including those that are not listed.
     pub(crate) total_locations: u64,
     /// The dataset lookup results for this content, taken from the newest finding.
     pub(crate) datasets: Vec<FindingDatasetValue>,
-    /// The findings in this content and in its archive members, newest first. At most 200.
+    /// The findings in this content and in its archive members, newest first. At most 200; `list_findings` with
+    /// `sha256` and `gone=true` has all of them.
     pub(crate) findings: Vec<FindingSummary>,
     /// Number of findings, including those that are not listed.
     pub(crate) total_findings: u64,
@@ -201,6 +202,9 @@ pub(crate) struct ScanFinding {
     /// The level of an override, or else of `severity`, or else of a tag such as `critical`.
     #[schema(required = true)]
     pub(crate) severity_level: Option<SeverityLevel>,
+    /// The author that the rule's metadata states.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
     /// The rule's metadata, in source order. Names may repeat.
     pub(crate) metadata: Vec<ScanMetadata>,
     /// The archive member that matched. Null for the file itself.

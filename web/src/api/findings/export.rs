@@ -195,7 +195,7 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         namespace: &entry.rule.namespace,
         rule: &entry.rule.name,
         severity: entry.rule.stated_severity.as_deref(),
-        severity_level: verdict.severity.or(entry.rule.severity_level),
+        severity_level: verdict.severities.level(entry.rule.severity_level),
         tags: &entry.rule.tags,
         corpus: entry.corpus(),
         host: host.as_deref(),
@@ -209,6 +209,7 @@ fn csv_line(entry: &Entry, view: &View) -> String {
         presence: entry.presence,
         lifecycle: Some(view.triage.chains().lifecycle(entry.id)),
         gone_reason: entry.gone_reason,
+        author: entry.rule.author.as_deref(),
     };
     row.line(CsvOrder::Web)
 }

@@ -7,12 +7,15 @@ mod cache;
 mod convert;
 mod detail;
 mod export;
+mod facet_values;
 mod history;
 mod indexer;
 mod list;
 mod of_matches;
 mod params;
 mod places;
+mod rule_counts;
+mod scan_cache;
 mod summary;
 mod suppressions;
 mod timeline;
@@ -31,7 +34,7 @@ pub(crate) use self::{
     list::{by_host, by_rule, by_sha256},
     of_matches::attach_to_matches,
     places::places_of,
-    version_cache::CurrentVersion,
+    rule_counts::by_all_rules,
 };
 use crate::AppState;
 
@@ -39,6 +42,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(list::list_findings))
         .routes(routes!(list::get_finding_facets))
+        .routes(routes!(facet_values::list_facet_values))
         .routes(routes!(list::list_finding_groups))
         .routes(routes!(summary::get_inbox_summary))
         .routes(routes!(export::export_findings))

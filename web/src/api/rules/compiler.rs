@@ -10,7 +10,10 @@ use rules::{HashList, Problem, Severity};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use super::types::RuleSource;
-use crate::{ApiError, api::common::Engine};
+use crate::{
+    ApiError,
+    api::common::{Conventions, Engine},
+};
 
 /// Maximum time that a request waits for the rule compiler to become free.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,6 +52,7 @@ impl Compiler {
         sources: Vec<RuleSource>,
         purpose: Purpose,
         engine: Option<Engine>,
+        conventions: Option<Conventions>,
     ) -> Result<Result<Accepted, CompileErrors>, ApiError> {
         let first_path = sources.first().map(|source| source.path.clone()).unwrap_or_default();
         let files = sources.iter().map(|RuleSource { path, text }| (path.clone(), text.clone()));
@@ -57,7 +61,7 @@ impl Compiler {
             error => ApiError::invalid(error),
         })?;
         let compile = move || {
-            let mut compiled = submission::submit(files, purpose, engine.map(Into::into));
+            let mut compiled = submission::submit(files, purpose, engine.map(Into::into), conventions.map(Into::into));
             if let Ok(Ok(accepted)) = &mut compiled {
                 accepted.warnings.extend(sources.iter().filter_map(skipped_lines));
             }
@@ -74,13 +78,14 @@ impl Compiler {
     }
 
     /// Like [`Compiler::check`], but an error in the rules fails the request.
-    pub(super) async fn compile(
+    pub(crate) async fn compile(
         &self,
         sources: Vec<RuleSource>,
         purpose: Purpose,
         engine: Option<Engine>,
+        conventions: Option<Conventions>,
     ) -> Result<Accepted, ApiError> {
-        self.check(sources, purpose, engine).await?.map_err(|errors| invalid_rules(&errors))
+        self.check(sources, purpose, engine, conventions).await?.map_err(|errors| invalid_rules(&errors))
     }
 }
 

@@ -2,15 +2,21 @@
 
 use authoring::{
     submission::{Accepted, Purpose},
-    test_report::RuleTest,
+    test_report::{RuleTest, TestContextRequest},
 };
 use protocol::v1;
 use rules::{Problem, Severity};
 use tokio::task::spawn_blocking;
 use types::Name;
 
-use super::types::{CheckRules, RuleCheck, RuleExample, RuleProblem, RuleProblemKind, RuleSource, TestRules};
-use crate::{ApiError, Json, Page, Scope, login::Authenticated};
+use super::types::{
+    CheckRules, RuleCheck, RuleExample, RuleProblem, RuleProblemKind, RuleSource, TestContext, TestRules, TestWindow,
+};
+use crate::{
+    ApiError, Json, Page, Scope,
+    api::common::{Conventions, Engine},
+    login::Authenticated,
+};
 
 const MAX_TEST_SECONDS: u32 = 20;
 
@@ -23,8 +29,8 @@ const MAX_TEST_SECONDS: u32 = 20;
     responses((status = 200, description = "The problems, if any", body = RuleCheck)))]
 pub(super) async fn check(scope: Scope, Json(request): Json<CheckRules>) -> Result<Json<RuleCheck>, ApiError> {
     scope.require("Rules/Save")?;
-    let CheckRules { sources, engine } = request;
-    Ok(Json(match scope.state().features.rule_compiler.check(sources, Purpose::Check, engine).await? {
+    let CheckRules { sources, engine, conventions } = request;
+    Ok(Json(match scope.state().features.rule_compiler.check(sources, Purpose::Check, engine, conventions).await? {
         Ok(Accepted { rule_count, warnings, weak_rules, .. }) => {
             let slow = weak_rules.into_iter().map(problem);
             let slow = slow.map(|problem| RuleProblem { kind: RuleProblemKind::SlowRule, ..problem });
@@ -46,28 +52,78 @@ pub(super) fn problem(problem: Problem) -> RuleProblem {
 /// Test rules
 ///
 /// Runs the rules for a few seconds on a random sample of each corpus, including the known-good corpus. Uses the
-/// results to estimate the full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
+/// results to estimate the full hunt. Also runs them on the stored samples that their metadata names, on `files`, and on
+/// the findings of the ruleset `against`. Stores no findings and starts no hunt. The test is recorded in the audit log.
 #[utoipa::path(post, path = "/tenants/{tenant}/rules/test", operation_id = "test_rules", tag = "rules",
     request_body = TestRules,
     responses(
         (status = 200, description = "The test's report", body = RuleTest),
-        (status = 404, description = "A named corpus does not exist"),
+        (status = 404, description = "A named corpus or ruleset does not exist"),
         (status = 409, description = "There is no corpus, a named corpus is suspended, or no worker can run tests"),
     ))]
 pub(super) async fn test(scope: Scope, Json(request): Json<TestRules>) -> Result<Json<RuleTest>, ApiError> {
     scope.require("Rules/Test")?;
-    let TestRules { sources, engine, corpora, known_good, time_limit_seconds, seed } = request;
+    let TestRules {
+        sources,
+        mut engine,
+        mut conventions,
+        corpora,
+        known_good,
+        time_limit_seconds,
+        seed,
+        against,
+        files,
+        skip_sample,
+    } = request;
     if time_limit_seconds.is_some_and(|seconds| !(1..=MAX_TEST_SECONDS).contains(&seconds)) {
         return Err(ApiError::invalid(format!("time_limit_seconds must be between 1 and {MAX_TEST_SECONDS}")));
     }
     let known_good = known_good.map(Name::new).transpose()?.map(|name| name.to_string()).unwrap_or_default();
+    let against = against.map(Name::new).transpose()?;
+    if let Some(name) = &against {
+        let deployed =
+            scope.cluster().ruleset(name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()))?;
+        engine = Some(engine.map_or_else(|| Engine::from_wire(&deployed.engine), Ok)?);
+        conventions = Some(conventions.map_or_else(|| Conventions::from_wire(&deployed.conventions), Ok)?);
+    }
     let compiler = &scope.state().features.rule_compiler;
-    let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test, engine).await?;
+    let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test, engine, conventions).await?;
     let artifact = artifact.into_bytes();
     let (tenant, time_limit_seconds) = (scope.tenant().to_string(), time_limit_seconds.unwrap_or_default());
-    let request = v1::TestRulesRequest { tenant, artifact, corpora, known_good, time_limit_seconds, seed };
+    let request = v1::TestRulesRequest {
+        tenant,
+        artifact,
+        corpora,
+        known_good,
+        time_limit_seconds,
+        seed,
+        against: against.map(|name| name.to_string()).unwrap_or_default(),
+        checks_samples: true,
+        files,
+        skips_sample: skip_sample,
+    };
     let response = scope.cluster().test_rules(request).await?;
     Ok(Json(spawn_blocking(move || RuleTest::new(response, &units)).await?))
+}
+
+/// Get the bytes around a test's matches
+///
+/// A worker reads the file, and the read is recorded in the audit log. An analyst gets only the bytes around matches
+/// that a test has reported in the last hour.
+#[utoipa::path(post, path = "/tenants/{tenant}/rules/test/context", operation_id = "get_test_context", tag = "rules",
+    request_body = TestContextRequest,
+    responses(
+        (status = 200, description = "The bytes around each match", body = TestContext),
+        (status = 404, description = "The file was deleted or changed"),
+        (status = 409, description = "No recent test reported these matches, or no worker can read files"),
+    ))]
+pub(super) async fn context(
+    scope: Scope,
+    Json(request): Json<TestContextRequest>,
+) -> Result<Json<TestContext>, ApiError> {
+    let windows = Box::pin(request.read(scope.cluster())).await?.into_iter();
+    let windows = windows.map(|window| TestWindow { offset: window.offset, data_hex: hex::encode(window.data) });
+    Ok(Json(TestContext { windows: windows.collect() }))
 }
 
 /// List example rulesets

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     ApiError, Json, Page, Path, Scope, Time,
-    api::common::{Engine, non_empty},
+    api::common::{Conventions, Engine, non_empty},
 };
 
 #[derive(Deserialize, IntoParams)]
@@ -36,9 +36,9 @@ pub(super) struct RulesetPath {
 pub(super) struct VersionPath {
     /// The name of the ruleset.
     #[param(value_type = String, example = "webshells")]
-    name: Name,
+    pub(super) name: Name,
     /// The number of the version, from 1.
-    version: u32,
+    pub(super) version: u32,
 }
 
 /// List rulesets
@@ -82,8 +82,16 @@ pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> 
     let source = |types::RulesetSource { namespace, text }| RuleSource { path: artifact.path_of(&namespace), text };
     let mut sources: Vec<_> = sources.into_iter().map(source).collect();
     sources.sort_by(|a, b| a.path.cmp(&b.path));
-    let engine = artifact.engine.into();
-    Ok(Json(RulesetSources { name: name.to_string(), version, digest, engine, sources, skipped: skipped.collect() }))
+    let (engine, conventions) = (artifact.engine.into(), artifact.conventions.into());
+    Ok(Json(RulesetSources {
+        name: name.to_string(),
+        version,
+        digest,
+        engine,
+        conventions,
+        sources,
+        skipped: skipped.collect(),
+    }))
 }
 
 /// Save a ruleset
@@ -102,11 +110,13 @@ pub(super) async fn save(
     Json(request): Json<SaveRuleset>,
 ) -> Result<Json<SavedRuleset>, ApiError> {
     scope.require("Rules/Save")?;
-    let SaveRuleset { sources, base_version, corpora, priority, engine } = request;
+    let SaveRuleset { sources, base_version, corpora, priority, engine, conventions } = request;
     let cluster = scope.cluster();
     let before = find(cluster, &name).await?;
     let priority = priority.or(before.as_ref().map(|before| before.priority)).unwrap_or(RulesetPriority::Sweep);
     let corpora = corpora.or_else(|| Some(before.as_ref()?.corpora.clone())).unwrap_or_default();
+    let allow_conventions_change = conventions.is_some();
+    let conventions = conventions.or(before.as_ref().map(|before| before.conventions));
     let allow_engine_change = engine.is_some();
     let engine = engine.or(before.as_ref().map(|before| before.engine));
     let names = corpora.iter().map(Name::new).collect::<Result<Vec<_>, _>>()?;
@@ -116,11 +126,20 @@ pub(super) async fn save(
         Some(_) => read_version(cluster, &name, base_version).await.ok().map(|(_, artifact)| artifact),
         None => None,
     };
-    let compiled = scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }, engine).await?;
+    let compiled =
+        scope.state().features.rule_compiler.compile(sources, Purpose::Save { base }, engine, conventions).await?;
     let unrouted = Box::pin(unrouted(cluster, &name, &names, &compiled.artifact)).await?;
     let (key, artifact, priority) =
         (Some(cluster.key(&name)), compiled.artifact.into_bytes(), wire_priority(priority).into());
-    let request = v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version, allow_engine_change };
+    let request = v1::SaveRulesetRequest {
+        key,
+        artifact,
+        corpora,
+        priority,
+        base_version,
+        allow_engine_change,
+        allow_conventions_change,
+    };
     let saved = cluster.save_ruleset(request).await?;
     let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
     let warnings = compiled.warnings.into_iter().map(problem).collect();
@@ -200,6 +219,7 @@ fn view(ruleset: v1::Ruleset) -> Result<Ruleset, ApiError> {
         state,
         priority,
         engine: Engine::from_wire(&ruleset.engine)?,
+        conventions: Conventions::from_wire(&ruleset.conventions)?,
         corpora: ruleset.corpora,
         version: versions.first().map_or(0, |current| current.version),
         versions,
@@ -215,6 +235,7 @@ fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError>
         units_carried,
         feed,
         engine,
+        conventions,
         author,
         units_dropped,
         disabled_rules,
@@ -224,6 +245,7 @@ fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError>
         version: number,
         digest: hex::encode(digest),
         engine: Engine::from_wire(&engine)?,
+        conventions: Conventions::from_wire(&conventions)?,
         created_at: Time::from_ms(put_at_ms),
         source_bytes,
         units_new,

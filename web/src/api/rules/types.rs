@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Time, api::common::Engine};
+use crate::{
+    Time,
+    api::common::{Conventions, Engine},
+};
 
 /// A YARA source file. A request may also pass a list of hashes as the text, which is converted to rules.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -41,6 +44,7 @@ pub(super) struct Ruleset {
     pub(super) priority: RulesetPriority,
     /// The engine of the current version.
     pub(super) engine: Engine,
+    pub(super) conventions: Conventions,
     /// The corpora in which the ruleset hunts. Empty means all of the tenant's corpora.
     pub(super) corpora: Vec<String>,
     /// The number of the current version.
@@ -55,6 +59,7 @@ pub(super) struct RulesetVersion {
     /// SHA-256 of the sources.
     pub(super) digest: String,
     pub(super) engine: Engine,
+    pub(super) conventions: Conventions,
     pub(super) created_at: Time,
     pub(super) source_bytes: u64,
     /// The number of units that the previous version did not have. A unit is usually one rule.
@@ -92,6 +97,7 @@ pub(super) struct RulesetSources {
     /// SHA-256 of the sources.
     pub(super) digest: String,
     pub(super) engine: Engine,
+    pub(super) conventions: Conventions,
     /// The source files, sorted by path.
     pub(super) sources: Vec<RuleSource>,
     /// The rules and files that `dragnet rules push --skip-invalid` left out.
@@ -124,6 +130,8 @@ pub(super) struct SaveRuleset {
     /// If omitted, an existing ruleset keeps its engine, and a new ruleset gets `libyara`. Changing it rescans every
     /// file.
     pub(super) engine: Option<Engine>,
+    /// If omitted, an existing ruleset keeps its conventions, and a new ruleset gets `dragnet`.
+    pub(super) conventions: Option<Conventions>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -154,6 +162,8 @@ pub(super) struct CheckRules {
     pub(super) sources: Vec<RuleSource>,
     /// Default: `libyara`.
     pub(super) engine: Option<Engine>,
+    /// Default: `dragnet`.
+    pub(super) conventions: Option<Conventions>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -197,8 +207,10 @@ pub(super) enum RuleProblemKind {
 pub(super) struct TestRules {
     #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
-    /// Default: `libyara`.
+    /// Default: that of the ruleset `against`, or else `libyara`.
     pub(super) engine: Option<Engine>,
+    /// Default: those of the ruleset `against`, or else `dragnet`.
+    pub(super) conventions: Option<Conventions>,
     /// The corpora to sample. Empty means all of the tenant's corpora except `known_good`.
     #[serde(default)]
     pub(super) corpora: Vec<String>,
@@ -210,6 +222,31 @@ pub(super) struct TestRules {
     /// Selects the sample. Tests with the same seed scan the same files in the same order.
     #[serde(default)]
     pub(super) seed: u32,
+    /// The ruleset that the sources would replace. The rules that differ run on their current findings, for up to 30 s.
+    pub(super) against: Option<String>,
+    /// Stored files or archive members to run the rules on. Each is an MD5, SHA-1 or SHA-256, or a path as in findings,
+    /// which may continue with `!/` and the name of a member.
+    #[serde(default)]
+    #[schema(max_items = 100)]
+    pub(super) files: Vec<String>,
+    /// Whether to leave out the random sample, and with it the estimate and the test for false positives.
+    #[serde(default)]
+    pub(super) skip_sample: bool,
+}
+
+/// The bytes around the matches of a test.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct TestContext {
+    /// One window for each requested match, in order.
+    pub(super) windows: Vec<TestWindow>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct TestWindow {
+    /// Offset of the first byte, a multiple of 16.
+    pub(super) offset: u64,
+    /// Up to 1 KiB of the match and its surrounding bytes, encoded as hex.
+    pub(super) data_hex: String,
 }
 
 /// A bundled example ruleset.

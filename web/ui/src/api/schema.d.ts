@@ -447,6 +447,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/destinations/{name}/warnings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the warnings about a destination
+         * @description Checks up to 50 rulesets that the destination selects for rules whose findings reach no destination. A destination
+         *     that is paused or not approved selects none.
+         */
+        get: operations["get_destination_warnings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/feeds": {
         parameters: {
             query?: never;
@@ -505,7 +526,7 @@ export interface paths {
         put?: never;
         /**
          * Accept a held update
-         * @description Polls the feed and applies the held revision, even though it removes many rules or matches the known-good corpus.
+         * @description Polls the feed and applies the held revision, even though it did not pass the feed's checks.
          *     The rules in `without` are disabled first, so they send no alerts. They stay disabled if the poll fails.
          */
         post: operations["accept_feed_revision"];
@@ -545,7 +566,7 @@ export interface paths {
         /**
          * Get a held update
          * @description Compares the held revision with the ruleset's current version. The feed's `blocked.review` has the rules and files
-         *     that matched.
+         *     that matched or would be lost.
          */
         get: operations["get_held_update"];
         put?: never;
@@ -661,6 +682,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/files/{sha256}/members": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List an archive's members
+         * @description Includes the members of nested archives. A worker reads the file, and the read is recorded in the audit log.
+         */
+        get: operations["list_file_members"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/files/{sha256}/strings": {
         parameters: {
             query?: never;
@@ -717,6 +758,26 @@ export interface paths {
          *     findings cannot be read from object storage, the file is named `findings-incomplete`.
          */
         get: operations["export_findings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/findings/facet-values": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the values of a facet
+         * @description Counts the findings that match a filter by one field. The filter on that field itself is ignored.
+         */
+        get: operations["list_facet_values"];
         put?: never;
         post?: never;
         delete?: never;
@@ -938,6 +999,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/hosts/{host}/unscanned": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List a host's unscanned files
+         * @description Returns the files that some ruleset could not scan, or scanned only partly. A file that compaction moves between two
+         *     requests may be listed twice.
+         */
+        get: operations["list_host_unscanned_files"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/hunts": {
         parameters: {
             query?: never;
@@ -1112,8 +1194,8 @@ export interface paths {
         /**
          * Look up paths
          * @description Finds the stored files whose path contains a text, and the archive members whose name does, including deleted files.
-         *     A request stops after about 20 s; repeat it with `cursor` until that is null. The audit log records the text's
-         *     SHA-256.
+         *     A request stops at `limit` or after about 20 s; repeat it with `next_cursor` as `cursor` until that is null. The
+         *     audit log records the text's SHA-256.
          */
         post: operations["look_up_paths"];
         delete?: never;
@@ -1171,6 +1253,179 @@ export interface paths {
          *     state is `starting`.
          */
         post: operations["wake_pool"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List queries
+         * @description Returns all of the tenant's queries, newest first.
+         */
+        get: operations["list_queries"];
+        put?: never;
+        /**
+         * Start a query
+         * @description Compiles the sources, and searches every stored file with them once. The matches cause no alerts, and stay out of
+         *     the findings. If a query has the same sources and corpora, and no other name is given, refreshes that one.
+         *     `get_ruleset_reads` returns the query's estimate, and `get_ruleset_version` its sources.
+         */
+        post: operations["start_query"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a query
+         * @description Returns the progress and the receipt of the search.
+         */
+        get: operations["get_query"];
+        put?: never;
+        post?: never;
+        /** Delete a query */
+        delete: operations["delete_query"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/cancel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Cancel a query
+         * @description Stops the search, and keeps its matches.
+         */
+        post: operations["cancel_query"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/deploy": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Deploy a query
+         * @description Makes the query an active ruleset of the same name, and its matches findings. Only the files that it has not
+         *     searched are read.
+         */
+        post: operations["deploy_query"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/download": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Download a query's matches
+         * @description Returns a ZIP archive with the password `infected`. Each distinct file or archive member is one entry, named after
+         *     its SHA-256. The entry `manifest.json` has their paths and rules, and the matches that could not be included. If
+         *     there are any, or if the query is not complete, there is also an entry `INCOMPLETE.txt`. A failure aborts the
+         *     response. Requires the role curator or admin. The audit log records each file.
+         */
+        get: operations["download_query_matches"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Export a query's matches
+         * @description Streams the matches so far, with the columns of a search's export and `rule`. The export is complete only if no row
+         *     has an `error`. Such rows report the query's gaps, and a failure after the response has started.
+         */
+        get: operations["export_query"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/matches": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List a query's matches
+         * @description Returns one item for each rule and matching file or archive member, roughly in the order in which they were found.
+         *     If segments are compacted between two requests, a later page can repeat a match.
+         */
+        get: operations["list_query_matches"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/queries/{query}/refresh": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Refresh a query
+         * @description Searches the files that the query has not covered, including those that it could not read.
+         */
+        post: operations["refresh_query"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1347,6 +1602,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/reports/{report}/indicators/{indicator}/places": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the places of an indicator
+         * @description Returns the files and archive members that have the indicator. Each request runs the look-ups of the whole answer.
+         */
+        get: operations["list_indicator_places"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/reports/{report}/progress": {
         parameters: {
             query?: never;
@@ -1392,9 +1667,9 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Find rules by name
-         * @description Searches the current version of each ruleset. Rules with exactly this name come first, then those whose names start
-         *     with the text.
+         * Find rules
+         * @description Searches the names, tags, metadata and strings in the current version of each ruleset. By default, rules with
+         *     exactly this name come first, then those whose names start with the text.
          */
         get: operations["find_rules"];
         put?: never;
@@ -1426,6 +1701,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/rules/copy": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Copy rules
+         * @description Returns the current sources of the rules, with the imports, the global rules and the other rules that they need. It
+         *     changes nothing.
+         */
+        post: operations["copy_rules"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/rules/import": {
         parameters: {
             query?: never;
@@ -1447,6 +1743,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/rules/overrides": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Override many rules
+         * @description Disables or enables the rules, or sets or resets their severity. A rule that cannot be changed is reported, and does
+         *     not stop the others. If all rules of a name are selected, the override has no namespace, so that it survives a move
+         *     to another file.
+         */
+        post: operations["change_rules"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/rules/test": {
         parameters: {
             query?: never;
@@ -1459,9 +1777,31 @@ export interface paths {
         /**
          * Test rules
          * @description Runs the rules for a few seconds on a random sample of each corpus, including the known-good corpus. Uses the
-         *     results to estimate the full hunt. Stores no findings and starts no hunt. The test is recorded in the audit log.
+         *     results to estimate the full hunt. Also runs them on the stored samples that their metadata names, on `files`, and on
+         *     the findings of the ruleset `against`. Stores no findings and starts no hunt. The test is recorded in the audit log.
          */
         post: operations["test_rules"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rules/test/context": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Get the bytes around a test's matches
+         * @description A worker reads the file, and the read is recorded in the audit log. An analyst gets only the bytes around matches
+         *     that a test has reported in the last hour.
+         */
+        post: operations["get_test_context"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1509,6 +1849,52 @@ export interface paths {
         head?: never;
         /** Pause, resume or retire a ruleset */
         patch: operations["update_ruleset"];
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/default-severity": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a ruleset's default severity
+         * @description The ruleset need not exist.
+         */
+        get: operations["get_default_severity"];
+        /**
+         * Set or clear a ruleset's default severity
+         * @description It applies at once, also to existing findings, and survives new versions. A rule's own severity and its override
+         *     take precedence. Set it before you save the ruleset's first version, so that the first findings alert with it.
+         */
+        put: operations["put_default_severity"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/effects": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List what each version changed
+         * @description Returns the rules that each version added, changed and removed, and the number of findings that it gained and ended.
+         *     The counts are final and complete only if `partial` is empty.
+         */
+        get: operations["list_version_effects"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
         trace?: never;
     };
     "/tenants/{tenant}/rulesets/{name}/overrides": {
@@ -1637,6 +2023,64 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/rulesets/{name}/versions/{version}/acknowledge": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Acknowledge the findings that a version lost
+         * @description The version then no longer needs attention. The findings stay ended.
+         */
+        post: operations["acknowledge_losses"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/versions/{version}/ended-findings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the open findings that a version ended */
+        get: operations["list_ended_findings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/warnings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the warnings about a ruleset
+         * @description Checks the current version for rules whose findings reach no destination, and for rules that need other
+         *     conventions. A retired ruleset has no warnings.
+         */
+        get: operations["get_ruleset_warnings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/scans": {
         parameters: {
             query?: never;
@@ -1732,7 +2176,7 @@ export interface paths {
         };
         /**
          * List the hits of all reports
-         * @description Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of the parameters.
+         * @description Returns what threat reports have found on a host, in a file, or for a value. Pass exactly one of these three.
          *     Reads only the reports' records, and searches no file.
          */
         get: operations["list_sightings"];
@@ -1986,6 +2430,20 @@ export interface components {
              */
             size: number;
         };
+        AcknowledgeLosses: {
+            /**
+             * Format: int64
+             * @description The version's `lost` at the time of the review. Findings that were lost since then still need attention.
+             *     Default: all losses so far.
+             */
+            lost?: number | null;
+        };
+        /** @description A user's confirmation that they have reviewed a version's lost findings. */
+        Acknowledgement: {
+            /** Format: int64 */
+            at_ms: number;
+            user: string;
+        };
         /** @description Selects the findings to send alerts for. In each non-empty list, at least one item must match the finding. */
         AlertFilter: {
             corpora?: string[];
@@ -2062,7 +2520,7 @@ export interface components {
             corpus: string | null;
             /**
              * Format: int64
-             * @description The number of pending alerts of a destination, or of unscanned files.
+             * @description The number of pending alerts of a destination, of lost findings, or of unscanned files.
              */
             count: number | null;
             kind: components["schemas"]["AttentionKind"];
@@ -2070,12 +2528,17 @@ export interface components {
             message: string;
             /** @description The name of the job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most. */
             name: string;
+            /**
+             * Format: int32
+             * @description The ruleset version that lost findings. Absent for other problems.
+             */
+            version?: number;
         };
         /**
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "failing_job" | "gate_holding" | "failing_destination" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
+        AttentionKind: "failing_job" | "gate_holding" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -2157,15 +2620,223 @@ export interface components {
             review: components["schemas"]["HeldReview"] | null;
             revision: string;
         };
+        ChangeRules: {
+            action: components["schemas"]["RuleAction"];
+            /** @description Required for `disable` and `set_severity`. */
+            reason?: string | null;
+            rules: components["schemas"]["SelectedRule"][];
+            severity?: components["schemas"]["SeverityLevel"] | null;
+        };
+        /** @description The outcomes for the selected rules. */
+        ChangedRules: {
+            changed: number;
+            failed: components["schemas"]["FailedRuleChange"][];
+            /** @description Number of rules that already had the setting. */
+            unchanged: number;
+        };
         CheckRules: {
+            conventions?: components["schemas"]["Conventions"] | null;
             engine?: components["schemas"]["Engine"] | null;
             sources: components["schemas"]["RuleSource"][];
         };
+        /** @description A stored file or archive member that the request named. */
+        ChosenFile: {
+            /** @description Null, like `path`, if the file was not found. */
+            corpus: string | null;
+            /**
+             * Format: int64
+             * @description The number of findings in the file or member, including those in its own members.
+             */
+            findings: number;
+            /** @description The hash or path, as in the request. */
+            given: string;
+            /** @description The first 50 of them. */
+            matches: components["schemas"]["RuleTestMatch"][];
+            /** @description The path within the archive, for a member. */
+            member: string | null;
+            member_sha256: string | null;
+            path: string | null;
+            /** @description The reason why the result is unknown or incomplete. */
+            reason: string | null;
+            result: components["schemas"]["ChosenResult"];
+            /** @description SHA-256 of the stored file, if it is known. */
+            sha256: string | null;
+        };
+        /**
+         * @description `unknown` means that the file was not fully scanned, or may be stored although it was not found.
+         * @enum {string}
+         */
+        ChosenResult: "matched" | "not_matched" | "not_stored" | "unknown";
+        /** @enum {string} */
+        ComparedChange: "added" | "changed" | "removed";
+        /** @description A finding, or a stored sample that a rule names. */
+        ComparedFile: {
+            corpus: string;
+            /** @description Null for a sample. */
+            finding_id: string | null;
+            /** @description The path within the archive, for a member. */
+            member: string | null;
+            member_sha256: string | null;
+            /** @description The new rule that matches a moved finding. */
+            moved_to: string | null;
+            namespace: string;
+            path: string;
+            /** @description The reason why the result is unknown. */
+            reason: string | null;
+            result: components["schemas"]["ComparedResult"];
+            rule: string;
+            /** @description SHA-256 of the stored file. */
+            sha256: string;
+            /** @description One of `open`, `resolved`, `false_positive` and `suppressed`. Null for a sample. */
+            status: string | null;
+            strings: components["schemas"]["ComparedStrings"] | null;
+        };
+        /** @enum {string} */
+        ComparedResult: "lost" | "sample_missed" | "unknown" | "fixed" | "moved" | "gone";
+        ComparedRule: {
+            change: components["schemas"]["ComparedChange"];
+            counts: components["schemas"]["ComparisonCounts"];
+            left_out: components["schemas"]["ComparedSkip"] | null;
+            /** @description The rule's source file in the draft or, if it was removed, in the deployed version. */
+            namespace: string;
+            rule: string;
+        };
+        /**
+         * @description An override disables the rule, or a read budget holds it. Its findings are then from an earlier version.
+         * @enum {string}
+         */
+        ComparedSkip: "disabled" | "held";
+        /** @description The identifiers of a rule's strings, in source order. An anonymous string has its position, as in `$#2`. */
+        ComparedStrings: {
+            /** @description The strings that occur anywhere in the file. */
+            matching: string[];
+            missing: string[];
+        };
+        /** @description The result of running a draft's changed rules on their current findings, and on the samples that they name. */
+        Comparison: {
+            /** Format: int32 */
+            added_rules: number;
+            /**
+             * Format: int32
+             * @description The number of rules whose text, dependencies, source file or engine changed.
+             */
+            changed_rules: number;
+            /** @description The sum over all rules, including those that are not listed. */
+            counts: components["schemas"]["ComparisonCounts"];
+            /** @description Up to 10,000 findings and stored samples that do not simply match, worst first. */
+            files: components["schemas"]["ComparedFile"][];
+            /** @description The reasons why further findings may be lost. Any of them makes the verdict `unknown`, unless it is `loses`. */
+            gaps: string[];
+            /** @description The result in one line. */
+            headline: string;
+            /** @description Facts that do not affect the verdict. */
+            notes: string[];
+            /** Format: int64 */
+            read_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of reads of stored files. A lost file is read again to find its matching strings.
+             */
+            read_files: number;
+            /** Format: int32 */
+            removed_rules: number;
+            /** @description Up to 1,000 rules, worst first. An added rule is listed only if it names a sample or is left out. */
+            rules: components["schemas"]["ComparedRule"][];
+            /** @description The deployed ruleset. Null if only the named samples were checked. */
+            ruleset: string | null;
+            /** @description The reasons why named samples may be stored although they were not found. */
+            sample_gaps: components["schemas"]["Gap"][];
+            verdict: components["schemas"]["ComparisonVerdict"];
+            /**
+             * Format: int32
+             * @description Its current version. Null without a ruleset, and if the cluster is too old to compare rules.
+             */
+            version: number | null;
+        };
+        /** @description Counts of findings and named samples by result. */
+        ComparisonCounts: {
+            /**
+             * Format: int64
+             * @description False positives and suppressed findings that no longer match.
+             */
+            fixed: number;
+            /**
+             * Format: int64
+             * @description Findings whose file was deleted or changed.
+             */
+            gone: number;
+            /**
+             * Format: int64
+             * @description Findings that still match.
+             */
+            kept: number;
+            /**
+             * Format: int64
+             * @description Other findings that no longer match.
+             */
+            lost: number;
+            /**
+             * Format: int64
+             * @description The lost findings that are new or in progress. The others are resolved.
+             */
+            lost_open: number;
+            /**
+             * Format: int64
+             * @description Findings that a new rule of at least the same severity takes over.
+             */
+            moved: number;
+            /** Format: int64 */
+            samples_matched: number;
+            /** Format: int64 */
+            samples_missed: number;
+            /** Format: int64 */
+            samples_not_stored: number;
+            /**
+             * Format: int64
+             * @description Samples that may be stored, or that were not checked.
+             */
+            samples_unknown: number;
+            /**
+             * Format: int64
+             * @description Findings that were not checked.
+             */
+            unknown: number;
+        };
+        /**
+         * @description `loses` means that a finding is lost or a stored sample is missed. `unknown` means that no loss was found, but not
+         *     everything was checked.
+         * @enum {string}
+         */
+        ComparisonVerdict: "safe" | "unknown" | "loses";
         /**
          * @description The origin of the bytes in a match context.
          * @enum {string}
          */
         ContextSource: "file" | "finding";
+        /**
+         * @description The scanner whose definitions of `filepath`, `filename`, `extension`, `filetype` and `owner` a ruleset follows.
+         * @enum {string}
+         */
+        Conventions: "dragnet" | "thor";
+        CopiedRules: {
+            /** @description One for each source file with a selected rule, sorted by ruleset. Two rulesets may have the same path. */
+            sources: components["schemas"]["CopiedSource"][];
+        };
+        /** @description A source file that compiles by itself. */
+        CopiedSource: {
+            /** @description The conventions of that ruleset. */
+            conventions: components["schemas"]["Conventions"];
+            /** @description The rules in `text` that were not selected, but that the selected ones depend on. */
+            dependencies: string[];
+            /** @description The engine of that ruleset. */
+            engine: components["schemas"]["Engine"];
+            path: string;
+            ruleset: string;
+            text: string;
+        };
+        CopyRules: {
+            rules: components["schemas"]["SelectedRule"][];
+        };
         /** @description A directory or bucket prefix whose files are scanned. */
         Corpus: components["schemas"]["CorpusSettings"] & {
             archives: components["schemas"]["CorpusArchives"];
@@ -2366,6 +3037,12 @@ export interface components {
             secret: string;
             token: components["schemas"]["Token"];
         };
+        /** @description The severity of those rules of a ruleset that state none and have no override. */
+        DefaultSeverity: {
+            /** @description Whether it belongs to a `YaraRuleset` resource, and can be changed only there. */
+            managed: boolean;
+            severity: components["schemas"]["SeverityLevel"] | null;
+        };
         /** @description The effect of removing a corpus. */
         DeletedCorpus: {
             /**
@@ -2390,6 +3067,19 @@ export interface components {
             state: components["schemas"]["DeliveryState"];
             /** @description A problem with the tags of single objects, which does not hold up the others. */
             warning: string | null;
+        };
+        DeployQuery: {
+            /** @description Whether to send alerts for the query's matches, including those that it has yet to find in existing files. */
+            alert_existing: boolean;
+            /** @description The `digest` of the query that was reviewed. Default: the current one. */
+            digest?: string | null;
+        };
+        DeployedQuery: {
+            /** @description The name of the ruleset. */
+            name: string;
+            unrouted: components["schemas"]["Unrouted"] | null;
+            /** Format: int32 */
+            version: number;
         };
         /** @description A receiver of alerts, without its secrets. */
         Destination: {
@@ -2477,6 +3167,13 @@ export interface components {
              */
             http_status: number | null;
         };
+        /** @description The warnings about the rulesets that a destination selects. */
+        DestinationWarnings: {
+            /** @description The rulesets that were not checked, because they could not be read or follow the first 50. */
+            unchecked: string[];
+            /** @description The rulesets with rules that neither this destination nor another one receives, sorted by name. */
+            unrouted: components["schemas"]["UnroutedRuleset"][];
+        };
         /** @description The hashes in a document. */
         DocumentHashes: {
             /** @description The format that was read, such as `PDF`. */
@@ -2486,6 +3183,43 @@ export interface components {
             left_out: components["schemas"]["LeftOut"][];
             /** @description The parts of the document that could not be read. */
             warnings: string[];
+        };
+        /** @description An open finding that a version ended. */
+        EndedFinding: {
+            corpus: string;
+            id: string;
+            /** @description False if the rule was removed. */
+            is_lost: boolean;
+            /** @description Whether a lost finding has returned. */
+            is_restored: boolean;
+            /** @description Whether work on the finding has started, which keeps it in the inbox. */
+            is_started: boolean;
+            /** @description The names of the archive member, joined by `!/`. */
+            member: string | null;
+            /** @description The path of the stored file, without escapes. One above 1,024 bytes has lost its start. */
+            path: string;
+            rule: string;
+            /** @description The severity when the finding ended. Null if it had none. */
+            severity: string | null;
+            /** @description The hash of the content that matched. */
+            sha256: string;
+        };
+        /** @description One page of the open findings that a version ended. */
+        EndedFindingPage: {
+            /** @description Lost findings come first. */
+            items: components["schemas"]["EndedFinding"][];
+            /**
+             * Format: int32
+             * @description The number of those that can be listed, at most 1,000.
+             */
+            listed: number;
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description The number of open findings that the version ended.
+             */
+            total: number;
         };
         /**
          * @description The YARA implementation that runs a ruleset. A few rules compile in both but match different files.
@@ -2516,7 +3250,7 @@ export interface components {
             /** @description The validation code from the request, if it was an Event Grid subscription handshake. */
             validationResponse?: string | null;
         };
-        /** @description The 100 most frequent values of one field, most frequent first. */
+        /** @description The 100 most frequent values of one field, most frequent first. `list_facet_values` has all of them. */
         Facet: {
             /**
              * Format: int64
@@ -2531,17 +3265,42 @@ export interface components {
             count: number;
             value: string;
         };
+        /** @description One page of the values of a facet. */
+        FacetValuePage: {
+            coverage: components["schemas"]["FindingsCoverage"];
+            /** @description The indicators that generated rules on this page stand for, by rule name. */
+            indicators: {
+                [key: string]: string;
+            };
+            /** @description Most frequent first. */
+            items: components["schemas"]["FacetValue"][];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Number of values on all pages.
+             */
+            total: number;
+        };
+        FailedRuleChange: {
+            message: string;
+            rule: components["schemas"]["SelectedRule"];
+        };
         /** @description A source of rules that keeps a ruleset up to date. The source's credentials are omitted. */
         Feed: {
             applied: components["schemas"]["AppliedRevision"] | null;
             approval: components["schemas"]["Approval"] | null;
             blocked: components["schemas"]["BlockedRevision"] | null;
             ca_pem: string | null;
+            conventions: components["schemas"]["Conventions"];
             /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
             corpora: string[];
+            default_severity: components["schemas"]["SeverityLevel"] | null;
             definitions: string[];
             engine: components["schemas"]["Engine"];
             has_credentials: boolean;
+            hash_lists: boolean;
+            hold_losses: boolean;
             /** Format: int64 */
             interval_ms: number;
             kind: components["schemas"]["FeedKind"];
@@ -2619,7 +3378,7 @@ export interface components {
         };
         /** @description The contents of an archive, including nested archives. */
         FileArchive: {
-            /** @description The first members, in archive order. At most 1,000. */
+            /** @description The first members, in archive order. At most 1,000; `list_file_members` has all of them. */
             members: components["schemas"]["FileMember"][];
             /** @description The reasons why parts could not be unpacked. */
             problems: string[];
@@ -2726,6 +3485,15 @@ export interface components {
              */
             size: number;
         };
+        /** @description One page of the members of an archive, including those of nested archives. */
+        FileMemberPage: {
+            /** @description In archive order. Empty if the content is not an archive, or if its corpus does not open archives. */
+            items: components["schemas"]["FileMember"][];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /** @description The reasons why parts could not be unpacked. */
+            problems: string[];
+        };
         /** @description A stored file, or an archive member inside one. Paths and member names are escaped for display. */
         FilePlace: {
             corpus: string;
@@ -2800,11 +3568,14 @@ export interface components {
             coverage: components["schemas"]["FindingsCoverage"];
             /** @description The dataset lookup results for this content, taken from the newest finding. */
             datasets: components["schemas"]["FindingDatasetValue"][];
-            /** @description The findings in this content and in its archive members, newest first. At most 200. */
+            /**
+             * @description The findings in this content and in its archive members, newest first. At most 200; `list_findings` with
+             *     `sha256` and `gone=true` has all of them.
+             */
             findings: components["schemas"]["FindingSummary"][];
             /**
              * @description The places where this content or one of its archive members matched, newest first. If it has no findings,
-             *     the places that have or had it, existing files first. At most 1,000.
+             *     the places that have or had it, existing files first. At most 1,000; `look_up_hashes` has all of them.
              */
             locations: components["schemas"]["FileLocation"][];
             lookup: components["schemas"]["HashResult"] | null;
@@ -3239,10 +4010,19 @@ export interface components {
          * @enum {string}
          */
         FormatsRescan: "waiting" | "running";
-        /** @description The rules whose names contain a text. */
+        /** @description One page of rules. */
         FoundRules: {
-            items: components["schemas"]["RuleName"][];
-            /** @description Number of matching rules, including those beyond the limit. */
+            coverage: components["schemas"]["FindingsCoverage"] | null;
+            items: components["schemas"]["ListedRule"][];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /** @description Reasons why findings, costs or last changes are missing or out of date. They do not affect which rules match. */
+            notes: string[];
+            /** @description Whether costs or earlier versions are still being read. Repeat the request to get them. */
+            pending: boolean;
+            /** @description Number of rules in the rulesets that were searched. */
+            searched: number;
+            /** @description Number of matching rules, on all pages. */
             total: number;
             /** @description A message for each ruleset that could not be searched. */
             warnings: string[];
@@ -3330,6 +4110,8 @@ export interface components {
              *     addresses, URLs, file names and YARA rules.
              */
             left_out: components["schemas"]["LeftOut"][];
+            /** @description The same as `cursor`, under the name that it has in all lists. */
+            next_cursor: string | null;
             /** @description Problems with the text that may have hidden or changed hashes. */
             warnings: string[];
         };
@@ -3384,7 +4166,7 @@ export interface components {
             seen: boolean | null;
             verdict: components["schemas"]["Verdict"];
         };
-        /** @description A known-good file that a rule matched. */
+        /** @description A known-good file that a rule matched, or a file that it would lose. */
         HeldFile: {
             /** @description The path within the archive, if a member matched. */
             member: string | null;
@@ -3393,10 +4175,17 @@ export interface components {
             /** @description SHA-256 of the stored file. */
             sha256: string;
         };
-        /** @description The rules of a held revision that matched the known-good corpus. */
+        /** @description The rules of a held revision that matched the known-good corpus, and those that would lose files. */
         HeldReview: {
             /** @description SHA-256 of the held sources. */
             digest: string;
+            /** @description Up to 200 rules that would lose findings or samples, most files first. */
+            losses: components["schemas"]["HeldRule"][];
+            /**
+             * Format: int32
+             * @description Number of further rules that would.
+             */
+            losses_omitted: number;
             /** @description Up to 200 rules, most findings first. Empty if the revision is held for another reason. */
             rules: components["schemas"]["HeldRule"][];
             /**
@@ -3405,11 +4194,14 @@ export interface components {
              */
             rules_omitted: number;
         };
-        /** @description A new or changed rule that matched known-good files. */
+        /** @description A rule that matched known-good files, or that would lose files. */
         HeldRule: {
-            /** @description Up to 5 of the files. A review has at most 50, so this may be empty. */
+            /** @description Up to 5 of the files. Each list of a review has at most 50, so this may be empty. */
             files: components["schemas"]["HeldFile"][];
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Number of those files.
+             */
             findings: number;
             namespace: string;
             rule: string;
@@ -3492,7 +4284,7 @@ export interface components {
             has_patterns: boolean;
             /** @description The reasons why hits of reports may be missing. */
             report_notes: string[];
-            /** @description Up to 100 of the files that `files.unscanned` counts. */
+            /** @description Up to 100 of the files that `files.unscanned` counts. `list_host_unscanned_files` has all of them. */
             unscanned_files: components["schemas"]["HostUnscannedFile"][];
         };
         /** @description The existing files of a host, by outcome. */
@@ -3566,6 +4358,11 @@ export interface components {
              */
             total: number;
         };
+        /** @description One page of hosts. */
+        HostPage: components["schemas"]["HostList"] & {
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+        };
         /** @description The hosts that a pattern finds in the first 3 levels of a location. */
         HostPreview: {
             /** @description Ordered by name. */
@@ -3613,6 +4410,19 @@ export interface components {
             path: string;
             /** @description `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` or `abandoned`. */
             reason: string;
+        };
+        /** @description One page of the files of a host that some ruleset could not scan, or scanned only partly. */
+        HostUnscannedPage: {
+            /** @description The files that are not counted, and that may belong to the host. */
+            gaps: components["schemas"]["Gap"][];
+            items: components["schemas"]["HostUnscannedFile"][];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Number of files on all pages.
+             */
+            total: number;
         };
         /** @description The current version of a ruleset running over one corpus, with its receipt. */
         Hunt: {
@@ -3857,6 +4667,20 @@ export interface components {
          * @enum {string}
          */
         IndicatorKind: "md5" | "sha1" | "sha256" | "domain" | "ipv4" | "ipv6" | "url" | "file_name" | "yara_rule";
+        /** @description One page of the places of an indicator. */
+        IndicatorPlacePage: {
+            /** @description Whether the indicator has further places, which only `dragnet report export` lists. */
+            capped: boolean;
+            /** @description Sorted by grade. Within a grade, existing files come before gone ones. */
+            items: components["schemas"]["ReportPlace"][];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description Number of places on all pages.
+             */
+            total: number;
+        };
         /** @description The answer for one indicator. */
         IndicatorResult: {
             /** @description Whether the whole indicator is dismissed. */
@@ -3890,7 +4714,7 @@ export interface components {
             place_count: number;
             /** @description Whether there are so many places that the counts and times cover only some of them. */
             place_count_capped: boolean;
-            /** @description Sorted by grade. Within a grade, existing files come before gone ones. */
+            /** @description Sorted by grade. Within a grade, existing files come before gone ones. `list_indicator_places` has all of them. */
             places: components["schemas"]["ReportPlace"][];
             /** @description The reason why the verdict is `unknown`. Null for other verdicts. */
             reason: string | null;
@@ -3912,6 +4736,40 @@ export interface components {
             /** @description The part of a login link after `#`. */
             token: string;
         };
+        /** @description A rule in one source file. */
+        ListedRule: {
+            cost: components["schemas"]["RuleCost"] | null;
+            /** @description The first 200 characters of the metadata entry `description`. */
+            description: string | null;
+            /** @description Whether an override disables the rule. */
+            disabled: boolean;
+            /** @description The path of the source file. */
+            file: string;
+            findings: components["schemas"]["RuleFindings"] | null;
+            last_change: components["schemas"]["RuleLastChange"];
+            /**
+             * Format: int32
+             * @description The line of the keyword `rule`, from 1.
+             */
+            line: number;
+            /** @description The first place at which each word of the search matches, up to 5 places. */
+            matches: components["schemas"]["RuleSearchMatch"][];
+            name: string;
+            /** @description The namespace that the rule's findings and overrides have. */
+            namespace: string;
+            /** @description Whether the rule is private, and therefore has no findings. */
+            private: boolean;
+            ruleset: string;
+            ruleset_state: components["schemas"]["RulesetActivity"];
+            /**
+             * @description The level of the rule's findings: its override, or else its own level, or else the ruleset's default.
+             * @example high
+             */
+            severity: string | null;
+            severity_from: components["schemas"]["RuleSeverityOrigin"] | null;
+            /** @description The first 20 tags. */
+            tags: string[];
+        };
         /**
          * @description The way in which a user has logged in.
          * @enum {string}
@@ -3921,7 +4779,7 @@ export interface components {
         LookUpHashes: {
             /** @description The corpora to search. Empty means all of the tenant's corpora. */
             corpora?: string[];
-            /** @description The `cursor` of the previous response. */
+            /** @description The `next_cursor` of the previous response. */
             cursor?: string | null;
             /**
              * Format: int64
@@ -3938,7 +4796,7 @@ export interface components {
         LookUpPaths: {
             /** @description The corpora to search. Empty means all of the tenant's corpora. */
             corpora?: string[];
-            /** @description The `cursor` of the previous response. */
+            /** @description The `next_cursor` of the previous response. */
             cursor?: string | null;
             /**
              * Format: int32
@@ -4249,11 +5107,15 @@ export interface components {
                 approval: components["schemas"]["Approval"] | null;
                 blocked: components["schemas"]["BlockedRevision"] | null;
                 ca_pem: string | null;
+                conventions: components["schemas"]["Conventions"];
                 /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
                 corpora: string[];
+                default_severity: components["schemas"]["SeverityLevel"] | null;
                 definitions: string[];
                 engine: components["schemas"]["Engine"];
                 has_credentials: boolean;
+                hash_lists: boolean;
+                hold_losses: boolean;
                 /** Format: int64 */
                 interval_ms: number;
                 kind: components["schemas"]["FeedKind"];
@@ -4430,8 +5292,54 @@ export interface components {
             next_cursor: string | null;
         };
         /** @description One page of a list. */
+        Page_RuleQuery: {
+            items: {
+                /** @description Whether the search has finished without a gap that is not permanent. */
+                complete: boolean;
+                /** @description `dragnet` or `thor`. */
+                conventions: string;
+                /** @description The corpora to search. Empty for all. */
+                corpora: string[];
+                counts: components["schemas"]["QueryCounts"];
+                /**
+                 * Format: int64
+                 * @description Milliseconds since the Unix epoch.
+                 */
+                created_at_ms: number;
+                created_by: string;
+                /** @description The digest of the sources. */
+                digest: string;
+                /** @description `libyara` or `yara-x`. */
+                engine: string;
+                /**
+                 * Format: int64
+                 * @description The time at which the query is deleted, 7 days after its search ends. While it is running, the earliest such time.
+                 */
+                expires_at_ms: number;
+                /** @description The files that the search does not account for. */
+                gaps: components["schemas"]["Gap"][];
+                /** @description The name of the query, and of the ruleset that it can become. */
+                name: string;
+                /**
+                 * Format: int32
+                 * @description The number of rules, without private ones.
+                 */
+                rules: number;
+                state: components["schemas"]["QueryState"];
+                verdict: components["schemas"]["Verdict"];
+                /**
+                 * Format: int32
+                 * @description The current version. Approving held rules adds one with the same sources.
+                 */
+                version: number;
+            }[];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+        };
+        /** @description One page of a list. */
         Page_Ruleset: {
             items: {
+                conventions: components["schemas"]["Conventions"];
                 /** @description The corpora in which the ruleset hunts. Empty means all of the tenant's corpora. */
                 corpora: string[];
                 /** @description The engine of the current version. */
@@ -4470,6 +5378,62 @@ export interface components {
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
         };
+        /** @description One page of a list. */
+        Page_VersionEffects: {
+            items: {
+                acknowledged: components["schemas"]["Acknowledgement"] | null;
+                /**
+                 * Format: int64
+                 * @description Number of findings that ended, in any triage state.
+                 */
+                ended: number;
+                /**
+                 * Format: int64
+                 * @description Number of ended findings that were open and not suppressed.
+                 */
+                ended_open: number;
+                /**
+                 * Format: int64
+                 * @description Number of new findings in files that are older than the version.
+                 */
+                gained: number;
+                /**
+                 * Format: int64
+                 * @description Number of those whose rule still exists. It never decreases.
+                 */
+                lost: number;
+                /** @description Whether `unacknowledged` is above 0. */
+                needs_review: boolean;
+                /** @description The reasons why the counts may be too low. Empty if they are final and complete. */
+                partial: components["schemas"]["PartialReason"][];
+                /**
+                 * Format: int64
+                 * @description Number of lost findings that have returned.
+                 */
+                restored: number;
+                rules: components["schemas"]["VersionRuleChanges"] | null;
+                ruleset: string;
+                /**
+                 * Format: int64
+                 * @description Number of lost findings that are neither acknowledged nor restored.
+                 */
+                unacknowledged: number;
+                /** Format: int32 */
+                version: number;
+            }[];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+        };
+        /**
+         * @description A reason why a version's counts may be too low.
+         * @enum {string}
+         */
+        PartialReason: "running" | "superseded" | "stopped" | "lost_objects" | "unscanned" | "overflow" | "not_recorded" | "unknown";
+        /** @description One page of a look-up by path. */
+        PathLookup: components["schemas"]["PathReport"] & {
+            /** @description The `cursor` that requests the next page, or null on the last page. It is also set if the page is `truncated`. */
+            next_cursor: string | null;
+        };
         /** @description The result of a look-up by path. */
         PathReport: {
             /** @description The `cursor` that continues the look-up. Null if it is complete or `truncated`. */
@@ -4485,7 +5449,7 @@ export interface components {
              * @description Number of files that were not searched, because the look-up stopped early.
              */
             remaining_files: number;
-            /** @description Whether more files match than the limit allows. To see them, use a longer text or a higher limit. */
+            /** @description Whether more files match than the limit allows. */
             truncated: boolean;
             verdict: components["schemas"]["Verdict"];
         };
@@ -4573,6 +5537,9 @@ export interface components {
              */
             url: string;
         };
+        PutDefaultSeverity: {
+            severity: components["schemas"]["SeveritySetting"];
+        };
         /** @description The settings of a destination. Omitted settings get their defaults, except for `url`, `secret` and `headers`. */
         PutDestination: {
             /**
@@ -4629,19 +5596,28 @@ export interface components {
             /** @description The address of the web UI, for links in alerts. Default: the orchestrator's `--web-url`. */
             web_url?: string | null;
         };
-        /** @description The settings of a feed. Omitted settings get their defaults, except for the credentials and the engine. */
+        /** @description The settings of a feed. Omitted settings get their defaults, except where noted. */
         PutFeed: {
             /** @description PEM certificates of the CAs that may sign the server's certificate, at most 64 KiB. */
             ca_pem?: string | null;
             /** @description Delete the stored credentials. */
             clear_credentials?: boolean;
+            conventions?: components["schemas"]["Conventions"] | null;
             /** @description The corpora to hunt in. Default: all of the tenant's corpora. */
             corpora?: string[];
             /** @description Fail with status 409 instead of changing an existing feed. */
             create_only?: boolean;
+            default_severity?: components["schemas"]["SeveritySetting"] | null;
             /** @description External variables, each as `NAME=VALUE`. */
             definitions?: string[];
             engine?: components["schemas"]["Engine"] | null;
+            /** @description Load the hash lists beside the rule files too. If omitted, an existing feed keeps its setting. */
+            hash_lists?: boolean | null;
+            /**
+             * @description Hold an update for review if it loses findings or stored samples, or if that is unknown. If omitted, an existing
+             *     feed keeps its setting.
+             */
+            hold_losses?: boolean | null;
             /**
              * Format: int64
              * @description The time between polls. Default: 900,000 (15 minutes).
@@ -4702,6 +5678,70 @@ export interface components {
             reason: string;
             target: components["schemas"]["SuppressionTarget"];
         };
+        /** @description The totals of a query over all of its corpora. */
+        QueryCounts: {
+            /** Format: int64 */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description Files that the content index ruled out.
+             */
+            excluded_files: number;
+            /**
+             * Format: int64
+             * @description The stored files, including those that have since been deleted or changed.
+             */
+            files: number;
+            /** Format: int64 */
+            matched_files: number;
+            /**
+             * Format: int64
+             * @description One for each rule and matching file or archive member.
+             */
+            matches: number;
+            /**
+             * Format: int64
+             * @description Files that have not been searched with all rules.
+             */
+            pending_files: number;
+            /** Format: int64 */
+            scanned_bytes: number;
+            /**
+             * Format: int64
+             * @description Files that were too large, gone or unreadable, or on which the scan failed.
+             */
+            unscanned_files: number;
+        };
+        /**
+         * @description A file or archive member that matches one of a query's rules. It has the fields of a search's match, with the rule's
+         *     identifiers as the patterns of its first occurrences.
+         */
+        QueryMatch: components["schemas"]["SearchMatch"] & {
+            /** @description The author that the rule's metadata states. */
+            author?: string | null;
+            /** @description Whether the file has been deleted or changed since it was searched. */
+            gone: boolean;
+            /** @description The rule's source file, without its extension. */
+            namespace: string;
+            rule: string;
+        };
+        QueryMatchPage: {
+            /** @description The files that the query does not account for. */
+            gaps: components["schemas"]["Gap"][];
+            items: components["schemas"]["QueryMatch"][];
+            /**
+             * Format: int64
+             * @description The number of matches that belong on this page, but could not be read from storage.
+             */
+            lost_matches: number;
+            /** @description The `cursor` that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /** @description The query's state before the page was read. While it is `running`, matches can appear before a cursor. */
+            state: components["schemas"]["QueryState"];
+            verdict: components["schemas"]["Verdict"];
+        };
+        /** @enum {string} */
+        QueryState: "running" | "finished" | "cancelled";
         /** @description An amount of data to read from a corpus. */
         ReadEstimate: {
             /** Format: int64 */
@@ -4993,6 +6033,11 @@ export interface components {
             missing_cells: string[];
             was_removed: boolean;
         };
+        /**
+         * @description A change to one part of a rule's override. The other part is kept.
+         * @enum {string}
+         */
+        RuleAction: "disable" | "enable" | "set_severity" | "reset_severity";
         RuleCheck: {
             /** @description True if the rules compile. */
             ok: boolean;
@@ -5086,19 +6131,17 @@ export interface components {
             /** Format: int64 */
             total: number;
         };
-        /** @description A rule and the place of its definition. */
-        RuleName: {
-            /** @description The path of the source file. */
-            file: string;
+        /** @description The version that added a rule or last changed its own text. Comments, layout and moves to another file do not count. */
+        RuleLastChange: {
             /**
-             * Format: int32
-             * @description The line of the keyword `rule`, from 1.
+             * Format: int64
+             * @description The time of that version, in milliseconds since the Unix epoch.
              */
-            line: number;
-            name: string;
-            /** @description Whether the rule is private, and therefore has no findings. */
-            private: boolean;
-            ruleset: string;
+            at_ms: number;
+            /** @description False if the change may be older, because the version before this one was deleted or has not been read. */
+            exact: boolean;
+            /** Format: int32 */
+            version: number;
         };
         /** @description A change to how a rule's findings are treated. It survives new versions of the ruleset. */
         RuleOverride: {
@@ -5136,6 +6179,47 @@ export interface components {
         };
         /** @enum {string} */
         RuleProblemKind: "error" | "warning" | "slow_rule";
+        /** @description Rules that search the stored files once, without alerts. */
+        RuleQuery: {
+            /** @description Whether the search has finished without a gap that is not permanent. */
+            complete: boolean;
+            /** @description `dragnet` or `thor`. */
+            conventions: string;
+            /** @description The corpora to search. Empty for all. */
+            corpora: string[];
+            counts: components["schemas"]["QueryCounts"];
+            /**
+             * Format: int64
+             * @description Milliseconds since the Unix epoch.
+             */
+            created_at_ms: number;
+            created_by: string;
+            /** @description The digest of the sources. */
+            digest: string;
+            /** @description `libyara` or `yara-x`. */
+            engine: string;
+            /**
+             * Format: int64
+             * @description The time at which the query is deleted, 7 days after its search ends. While it is running, the earliest such time.
+             */
+            expires_at_ms: number;
+            /** @description The files that the search does not account for. */
+            gaps: components["schemas"]["Gap"][];
+            /** @description The name of the query, and of the ruleset that it can become. */
+            name: string;
+            /**
+             * Format: int32
+             * @description The number of rules, without private ones.
+             */
+            rules: number;
+            state: components["schemas"]["QueryState"];
+            verdict: components["schemas"]["Verdict"];
+            /**
+             * Format: int32
+             * @description The current version. Approving held rules adds one with the same sources.
+             */
+            version: number;
+        };
         /** @description Names a rule within a ruleset. */
         RuleReference: {
             /** @description The path of the rule's file without its extension. Null selects the rules of this name in all files. */
@@ -5152,6 +6236,28 @@ export interface components {
              */
             suppressed: number;
         };
+        /**
+         * @description A searched part of a rule. In a condition, only text in quotes is searched.
+         * @enum {string}
+         */
+        RuleSearchField: "name" | "tag" | "metadata" | "string" | "condition";
+        /** @description An excerpt of a rule that contains a word of the search. It may contain any characters. */
+        RuleSearchMatch: {
+            /** @description The text after the match. It ends with `…` if it was cut. */
+            after: string;
+            /** @description The text before the match. It starts with `…` if it was cut. */
+            before: string;
+            field: components["schemas"]["RuleSearchField"];
+            /** @description The name of the metadata entry, or the identifier of the string. */
+            label: string | null;
+            /** @description The matching text. */
+            text: string;
+        };
+        /**
+         * @description The setting that decides a rule's severity.
+         * @enum {string}
+         */
+        RuleSeverityOrigin: "override" | "rule" | "ruleset_default";
         /** @description A YARA source file. A request may also pass a list of hashes as the text, which is converted to rules. */
         RuleSource: {
             /**
@@ -5170,11 +6276,14 @@ export interface components {
         RuleStatus: "current" | "changed" | "removed";
         /** @description The result of running draft rules on a sample of the corpora. */
         RuleTest: {
+            /** @description The result for each file that the request named, in order. */
+            chosen: components["schemas"]["ChosenFile"][];
+            comparison: components["schemas"]["Comparison"] | null;
             /** @description The sample of each corpus that the hunt would cover, sorted by name. */
             corpora: components["schemas"]["RuleTestSample"][];
             /**
              * Format: double
-             * @description The duration of the test on the worker.
+             * @description The time that the worker spent on the random sample.
              */
             elapsed_seconds: number;
             estimate: components["schemas"]["RuleTestEstimate"] | null;
@@ -5350,6 +6459,7 @@ export interface components {
             reason: string | null;
         };
         Ruleset: {
+            conventions: components["schemas"]["Conventions"];
             /** @description The corpora in which the ruleset hunts. Empty means all of the tenant's corpora. */
             corpora: string[];
             /** @description The engine of the current version. */
@@ -5366,12 +6476,18 @@ export interface components {
             versions: components["schemas"]["RulesetVersion"][];
         };
         /**
+         * @description The state of a rule's ruleset.
+         * @enum {string}
+         */
+        RulesetActivity: "active" | "paused" | "retired";
+        /**
          * @description The scheduling priority relative to the tenant's other rulesets. `urgent` requires the admin role.
          * @enum {string}
          */
         RulesetPriority: "urgent" | "sweep" | "background";
         /** @description A ruleset version with its sources. Includes are already expanded, and variables are replaced by their values. */
         RulesetSources: {
+            conventions: components["schemas"]["Conventions"];
             /** @description SHA-256 of the sources. */
             digest: string;
             engine: components["schemas"]["Engine"];
@@ -5388,6 +6504,7 @@ export interface components {
         RulesetVersion: {
             /** @description The user who saved the version. Null if a feed added it, or if a member ran an older release at the time. */
             author: string | null;
+            conventions: components["schemas"]["Conventions"];
             created_at: components["schemas"]["Time"];
             /** @description SHA-256 of the sources. */
             digest: string;
@@ -5420,6 +6537,12 @@ export interface components {
             /** Format: int32 */
             version: number;
         };
+        /** @description The warnings about the current version of a ruleset. */
+        RulesetWarnings: {
+            /** @description Names the rules that need the conventions `thor`. Null if there are none, or if the ruleset has them. */
+            conventions: string | null;
+            unrouted: components["schemas"]["Unrouted"] | null;
+        };
         SaveRuleset: {
             /**
              * Format: int32
@@ -5427,6 +6550,7 @@ export interface components {
              *     longer the current version.
              */
             base_version: number;
+            conventions?: components["schemas"]["Conventions"] | null;
             /** @description The corpora to hunt in; empty means all. If omitted, an existing ruleset keeps its corpora. */
             corpora?: string[] | null;
             engine?: components["schemas"]["Engine"] | null;
@@ -5452,6 +6576,8 @@ export interface components {
         };
         /** @description A rule that matched a scanned file. */
         ScanFinding: {
+            /** @description The author that the rule's metadata states. */
+            author?: string | null;
             /** @description The value that the rule searches for, if a report generated it. */
             indicator?: string | null;
             /** @description The matched bytes, without context. */
@@ -5642,6 +6768,15 @@ export interface components {
              */
             value: string;
         };
+        /** @description Identifies a row of the list of rules. */
+        SelectedRule: {
+            /** @example php_eval */
+            name: string;
+            /** @description Default: the rules of this name in all files. */
+            namespace?: string | null;
+            /** @example webshells */
+            ruleset: string;
+        };
         /** @description The current user and the user's permissions. */
         Session: {
             expires_at: components["schemas"]["Time"];
@@ -5675,6 +6810,11 @@ export interface components {
          * @enum {string}
          */
         SeverityLevel: "informational" | "low" | "medium" | "high" | "critical";
+        /**
+         * @description A severity level, or `none`.
+         * @enum {string}
+         */
+        SeveritySetting: "none" | "informational" | "low" | "medium" | "high" | "critical";
         /** @description One indicator of a report in one file or archive member. */
         Sighting: {
             corpus: string;
@@ -5704,9 +6844,14 @@ export interface components {
             sha256: string | null;
             title: string;
         };
+        /** @description One page of the hits of reports. */
+        SightingPage: components["schemas"]["Sightings"] & {
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+        };
         /** @description The hits that reports have recorded. An empty list does not mean that the files were searched. */
         Sightings: {
-            /** @description Up to 200 hits, best first. */
+            /** @description The hits, best first. */
             items: components["schemas"]["Sighting"][];
             /** @description The reasons why hits may be missing. */
             notes: string[];
@@ -5751,6 +6896,20 @@ export interface components {
             path: string;
             /** @description The name of the skipped rule. Null if a whole file or a statement other than a rule was skipped. */
             rule: string | null;
+        };
+        StartQuery: {
+            conventions?: components["schemas"]["Conventions"] | null;
+            /** @description The corpora to search. Default: all of them. */
+            corpora?: string[];
+            engine?: components["schemas"]["Engine"] | null;
+            /**
+             * @description The name of the query, and of the ruleset that it can become. Default: that of the first rule, with a number if
+             *     it is taken.
+             */
+            name?: string | null;
+            /** @description Whether to delete another query of the same name first. Default: false. */
+            replace?: boolean;
+            sources: components["schemas"]["RuleSource"][];
         };
         /** @description A file that was stored in the tenant's upload corpus. */
         StoredUpload: {
@@ -5830,10 +6989,33 @@ export interface components {
             /** @description The SHA-256 of a stored file, or of an archive member that matched. */
             sha256?: string | null;
         };
+        /** @description The bytes around the matches of a test. */
+        TestContext: {
+            /** @description One window for each requested match, in order. */
+            windows: components["schemas"]["TestWindow"][];
+        };
+        /** @description Identifies the matches of one rule in one file, with the values that a test returned. */
+        TestContextRequest: {
+            corpus: string;
+            matches: components["schemas"]["TestedRange"][];
+            /** @description SHA-256 of the archive member that matched, if one did. */
+            member_sha256?: string | null;
+            path: string;
+            /** @description SHA-256 of the stored file. */
+            sha256: string;
+        };
         TestRules: {
+            /** @description The ruleset that the sources would replace. The rules that differ run on their current findings, for up to 30 s. */
+            against?: string | null;
+            conventions?: components["schemas"]["Conventions"] | null;
             /** @description The corpora to sample. Empty means all of the tenant's corpora except `known_good`. */
             corpora?: string[];
             engine?: components["schemas"]["Engine"] | null;
+            /**
+             * @description Stored files or archive members to run the rules on. Each is an MD5, SHA-1 or SHA-256, or a path as in findings,
+             *     which may continue with `!/` and the name of a member.
+             */
+            files?: string[];
             /** @description A corpus of harmless files. Every match in it is a false positive. */
             known_good?: string | null;
             /**
@@ -5841,12 +7023,30 @@ export interface components {
              * @description Selects the sample. Tests with the same seed scan the same files in the same order.
              */
             seed?: number;
+            /** @description Whether to leave out the random sample, and with it the estimate and the test for false positives. */
+            skip_sample?: boolean;
             sources: components["schemas"]["RuleSource"][];
             /**
              * Format: int32
              * @description The time to spend scanning, in seconds. Default: 5.
              */
             time_limit_seconds?: number | null;
+        };
+        TestWindow: {
+            /** @description Up to 1 KiB of the match and its surrounding bytes, encoded as hex. */
+            data_hex: string;
+            /**
+             * Format: int64
+             * @description Offset of the first byte, a multiple of 16.
+             */
+            offset: number;
+        };
+        /** @description The bytes that a pattern matched. */
+        TestedRange: {
+            /** Format: int64 */
+            length: number;
+            /** Format: int64 */
+            offset: number;
         };
         /**
          * Format: date-time
@@ -5948,6 +7148,17 @@ export interface components {
             rule_count: number;
             /** @description The names of the first 5. */
             rules: string[];
+            /**
+             * @description The lowest default severity with which the rules that state none would reach a destination. Absent if no
+             *     default severity would help.
+             * @example high
+             */
+            suggested_default_severity?: string | null;
+        };
+        /** @description A ruleset with rules that reach no destination. */
+        UnroutedRuleset: {
+            ruleset: string;
+            warning: components["schemas"]["Unrouted"];
         };
         /** @description A host's stored file, such as its collection, that was not searched completely. Names are escaped for display. */
         UnsearchedHost: {
@@ -6087,6 +7298,63 @@ export interface components {
             verdict: "pending" | "clean" | "matched" | "incomplete";
             /** @description Null unless the bucket has versioning. */
             version_id: string | null;
+        };
+        /** @description The changes that one version of a ruleset made to rules and findings. */
+        VersionEffects: {
+            acknowledged: components["schemas"]["Acknowledgement"] | null;
+            /**
+             * Format: int64
+             * @description Number of findings that ended, in any triage state.
+             */
+            ended: number;
+            /**
+             * Format: int64
+             * @description Number of ended findings that were open and not suppressed.
+             */
+            ended_open: number;
+            /**
+             * Format: int64
+             * @description Number of new findings in files that are older than the version.
+             */
+            gained: number;
+            /**
+             * Format: int64
+             * @description Number of those whose rule still exists. It never decreases.
+             */
+            lost: number;
+            /** @description Whether `unacknowledged` is above 0. */
+            needs_review: boolean;
+            /** @description The reasons why the counts may be too low. Empty if they are final and complete. */
+            partial: components["schemas"]["PartialReason"][];
+            /**
+             * Format: int64
+             * @description Number of lost findings that have returned.
+             */
+            restored: number;
+            rules: components["schemas"]["VersionRuleChanges"] | null;
+            ruleset: string;
+            /**
+             * Format: int64
+             * @description Number of lost findings that are neither acknowledged nor restored.
+             */
+            unacknowledged: number;
+            /** Format: int32 */
+            version: number;
+        };
+        /** @description The numbers of rules that a version added, changed and removed, each with the first 20 names. Viewers get no names. */
+        VersionRuleChanges: {
+            /** Format: int32 */
+            added: number;
+            added_names: string[];
+            /**
+             * Format: int32
+             * @description Includes rules that moved to another file.
+             */
+            changed: number;
+            changed_names: string[];
+            /** Format: int32 */
+            removed: number;
+            removed_names: string[];
         };
         /** @description A rule that does not run on a corpus's existing files yet. */
         WithheldRule: {
@@ -9051,6 +10319,109 @@ export interface operations {
             };
         };
     };
+    get_destination_warnings: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the destination.
+                 * @example siem
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The warnings */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DestinationWarnings"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such destination */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     list_feeds: {
         parameters: {
             query?: never;
@@ -10483,6 +11854,126 @@ export interface operations {
             };
         };
     };
+    list_file_members: {
+        parameters: {
+            query?: {
+                /** @description Name of the file's corpus. Requires `path`. */
+                corpus?: string;
+                /** @description Path of the stored file, as in findings. The file need not have a finding. Requires `corpus`. */
+                path?: string;
+                /** @description SHA-256 of the stored file, if the requested content is one of its archive members. Requires `path`. */
+                file_sha256?: string;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The SHA-256 of a stored file or of an archive member. */
+                sha256: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of members */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FileMemberPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description No stored file has this content any more */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The corpus is suspended, or no connected worker can list members */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     get_file_strings: {
         parameters: {
             query?: {
@@ -10865,6 +12356,165 @@ export interface operations {
                 };
             };
             /** @description Findings are still being indexed. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_facet_values: {
+        parameters: {
+            query: {
+                /** @description The field to count by. */
+                facet: "rule" | "severity" | "tag" | "corpus" | "host" | "ruleset";
+                /** @description Rule names. `*` matches any characters and `?` matches one. */
+                rule?: string[];
+                /**
+                 * @description Severity levels such as `high`, or `none` for rules without a level. Any other value is compared with the
+                 *     severity that a rule states, such as `75`. Case is ignored.
+                 */
+                severity?: string[];
+                /** @description Selects findings with this severity level or a higher one. */
+                min_severity?: components["schemas"]["SeverityLevel"];
+                /** @description Rule tags. */
+                tag?: string[];
+                /** @description Corpus names. */
+                corpus?: string[];
+                /** @description Names of hosts. An empty name selects the findings without a host. */
+                host?: string[];
+                /** @description Ruleset names. */
+                ruleset?: string[];
+                /** @description Triage states. */
+                state?: components["schemas"]["TriageState"][];
+                /** @description Selects findings first seen at or after this time. */
+                since?: components["schemas"]["Time"];
+                /** @description Selects findings first seen before this time. */
+                until?: components["schemas"]["Time"];
+                /**
+                 * @description The SHA-256 of the stored file, of the archive member or of an archive between them, or at least its first 4
+                 *     digits.
+                 */
+                sha256?: string;
+                /**
+                 * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+                 *     grouping by file.
+                 */
+                file_sha256?: string;
+                /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
+                path?: string;
+                /** @description Text that the current note or an earlier one must contain. Case is ignored. */
+                note?: string;
+                /** @description Text that must match either like `path` or like `note`. */
+                text?: string;
+                /** @description Includes findings in files that have since been deleted or changed. */
+                gone?: boolean;
+                /**
+                 * @description Includes findings that are new or in progress even if their files are gone, or if they are only `kept`. By
+                 *     default, this applies if `gone` is not false and the filter selects only open findings: `suppressed` is false,
+                 *     and `state` is `new`, `in_progress` or both.
+                 */
+                inbox?: boolean;
+                /**
+                 * @description Selects only suppressed findings, or only the others. The findings of a disabled rule count as suppressed.
+                 *     Default: both.
+                 */
+                suppressed?: boolean;
+                /** @description Names of assignees. An empty name selects unassigned findings. */
+                assignee?: string[];
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of values. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FacetValuePage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The earlier pages have changed. */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -11888,6 +13538,8 @@ export interface operations {
                 contains?: string;
                 /** @description Maximum number of hosts. Default: 1,000. */
                 limit?: number;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
             };
             header?: never;
             path: {
@@ -11907,7 +13559,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["HostList"];
+                    "application/json": components["schemas"]["HostPage"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -11937,7 +13589,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description There are more than 100,000 hosts. */
+            /** @description There are more than 100,000 hosts, or the earlier pages have changed. */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -12008,6 +13660,102 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["HostDetail"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_host_unscanned_files: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The host's name, as findings have it. */
+                host: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of files. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HostUnscannedPage"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -13031,7 +14779,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["PathReport"];
+                    "application/json": components["schemas"]["PathLookup"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -13079,7 +14827,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description There is no corpus, a named corpus is suspended, or no worker can look up files */
+            /** @description No corpus or worker is available, or the earlier pages have changed */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -13366,6 +15114,1120 @@ export interface operations {
             };
             /** @description The user's role or tenant does not allow the request, or it comes from another origin */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_queries: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The queries */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_RuleQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    start_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["StartQuery"];
+            };
+        };
+        responses: {
+            /** @description The query */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The name is taken, there is no corpus, or the tenant has 100 queries */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The query */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query, or it has expired or been deployed */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    delete_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The query and its matches were deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    cancel_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The query */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    deploy_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["DeployQuery"];
+            };
+        };
+        responses: {
+            /** @description The new ruleset */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeployedQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The query has another digest */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    download_query_matches: {
+        parameters: {
+            query?: {
+                /** @description Only check the role and the limits, and download nothing. Default: false. */
+                check?: boolean;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The query's name. */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The archive */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/zip": components["schemas"]["FileContent"];
+                };
+            };
+            /** @description With `check`, the download would start */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The matches exceed 10,000 distinct files or 3 GiB, or no worker is connected */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    export_query: {
+        parameters: {
+            query: {
+                /** @description The file format. */
+                format: "csv" | "ndjson";
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The matches */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": string;
+                    "text/csv": string;
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_query_matches: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of matches */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QueryMatchPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    refresh_query: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The query's name.
+                 * @example loaders
+                 */
+                query: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The query */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleQuery"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such query */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -14553,6 +17415,122 @@ export interface operations {
             };
         };
     };
+    list_indicator_places: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The report's name. */
+                report: string;
+                /** @description The indicator's `id` in the report's answer. */
+                indicator: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of places */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["IndicatorPlacePage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such report, or it does not search for such an indicator */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The earlier pages have changed */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     get_report_progress: {
         parameters: {
             query?: never;
@@ -14756,10 +17734,29 @@ export interface operations {
     find_rules: {
         parameters: {
             query?: {
-                /** @description Text that the name must contain. ASCII case is ignored. Default: all rules. */
+                /**
+                 * @description Words that must all occur in the rule's name, tags, metadata values or strings. Case is ignored, and `-`, `_`
+                 *     and a space are equal. Text in double quotes is one word, and so is a sequence of hex bytes. Default: all rules.
+                 */
                 q?: string;
+                /** @description Whether to search only the rules' names. Default: false. */
+                names_only?: boolean;
                 /** @description The ruleset to search. Default: all rulesets. */
                 ruleset?: string;
+                /** @description Whether to search retired rulesets too, if `ruleset` is omitted. Default: true. */
+                retired?: boolean;
+                /** @description Selects the rules with this effective level, or with none. */
+                severity?: "none" | "informational" | "low" | "medium" | "high" | "critical";
+                /** @description Selects the rules with at least this effective level. */
+                min_severity?: "informational" | "low" | "medium" | "high" | "critical";
+                /** @description Selects only the disabled rules, or only the others. */
+                disabled?: boolean;
+                /** @description Default: `relevance`. */
+                sort?: "relevance" | "name" | "severity" | "findings" | "false_positives" | "cost" | "changed";
+                /** @description Default: `asc` for `sort=name`, and otherwise `desc`. */
+                order?: "asc" | "desc";
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
                 /** @description Maximum number of items. Default: 100. */
                 limit?: number;
             };
@@ -14813,6 +17810,15 @@ export interface operations {
             };
             /** @description There is no such ruleset */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The earlier pages have changed; start again without a cursor */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -14915,6 +17921,144 @@ export interface operations {
             };
             /** @description The body stalled */
             408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    copy_rules: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CopyRules"];
+            };
+        };
+        responses: {
+            /** @description The sources */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CopiedRules"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A ruleset or a rule does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The sources are larger than a ruleset may be */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -15101,6 +18245,144 @@ export interface operations {
             };
         };
     };
+    change_rules: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ChangeRules"];
+            };
+        };
+        responses: {
+            /** @description The outcomes */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedRules"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A ruleset does not exist; nothing was changed */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The tenant would have too many overrides; nothing was changed */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     test_rules: {
         parameters: {
             query?: never;
@@ -15156,7 +18438,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description A named corpus does not exist */
+            /** @description A named corpus or ruleset does not exist */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -15175,6 +18457,144 @@ export interface operations {
                 };
             };
             /** @description There is no corpus, a named corpus is suspended, or no worker can run tests */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_test_context: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TestContextRequest"];
+            };
+        };
+        responses: {
+            /** @description The bytes around each match */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestContext"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The file was deleted or changed */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description No recent test reported these matches, or no worker can read files */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -15663,6 +19083,337 @@ export interface operations {
             };
             /** @description The body has the wrong Content-Type */
             415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_default_severity: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The default severity */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DefaultSeverity"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    put_default_severity: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutDefaultSeverity"];
+            };
+        };
+        responses: {
+            /** @description The default severity */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DefaultSeverity"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The setting is managed, there are too many, or the cluster is being upgraded */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_version_effects: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The effects of each version, newest first */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_VersionEffects"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -16527,6 +20278,364 @@ export interface operations {
             };
         };
     };
+    acknowledge_losses: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+                /** @description The number of the version, from 1. */
+                version: number;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AcknowledgeLosses"];
+            };
+        };
+        responses: {
+            /** @description The version's effects after the change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["VersionEffects"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset or version */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_ended_findings: {
+        parameters: {
+            query?: {
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+                /** @description Maximum number of items. Default: 100. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+                /** @description The number of the version, from 1. */
+                version: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of the findings */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EndedFindingPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset or version */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The earlier pages have changed; start again without a cursor */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_ruleset_warnings: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The warnings */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RulesetWarnings"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
     scan_file: {
         parameters: {
             query: {
@@ -17087,6 +21196,10 @@ export interface operations {
                 sha256?: string;
                 /** @description The value of an indicator, which may be defanged, or the name of a YARA rule. */
                 value?: string;
+                /** @description Maximum number of hits. Default: 200. */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
             };
             header?: never;
             path: {
@@ -17100,13 +21213,13 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The hits. */
+            /** @description One page of hits. */
             200: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Sightings"];
+                    "application/json": components["schemas"]["SightingPage"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -17129,6 +21242,15 @@ export interface operations {
             };
             /** @description The user's role or tenant does not allow the request, or it comes from another origin */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The earlier pages have changed. */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };

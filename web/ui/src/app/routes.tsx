@@ -18,13 +18,14 @@ import { HostsPage } from "../hosts/HostsPage";
 import { HuntPage } from "../hunts/HuntPage";
 import { HuntsPage } from "../hunts/HuntsPage";
 import { OverviewPage } from "../overview/OverviewPage";
+import { QueryPage } from "../queries/QueryPage";
 import { ReportPage } from "../reports/ReportPage";
 import { ReportsPage } from "../reports/ReportsPage";
 import { REVIEW_PAGE } from "../reports/review";
 import { ReviewPage } from "../reports/ReviewPage";
 import { RulePage } from "../rules/RulePage";
 import { RulesetPage } from "../rules/RulesetPage";
-import { RulesetsPage } from "../rules/RulesetsPage";
+import { RulesPage } from "../rules/RulesPage";
 import { ScanPage } from "../scan/ScanPage";
 import { RelatedPage } from "../search/RelatedPage";
 import { SearchPage } from "../search/SearchPage";
@@ -94,7 +95,7 @@ export function Routes() {
       </Route>
       <Route path="/alerts" component={DestinationsPage} />
       <Route path="/alerts/:name">{({ name }) => <DestinationPage name={name} />}</Route>
-      <Route path="/rules" component={RulesetsPage} />
+      <Route path="/rules" component={RulesPage} />
       <Route path="/rules/:name">{({ name }) => <RulesetPage name={name} />}</Route>
       <Route path="/rules/:name/rule/:rule">
         {({ name, rule }) => (
@@ -116,6 +117,13 @@ export function Routes() {
         <Require permission="Search/Find">
           <SearchPage />
         </Require>
+      </Route>
+      <Route path="/queries/:name">
+        {({ name }) => (
+          <Require permission="Queries/GetQuery">
+            <QueryPage key={name} name={name} />
+          </Require>
+        )}
       </Route>
       <Route path="/related">
         <Require permission="Search/Find">

@@ -26,6 +26,7 @@ import { PropertiesCard } from "./PropertiesCard";
 import { useDetails } from "./queries";
 import { RuleCards } from "./RuleCards";
 import { StringsCard } from "./StringsCard";
+import { TestRulesMenu } from "./TestRulesMenu";
 
 type Summary = Schemas["FileSummary"];
 
@@ -57,6 +58,7 @@ export function FilePage({ sha256 }: { sha256: string }) {
   const isUnknown = !named && status === 409;
   const actions = file && (
     <>
+      <TestRulesMenu sha256={file.sha256} />
       <SuppressButton sha256={file.sha256} />
       <DownloadButton file={file} source={source} />
     </>
@@ -105,7 +107,9 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
           {tab === "" && (
             <>
               <RuleCards file={file} />
-              {archive && location && <MembersCard file={file} archive={archive} location={location} />}
+              {archive && location && (
+                <MembersCard file={file} content={content} archive={archive} location={location} />
+              )}
               {format && <FormatCard format={format} />}
             </>
           )}

@@ -9,10 +9,12 @@ import { useTenant } from "../session/tenant";
 import { Button, Dialog, ErrorNotice, Field, Notice } from "../ui";
 import { Changes } from "./Changes";
 import type { Check } from "./check";
+import { ConventionsSwitchNotice } from "./conventions";
 import { EngineSwitchNotice } from "./engine";
 import { SkippedLines } from "./HashListSummary";
 import { type Ruleset, rulesetQuery, sourcesQuery } from "./queries";
 import { PRIORITIES } from "./StateBadge";
+import { LossCheck } from "./test/LossCheck";
 import type { Workspace } from "./workspace";
 
 const PRIORITY_HINTS = {
@@ -30,7 +32,7 @@ interface DeployDialogProps {
 }
 
 export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }: DeployDialogProps) {
-  const { name, deployed, sources, engine, changed, outdated } = workspace;
+  const { name, deployed, sources, engine, conventions, changed, outdated } = workspace;
   const { tenant, role } = useTenant();
   const client = useQueryClient();
   // Settings that the user leaves alone are not sent, so that they keep another user's change.
@@ -46,6 +48,7 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
       const body = {
         sources,
         engine,
+        conventions,
         base_version: deployed.version,
         corpora: chosenCorpora === "all" ? [] : chosenCorpora,
         priority: chosenPriority,
@@ -101,7 +104,17 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
       )}
       {check.current && <SkippedLines problems={check.result?.problems ?? []} sources={sources} />}
       <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
+      <ConventionsSwitchNotice from={ruleset && deployed.conventions} to={conventions} />
       <ErrorNotice error={conflict && outdated ? null : deploy.error} />
+      {ruleset && changed && !invalid && !deploy.isPending && (
+        <LossCheck
+          ruleset={name}
+          version={deployed.version}
+          sources={sources}
+          engine={engine}
+          conventions={conventions}
+        />
+      )}
       <div className="rules-settings">
         <CorpusChoice value={corpora} onChange={setCorpora} />
         <Field label="Priority" hint={PRIORITY_HINTS[priority]}>

@@ -10,10 +10,12 @@ import { useUrlParams } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Button, LinkButton, Notice, Text } from "../ui";
+import { ConventionsSwitchNotice } from "./conventions";
 import { EngineSwitchNotice } from "./engine";
 import { SkippedLines } from "./HashListSummary";
 import type { Ruleset } from "./queries";
 import { Reads } from "./Reads";
+import { UnroutedNotice } from "./UnroutedNotice";
 import type { Workspace } from "./workspace";
 
 interface RulesetNoticesProps {
@@ -25,7 +27,7 @@ interface RulesetNoticesProps {
 
 export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProps) {
   const [, update] = useUrlParams();
-  const { name, deployed, engine, changed, outdated } = workspace;
+  const { name, deployed, engine, conventions, changed, outdated } = workspace;
   const fresh = saved && !changed && ruleset?.state === "active" && saved.ruleset.version === ruleset.version;
   const hasCorpora = useQuery(corporaQuery(useTenant().tenant)).data?.length !== 0;
   const next = (
@@ -42,7 +44,7 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
           {saved.unrouted?.has_destinations === false && " There is no alert destination yet."}
         </Notice>
       )}
-      {fresh && saved.unrouted?.has_destinations && <UnroutedNotice message={saved.unrouted.message} />}
+      {fresh && saved.unrouted?.has_destinations && <UnroutedNotice ruleset={name} unrouted={saved.unrouted} />}
       {fresh && <SkippedLines problems={saved.warnings} sources={deployed.sources} />}
       {outdated && (
         <Notice
@@ -59,22 +61,10 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
       )}
       {ruleset && <Reads ruleset={name} version={ruleset.version} onlyHeld={!fresh} />}
       <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
+      <ConventionsSwitchNotice from={ruleset && deployed.conventions} to={conventions} />
       <FeedNotice ruleset={name} />
       {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}
     </div>
-  );
-}
-
-function UnroutedNotice({ message }: { message: string }) {
-  const action = (
-    <LinkButton size="small" to="/alerts">
-      Show destinations
-    </LinkButton>
-  );
-  return (
-    <Notice tone="warning" action={action}>
-      {message.charAt(0).toUpperCase() + message.slice(1)}.
-    </Notice>
   );
 }
 

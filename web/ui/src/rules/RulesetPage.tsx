@@ -55,7 +55,7 @@ function RulesetLoader({ name }: { name: string }) {
         {(ruleset) => {
           if (ruleset && !editable) return <Summary ruleset={ruleset} />;
           if (exists) return <Query query={deployed}>{() => null}</Query>;
-          const action = <LinkButton to="/rules">Show all rulesets</LinkButton>;
+          const action = <LinkButton to="/rules?tab=rulesets">Show all rulesets</LinkButton>;
           return <EmptyState icon={SearchX} title="This ruleset does not exist" action={action} />;
         }}
       </Query>
@@ -77,7 +77,7 @@ function Summary({ ruleset }: { ruleset: Ruleset }) {
         Reading and changing rules requires the analyst role.
       </Notice>
       <Card title="Versions" flush>
-        <VersionList versions={ruleset.versions} />
+        <VersionList ruleset={ruleset} />
       </Card>
     </>
   );
@@ -124,7 +124,7 @@ function Workbench({ ruleset, deployed }: { ruleset: Ruleset | undefined; deploy
       {/* Hiding the editor keeps its undo history and the test's result. */}
       <div className="rules-workbench" hidden={tab !== ""}>
         <EditorPane workspace={workspace} check={check} />
-        <TestPanel sources={workspace.sources} engine={workspace.engine} huntCorpora={ruleset?.corpora ?? []} />
+        <TestPanel workspace={workspace} huntCorpora={ruleset?.corpora ?? []} />
       </div>
       {deploying && (
         <DeployDialog

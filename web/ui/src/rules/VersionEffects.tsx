@@ -1,10 +1,9 @@
 // Shows the rules that a version changed, the findings that it gained and ended, and the open ones among them.
 
-import "./effects.css";
-
 import { api, type Schemas, unwrap } from "../api/client";
 import { usePages } from "../api/pages";
 import { filePage } from "../files/links";
+import { FilePath } from "../findings/FilePath";
 import { formatCount, plural } from "../lib/format";
 import { joinUrl, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
@@ -84,7 +83,7 @@ function EndedFindings({ effects: { ruleset: name, version, ended_open, restored
     <Query query={list.query}>
       {() => (
         <>
-          <Table className="rules-ended" aria-label="Ended open findings">
+          <Table aria-label="Ended open findings">
             <thead>
               <tr>
                 <th>Outcome</th>
@@ -128,11 +127,11 @@ function EndedRow({ finding }: { finding: Schemas["EndedFinding"] }) {
         </Link>
       </td>
       <td className="fill">
-        <Link to={filePage(sha256)}>
-          <Text value={member ? `${path}!/${member}` : path} mono />
+        <Link className="file-link" to={filePage(sha256)}>
+          <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
         </Link>
       </td>
-      <td>{corpus}</td>
+      <td className="muted">{corpus}</td>
     </tr>
   );
 }

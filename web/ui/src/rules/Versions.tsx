@@ -1,4 +1,4 @@
-// Lists the versions of a ruleset and compares two of them.
+// Lists the versions of a ruleset with their effects, and compares two of them.
 
 import { useQuery } from "@tanstack/react-query";
 import { History } from "lucide-react";
@@ -10,28 +10,34 @@ import { formatBytes, formatCount, plural } from "../lib/format";
 import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Button, ConfirmDialog, Query, Text, Time, toast } from "../ui";
+import { Badge, Button, ErrorNotice, Query, Text, Time, toast } from "../ui";
 import { Changes } from "./Changes";
+import { describeFindings, describeRules, type Effects, effectsQuery, isRecorded } from "./effects";
+import { CONVENTIONS, DEFAULT_CONVENTIONS } from "./conventions";
 import { ENGINES } from "./engine";
 import { type Ruleset, sourcesQuery } from "./queries";
+import { RestoreDialog } from "./RestoreDialog";
+import { VersionEffects } from "./VersionEffects";
 import type { Workspace } from "./workspace";
 
 interface VersionListProps {
-  versions: Schemas["RulesetVersion"][];
+  ruleset: Ruleset;
   selected?: number;
   onSelect?: (version: number) => void;
 }
 
-export function VersionList({ versions, selected, onSelect }: VersionListProps) {
+export function VersionList({ ruleset, selected, onSelect }: VersionListProps) {
+  const allEffects = useQuery(effectsQuery(useTenant().tenant, ruleset.name, ruleset.version)).data;
   return (
     <ol className="rules-versions" aria-label="Versions">
-      {versions.map((item, index) => {
+      {ruleset.versions.map((item, index) => {
         const { version, engine, created_at, source_bytes, units_reused, author, feed } = item;
+        const effects = allEffects?.find((effects) => effects.version === version);
         const content = (
           <>
             <span className="row">
               <span className="rules-label">Version {version}</span>
-              <span className="muted small">{ENGINES[engine]}</span>
+              <span className="muted small">{ENGINES[engine]}{item.conventions !== DEFAULT_CONVENTIONS && ` · ${CONVENTIONS[item.conventions]}`}</span>
               {index === 0 && <Badge tone="success">Current</Badge>}
               <span className="spacer" />
               <span className="muted small">
@@ -39,9 +45,16 @@ export function VersionList({ versions, selected, onSelect }: VersionListProps) 
               </span>
             </span>
             <span className="muted small">
-              {describeChanges(item)} · {formatCount(units_reused)} reused · {formatBytes(source_bytes)}
+              {effects?.rules ? describeRules(effects.rules) : describeChanges(item)} · {formatCount(units_reused)}{" "}
+              reused · {formatBytes(source_bytes)}
               {item.disabled_rules > 0 && ` · ${formatCount(item.disabled_rules)} disabled`}
             </span>
+            {effects && isRecorded(effects) && <span className="muted small">{describeFindings(effects)}</span>}
+            {effects?.needs_review && (
+              <span className="row">
+                <Badge tone="warning">Lost {plural(effects.lost, "open finding")}</Badge>
+              </span>
+            )}
             {author && (
               <span className="muted small">
                 By <Text value={author} />
@@ -70,7 +83,7 @@ export function VersionList({ versions, selected, onSelect }: VersionListProps) 
   );
 }
 
-/** Counts the rules that a version changed. An edited rule is both new and dropped. */
+/** Counts the rules that a version changed, if they were not recorded. An edited rule is both new and dropped. */
 function describeChanges({ units_new: added, units_dropped: dropped }: Schemas["RulesetVersion"]): string {
   if (dropped === null) return `${plural(added, "rule")} new or changed, removals unknown`;
   if (dropped === 0) return added > 0 ? `${plural(added, "rule")} added` : "No rules changed";
@@ -89,6 +102,10 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
   const against = earlier.find((number) => String(number) === params.get("against")) ?? earlier[0] ?? 0;
   const before = useQuery(sourcesQuery(tenant, ruleset.name, against));
   const after = useQuery(sourcesQuery(tenant, ruleset.name, version));
+  const allEffects = useQuery(effectsQuery(tenant, ruleset.name, ruleset.version));
+  const effects = allEffects.data?.find((effects) => effects.version === version);
+  // Garbage collection may delete a version before its losses are acknowledged.
+  const deleted = allEffects.data?.filter((effects) => effects.needs_review && !numbers.includes(effects.version));
 
   function restore(stored: Schemas["RulesetSources"]) {
     workspace.replace(stored);
@@ -99,7 +116,7 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
   return (
     <div className="rules-history">
       <VersionList
-        versions={ruleset.versions}
+        ruleset={ruleset}
         selected={version}
         onSelect={(version) => update({ version: String(version), against: null })}
       />
@@ -121,25 +138,38 @@ export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: 
           )}
           <span className="spacer" />
           {version !== ruleset.version && after.data && (
-            <Button icon={History} onClick={() => (workspace.changed ? setConfirming(true) : restore(after.data))}>
+            <Button icon={History} onClick={() => setConfirming(true)}>
               Restore as draft
             </Button>
           )}
         </div>
+        <ErrorNotice error={allEffects.error} />
+        {effects && <VersionEffects key={version} effects={effects} />}
+        {deleted?.map((effects) => (
+          <DeletedVersion key={effects.version} effects={effects} />
+        ))}
         <Query query={after}>
           {({ sources }) => <Query query={before}>{(old) => <Changes before={old.sources} after={sources} />}</Query>}
         </Query>
       </section>
       {confirming && after.data && (
-        <ConfirmDialog
-          title="Replace your draft?"
-          action="Replace draft"
-          onConfirm={() => restore(after.data)}
+        <RestoreDialog
+          stored={after.data}
+          currentVersion={ruleset.version}
+          hasDraft={workspace.changed}
+          onRestore={() => restore(after.data)}
           onClose={() => setConfirming(false)}
-        >
-          Version {version} will replace the changes that you have not deployed.
-        </ConfirmDialog>
+        />
       )}
     </div>
+  );
+}
+
+function DeletedVersion({ effects }: { effects: Effects }) {
+  return (
+    <>
+      <h2>Version {effects.version}, whose sources are no longer stored</h2>
+      <VersionEffects effects={effects} />
+    </>
   );
 }

@@ -3,6 +3,7 @@
 import { queryOptions } from "@tanstack/react-query";
 
 import { api, ApiError, type Schemas, unwrap } from "../api/client";
+import { DEFAULT_CONVENTIONS } from "./conventions";
 import { DEFAULT_ENGINE } from "./engine";
 
 export type Ruleset = Schemas["Ruleset"];
@@ -39,7 +40,7 @@ export function sourcesQuery(tenant: string, name: string, version: number) {
     queryKey: [tenant, "ruleset-sources", name, version],
     queryFn: async (): Promise<Schemas["RulesetSources"]> =>
       version === 0
-        ? { name, version, digest: "", engine: DEFAULT_ENGINE, sources: [], skipped: [] }
+        ? { name, version, digest: "", engine: DEFAULT_ENGINE, conventions: DEFAULT_CONVENTIONS, sources: [], skipped: [] }
         : unwrap(
             api.GET("/tenants/{tenant}/rulesets/{name}/versions/{version}", {
               params: { path: { tenant, name, version } },
@@ -58,9 +59,9 @@ export function ruleQuery(tenant: string, name: string, rule: string) {
   });
 }
 
-/** Searches the deployed rules by name. Those with exactly the name `q` come first. */
-export function ruleSearchQuery(tenant: string, query: { q: string; ruleset?: string; limit?: number }) {
-  const params = { path: { tenant }, query };
+/** Searches a ruleset's rules by name. Those with exactly the name `q` come first. */
+export function ruleSearchQuery(tenant: string, query: { q: string; ruleset: string }) {
+  const params = { path: { tenant }, query: { ...query, names_only: true } };
   return queryOptions({
     queryKey: [tenant, "rule-names", query],
     queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/rules", { params, signal })),

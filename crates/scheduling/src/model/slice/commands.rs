@@ -85,6 +85,8 @@ impl Slice {
                     Command::EnableFormat13
                 })
             }
+            // Comparisons span slices, and only add entries to the whole state's outbox.
+            Command::Effects(_) => effect.events.is_empty().then_some(Command::EnableFormat15),
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice
             // cannot see.
@@ -115,6 +117,7 @@ impl Slice {
             | Command::SkipDisabledRules { .. }
             | Command::Budget(_)
             | Command::Report(_)
+            | Command::Query(_)
             | Command::Tokens(_)
             | Command::Access(_)
             | Command::EnableTriage
@@ -125,6 +128,7 @@ impl Slice {
             | Command::EnableRecovery
             | Command::EnableFormat13
             | Command::EnableFormat14
+            | Command::EnableFormat15
             | Command::EnableLifecycle
             | Command::Rewind { .. }
             | Command::Relist { .. }

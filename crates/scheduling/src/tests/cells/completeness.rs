@@ -75,9 +75,13 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_disabled_rules(),
             cell_with_held_rules(),
             cell_with_reports(),
+            into_cell(Scenario::with_queries(1)),
+            into_cell(Scenario::with_queries(2)),
             into_cell(Scenario::with_recorded_reports()),
             cell_with_feed_details(1),
             cell_with_feed_details(2),
+            into_cell(Scenario::with_default_severities()),
+            into_cell(Scenario::with_feed_options()),
             cell_with_hosts(),
             cell_with_removed_corpus(),
             cell_with_triage_events(),
@@ -86,6 +90,8 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             into_cell(Scenario::with_gate_records(1)),
             into_cell(Scenario::with_gate_records(2)),
             into_cell(Scenario::with_chains()),
+            into_cell(Scenario::with_effects(1)),
+            into_cell(Scenario::with_effects(2)),
             cell_with_replayed_chains(),
             cell_with_edited_resolution(),
             into_cell(Scenario::with_shortened_chains()),
@@ -281,7 +287,11 @@ fn cell_with_live_alerts() -> Scenario {
         delivered: 2,
         held_back: 0,
         failed: 0,
-        tallies: Some(Tallies { windows: [(rule, CapWindow::default())].into(), ..Tallies::default() }),
+        tallies: Some(Tallies {
+            windows: [(rule.clone(), CapWindow::default())].into(),
+            authors: [(rule, "Ada".to_owned())].into(),
+            ..Tallies::default()
+        }),
     })));
     scenario.accept(join("source"));
     scenario
@@ -416,7 +426,9 @@ fn vary(command: &mut Command, rng: &mut Rng) {
             *skipped = Skipped { symlinks: large, unreadable: large, ..*skipped };
             (mounts[0].key, mounts[0].created_ns) = (text.into_bytes(), Some(number.into()));
         }
-        Command::PutRuleset { engine, .. } if number == 1 => *engine = Engine::YaraX,
+        Command::PutRuleset { engine, conventions, .. } if number == 1 => {
+            (*engine, *conventions) = (Engine::YaraX, types::Conventions::Thor);
+        }
         Command::Feeds(FeedCommand::Put { spec, .. }) if number <= 2 => spec.engine = Engine::YaraX,
         Command::SettleAttempt { results, .. } => {
             for result in results {

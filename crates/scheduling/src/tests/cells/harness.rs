@@ -102,7 +102,7 @@ impl Scenario {
         for chunk in chunks {
             target.accept(stage(tenant, epoch, manifest.clone(), vec![chunk]));
         }
-        if let Some(enable) = target.state.format_to_enable(tenant) {
+        while let Some(enable) = target.state.format_to_enable(tenant) {
             target.accept(enable);
         }
         target.accept(advance(tenant, epoch, MoveStep::Prepare { digest: manifest.digest() }));

@@ -1,0 +1,402 @@
+//! `dragnet rules push`: compiles rules and stores them as a new version of a ruleset.
+
+use std::{
+    fs,
+    panic::resume_unwind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use authoring::{Compiled, push::missing_corpora};
+use clap::ValueEnum;
+use client::{Cluster, names};
+use protocol::v1;
+use rules::ChangeKind;
+use types::{Engine, Name, RulesetArtifact, SkippedSource};
+
+use super::{
+    Context, Options,
+    changes::{self, Report},
+    check::{describe_skipped, warn_unused},
+    compile, reads, selective,
+    show::{format_corpora, priority_name, state_name},
+    stopped, unrouted, weak,
+};
+use crate::{
+    confirm::{confirm, is_interactive},
+    render::{Out, count, plural},
+    report::{AlreadyReported, notify},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Creates a new version of the ruleset. Only new and changed rules run over files that the previous version scanned; \
+the findings of unchanged rules are reused. Changing the engine rescans all files with all rules.
+
+The new version replaces all rules of the ruleset. The output names the changed and removed rules, and counts their \
+findings. In a terminal, the command asks before it removes more than half of the rules.
+
+A list of up to 200,000 SHA-256, SHA-1 or MD5 hashes, as text or CSV, becomes one rule per hash. Give it its own \
+ruleset, so that its hunt can skip the files whose stored hashes are not listed.
+
+Examples:
+  dragnet rules push my-rules/                          name the ruleset after the directory
+  dragnet rules push webshells.yar --corpus incoming    hunt in one corpus only
+  dragnet rules push iocs.csv                           hunt for a list of hashes
+  dragnet rules push build/out --name webshells
+  dragnet rules push outbreak.yar --priority urgent     scan before the tenant's other rulesets
+  dragnet rules push feed/ --selective-first            start with the rules that the content index speeds up
+  dragnet rules push livehunt/ --engine yara-x          run the rules with YARA-X
+  dragnet rules push downloaded/ --skip-invalid         skip and list rules that do not compile")]
+pub struct Push {
+    /// A .yar or .yara file, a directory of them, or a list of hashes
+    path: PathBuf,
+    #[command(flatten)]
+    options: Options,
+    /// Name of the ruleset [default: the name of the file or directory]
+    #[arg(long)]
+    name: Option<Name>,
+    /// Hunt only in this corpus. May be repeated [default: all current and future corpora]
+    #[arg(long = "corpus", value_name = "NAME")]
+    corpora: Vec<Name>,
+    /// Severity of the rules that state none [default: that of the existing ruleset, or none]
+    #[arg(long, value_name = "LEVEL", value_parser = crate::parse::default_severity(), ignore_case = true)]
+    default_severity: Option<client::default_severity::SeverityChange>,
+    /// Scheduling priority relative to the tenant's other rulesets
+    #[arg(long, value_enum, default_value_t = Priority::Sweep)]
+    priority: Priority,
+    /// Get results from fast rules sooner by pushing them first. New rules that would read more than 1% of the indexed
+    /// bytes follow in a second version, once the first version's hunts have caught up
+    #[arg(long)]
+    selective_first: bool,
+    /// Push all rules after this time, even if the first version has not caught up
+    #[arg(long, value_name = "DURATION", default_value = "1h", requires = "selective_first")]
+    #[arg(value_parser = crate::parse::positive_duration)]
+    selective_timeout: Duration,
+    /// Do not ask before removing most of the ruleset's rules
+    #[arg(long, short)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Priority {
+    /// Scan before all other work, except small batches of new files
+    Urgent,
+    /// Scan new files first, then existing files
+    Sweep,
+    /// Scan only when no other work is pending
+    Background,
+}
+
+impl From<Priority> for v1::RulesetPriority {
+    fn from(priority: Priority) -> Self {
+        match priority {
+            Priority::Urgent => Self::Urgent,
+            Priority::Sweep => Self::Sweep,
+            Priority::Background => Self::Background,
+        }
+    }
+}
+
+pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
+    let Push { path, mut options, name, corpora, default_severity, priority, selective_first, selective_timeout, yes } =
+        args;
+    let name = match name {
+        Some(name) => name,
+        None => default_name(&path)?,
+    };
+    let has_engine = options.engine.is_some();
+    let allow_changes = has_engine || options.conventions.is_some();
+    let lookup = keep_settings(&mut options, &ctx.cluster, &name).await;
+    let compiled = compile::compile_for_push(&path, &options, ctx.out.is_json());
+    let (Compiled { artifact, skipped, unused, .. }, deferred) = compiled.inspect_err(|error| {
+        if lookup.is_err() && !has_engine && error.is::<AlreadyReported>() && !ctx.out.is_json() {
+            notify("note: failed to get the ruleset's engine from the cluster, so libyara checked the rules");
+        }
+    })?;
+    // Checked only now, so that errors in the rules are reported even if the cluster is unreachable.
+    lookup?;
+    warn_unused(&unused);
+    let rulesets = ctx.cluster.rulesets().await?;
+    let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    let conventions_before = before.map(|before| protocol::conventions(&before.conventions)).transpose()?;
+    let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
+    let (report, stopped) = Box::pin(review(&ctx.cluster, &name, before, &artifact, &skipped)).await;
+    if let Some(report) = report.as_ref().filter(|_| !yes && before.is_some_and(is_in_use)) {
+        confirm_removal(&name, report, &mut ctx.out)?;
+    }
+    super::default_severity::apply(&name, default_severity, ctx).await?;
+    let artifact = Arc::new(artifact);
+    let analysis = deferred.start(Arc::clone(&artifact))?;
+    let pushed = if selective_first {
+        let push = selective::TwoStepPush {
+            cluster: &ctx.cluster,
+            name: &name,
+            artifact: &artifact,
+            corpora: &corpora,
+            priority,
+            allow_changes,
+        };
+        Box::pin(push.run(before.is_some(), selective_timeout)).await
+    } else {
+        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_changes).await
+    };
+    let weak_rules = analysis.join().unwrap_or_else(|panic| resume_unwind(panic));
+    let pushed = pushed?;
+    stopped::warn(&stopped);
+    weak::warn(&weak_rules, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
+    let missing = missing_corpora(&ctx.cluster, &corpora).await?;
+    for corpus in &missing {
+        notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));
+    }
+    let version = pushed.version.clone().unwrap_or_default();
+    let digest = version.digest().context("the leader sent an invalid response")?;
+    let estimates = reads::brief(&ctx.cluster, &name).await;
+    let unrouted = unrouted::check(&ctx.cluster, &name, &corpora, &artifact).await;
+    if ctx.out.is_json() {
+        return ctx.out.value(&serde_json::json!({
+            "name": name,
+            "id": pushed.id,
+            "version": version.number,
+            "digest": digest,
+            "created": pushed.created,
+            "units_new": pushed.units_new,
+            "units_carried": pushed.units_carried,
+            "missing_corpora": missing,
+            "state_before": before.map(|before| state_name(before.state())),
+            "left_out": skipped,
+            "unused_definitions": unused,
+            "engine": artifact.engine,
+            "engine_before": engine_before,
+            "conventions": artifact.conventions,
+            "conventions_before": conventions_before,
+            "stopped_rules": stopped,
+            "changes": report.as_ref().map(Report::to_json),
+            "reads": estimates.map(|it| it.corpora),
+            "unrouted": unrouted,
+        }));
+    }
+    if let Some(unrouted) = &unrouted {
+        unrouted::print(&name, unrouted, pushed.created);
+    }
+    let version_ref = format!("version {} ({})", version.number, digest.short());
+    let mut corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
+    corpora.sort();
+    corpora.dedup();
+    for line in describe_changes(&name, &version_ref, before, &pushed, &corpora, priority) {
+        ctx.out.line(line)?;
+    }
+    if let Some(before) = conventions_before.filter(|before| *before != artifact.conventions) {
+        ctx.out.line(format!("the conventions change from {before} to {}", artifact.conventions))?;
+    }
+    if let Some(line) = describe_engine_change(engine_before, artifact.engine) {
+        ctx.out.line(line)?;
+    }
+    report.iter().flat_map(Report::lines).try_for_each(|line| ctx.out.line(line))?;
+    for line in describe_skipped(&skipped) {
+        ctx.out.line(line)?;
+    }
+    let estimates = estimates.filter(|it| pushed.created || it.corpora.iter().any(|corpus| corpus.needs_approval));
+    estimates.iter().flat_map(|it| reads::lines(&name, it)).try_for_each(|line| ctx.out.line(line))?;
+    let hunts_somewhere = corpora.is_empty() || missing.len() < corpora.len();
+    if pushed.created && hunts_somewhere {
+        ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))?;
+    }
+    Ok(())
+}
+
+/// Compares pushed rules with the ruleset's current version. Returns the report, unless that version is unreadable, and
+/// the running rules that stop because they are skipped.
+async fn review(
+    cluster: &Cluster,
+    name: &Name,
+    before: Option<&v1::Ruleset>,
+    pushed: &RulesetArtifact,
+    skipped: &[SkippedSource],
+) -> (Option<Report>, Vec<String>) {
+    let Some(before) = before else {
+        return (Some(Report::new(cluster, name, None, pushed).await), Vec::new());
+    };
+    let digest = before.versions.last().and_then(|current| current.version.as_ref()?.digest().ok());
+    if digest == Some(pushed.digest()) {
+        return (Some(Report::new(cluster, name, Some(pushed), pushed).await), Vec::new());
+    }
+    let Some(current) = changes::read_replaced(cluster, name).await else { return (None, Vec::new()) };
+    let stopped = if is_in_use(before) { stopped::find(&current, pushed, skipped) } else { Vec::new() };
+    (Some(Report::new(cluster, name, Some(&current), pushed).await), stopped)
+}
+
+fn is_in_use(ruleset: &v1::Ruleset) -> bool {
+    ruleset.state() != v1::RulesetState::Retired
+}
+
+/// Fails if the push removes most of the ruleset's rules, and the user declines.
+fn confirm_removal(name: &Name, report: &Report, out: &mut Out) -> Result<()> {
+    let Some(removal) = report.describe(ChangeKind::Removed) else { return Ok(()) };
+    if !report.changes.removes_most() || !is_interactive(out) {
+        return Ok(());
+    }
+    notify(format!("warning: ruleset {name} already exists, and this push {removal}"));
+    let is_confirmed = confirm(&format!("Replace the rules of {name}?"), out)?;
+    anyhow::ensure!(is_confirmed, "nothing was pushed; to keep both sets of rules, choose another ruleset with --name");
+    Ok(())
+}
+
+/// Gives `options` the engine and the conventions of an existing ruleset, unless the user has chosen them.
+async fn keep_settings(options: &mut Options, cluster: &Cluster, name: &Name) -> Result<()> {
+    let rulesets = cluster.rulesets().await?;
+    if let Some(ruleset) = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())) {
+        options.engine.get_or_insert(protocol::engine(&ruleset.engine)?);
+        options.conventions.get_or_insert(protocol::conventions(&ruleset.conventions)?);
+    }
+    Ok(())
+}
+
+/// Returns the engine of a ruleset's latest version, or `None` if there is no such ruleset.
+pub(in crate::commands) async fn current_engine(cluster: &Cluster, name: &Name) -> Result<Option<Engine>> {
+    let rulesets = cluster.rulesets().await?;
+    let ruleset = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    Ok(ruleset.map(|ruleset| protocol::engine(&ruleset.engine)).transpose()?)
+}
+
+/// Describes a change of a ruleset's engine. Returns `None` if the ruleset is new or keeps its engine.
+pub(in crate::commands) fn describe_engine_change(before: Option<Engine>, engine: Engine) -> Option<String> {
+    let before = before.filter(|before| *before != engine)?;
+    Some(format!("the engine changes from {before} to {engine}, which rescans all files with all rules"))
+}
+
+/// Describes what a push changed: sources, corpora, priority and state.
+///
+/// `corpora` must be sorted. An empty list means all corpora.
+fn describe_changes(
+    name: &Name,
+    version: &str,
+    before: Option<&v1::Ruleset>,
+    pushed: &v1::PutRulesetResponse,
+    corpora: &[String],
+    priority: Priority,
+) -> Vec<String> {
+    let corpora_changed = before.filter(|before| {
+        let mut previous = before.corpora.clone();
+        previous.sort();
+        previous != corpora
+    });
+    let corpora_note = corpora_changed.map_or(String::new(), |before| {
+        format!("; now hunts in {} (was {})", format_corpora(corpora), format_corpora(&before.corpora))
+    });
+    let reactivated = before.filter(|before| before.state() != v1::RulesetState::Active);
+    let priority_changed = before.filter(|before| priority_name(before.priority()) != priority_name(priority.into()));
+    let mut lines = Vec::new();
+    lines.push(if pushed.created {
+        let (new, carried) = (plural(pushed.units_new.into(), "unit"), count(pushed.units_carried.into()));
+        format!("{name} {version}: {new} new, {carried} reused{corpora_note}")
+    } else if corpora_changed.is_none() && reactivated.is_none() && priority_changed.is_none() {
+        format!("{name} already has these sources as {version}; nothing changed")
+    } else {
+        format!("{name}: same sources as {version}{corpora_note}")
+    });
+    lines.extend(priority_changed.map(|before| {
+        format!("priority is now {} (was {})", priority_name(priority.into()), priority_name(before.priority()))
+    }));
+    lines.extend(
+        reactivated.map(|before| format!("the ruleset was {} and is active again", state_name(before.state()))),
+    );
+    lines
+}
+
+/// Pushes a compiled ruleset to the cluster. Unless `allow_changes` is set, the leader refuses to return the ruleset
+/// to libyara or to Dragnet's conventions.
+pub async fn put(
+    cluster: &Cluster,
+    name: &Name,
+    artifact: &RulesetArtifact,
+    corpora: &[Name],
+    priority: Priority,
+    allow_changes: bool,
+) -> Result<v1::PutRulesetResponse> {
+    let request = v1::PutRulesetRequest {
+        key: Some(cluster.key(name)),
+        artifact: authoring::push::encode(artifact),
+        corpora: corpora.iter().map(ToString::to_string).collect(),
+        priority: v1::RulesetPriority::from(priority).into(),
+        allow_engine_change: allow_changes,
+        allow_conventions_change: allow_changes,
+    };
+    Ok(cluster.put_ruleset(request).await?)
+}
+
+/// Derives a ruleset name from a directory name or file stem.
+pub fn default_name(path: &Path) -> Result<Name> {
+    anyhow::ensure!(!rules::is_stream(path), "{} is a pipe; give the ruleset a name with --name", path.display());
+    let absolute = fs::canonicalize(path).with_context(|| format!("failed to resolve {}", path.display()))?;
+    let part = if absolute.is_dir() { absolute.file_name() } else { absolute.file_stem() };
+    let part =
+        part.with_context(|| format!("cannot derive a ruleset name from {}; set one with --name", path.display()))?;
+    let name = sanitize_name(&part.to_string_lossy()).parse::<Name>();
+    name.map_err(|error| anyhow!(error).context("the file name is not a valid ruleset name; set one with --name"))
+}
+
+/// Converts text to a valid name, for example `Yara_Rules (old)` to `yara-rules-old`.
+fn sanitize_name(text: &str) -> String {
+    let text = text.to_ascii_lowercase();
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.' && letter != '-');
+    let mut name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    name.truncate(Name::MAX_LEN);
+    name.trim_matches(['-', '.']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn push_reports_what_changed() {
+        let name: Name = "web".parse().unwrap();
+        let describe = |before: Option<&v1::Ruleset>, created, corpora: &[&str]| {
+            let pushed = v1::PutRulesetResponse { created, units_new: 1, ..v1::PutRulesetResponse::default() };
+            let corpora: Vec<_> = corpora.iter().map(ToString::to_string).collect();
+            describe_changes(&name, "version 2 (ab)", before, &pushed, &corpora, Priority::Sweep)
+        };
+        let ruleset = |state: v1::RulesetState, corpora: &[&str]| v1::Ruleset {
+            state: state.into(),
+            corpora: corpora.iter().map(ToString::to_string).collect(),
+            ..v1::Ruleset::default()
+        };
+        let active = ruleset(v1::RulesetState::Active, &["b", "a"]);
+        let retired = ruleset(v1::RulesetState::Retired, &[]);
+        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 reused"]);
+        let unchanged = ["web already has these sources as version 2 (ab); nothing changed"];
+        assert_eq!(describe(Some(&active), false, &["a", "b"]), unchanged);
+        let corpora_note = ["web: same sources as version 2 (ab); now hunts in all corpora (was b, a)"];
+        assert_eq!(describe(Some(&active), false, &[]), corpora_note);
+        let reactivated = ["web: same sources as version 2 (ab)", "the ruleset was retired and is active again"];
+        assert_eq!(describe(Some(&retired), false, &[]), reactivated);
+        let urgent = v1::Ruleset { priority: v1::RulesetPriority::Urgent.into(), ..active };
+        let lowered = ["web: same sources as version 2 (ab)", "priority is now sweep (was urgent)"];
+        assert_eq!(describe(Some(&urgent), false, &["a", "b"]), lowered);
+    }
+
+    #[test]
+    fn default_name_comes_from_directory_or_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let rules_dir = dir.path().join("web-shells");
+        fs::create_dir(&rules_dir).unwrap();
+        let file = rules_dir.join("php.yar");
+        fs::write(&file, "").unwrap();
+        assert_eq!(default_name(&rules_dir).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&rules_dir.join(".")).unwrap().as_str(), "web-shells");
+        assert_eq!(default_name(&file).unwrap().as_str(), "php");
+        for (written, name) in
+            [("Neo23x0+signature-base", "neo23x0-signature-base"), ("Yara_Rules (old)", "yara-rules-old")]
+        {
+            let rules_dir = dir.path().join(written);
+            fs::create_dir(&rules_dir).unwrap();
+            assert_eq!(default_name(&rules_dir).unwrap().as_str(), name);
+        }
+        let bad = dir.path().join("§§.yar");
+        fs::write(&bad, "").unwrap();
+        assert!(format!("{:#}", default_name(&bad).unwrap_err()).contains("--name"));
+    }
+}

@@ -60,7 +60,7 @@ fn scan_prints_only_the_format_on_standard_output() {
     let csv = stdout(&scan(dir, &["--format", "csv", "--matches"]));
     let id = csv.lines().last().unwrap().split(',').next().unwrap();
     let cells = r#""$a@0x2=""needle confidential""","false","high","false","","","false","""#;
-    let end = format!(r#",{cells},{id},{id},{id},"opened","""#);
+    let end = format!(r#",{cells},{id},{id},{id},"opened","","""#);
     assert!(csv.lines().count() == 2 && csv.trim_end().ends_with(&end), "{csv}");
     assert_eq!(parse(&stdout(&scan(dir, &["--format", "ecs"])))["file"]["path"], "in/a\u{202e} b");
     let json = stdout(&scan(dir, &["--format", "json"]));

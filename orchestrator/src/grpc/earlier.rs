@@ -45,6 +45,7 @@ pub(super) fn find(
         response.arrivals = corpus.arrivals(segment).filter_map(|(file, at)| Some((file, at?.0))).collect();
     }
     let triage = state.triage(tenant);
+    let effects = state.effects(tenant);
     for id in ids {
         let decision = triage.and_then(|it| it.get(id));
         if decision.is_some() || state.chain(tenant, id).is_some() {
@@ -53,6 +54,9 @@ pub(super) fn find(
         }
         if decision.is_some_and(|it| it.state == TriageState::FalsePositive) {
             response.false_positives.extend(id.to_be_bytes());
+        }
+        if effects.is_some_and(|effects| effects.may_have_ended(&ruleset.key.name, id)) {
+            response.ended.extend(id.to_be_bytes());
         }
     }
     let suppressed = hashes.iter().filter(|hash| is_suppressed(state, tenant, Digest::from_bytes(**hash), now));

@@ -14,6 +14,7 @@ use types::{Name, RulesetId, RulesetKey, RulesetVersion, Tenant};
 use super::{
     gate,
     outbound::{parse_key, sees_details, writable_state},
+    redact::Redactor,
 };
 use crate::{auth::Caller, node::Node, proposer::actions::long_changes};
 
@@ -31,7 +32,14 @@ pub(super) async fn list(
     _ = timeout(Duration::from_millis(wait_ms.min(MAX_WAIT_MS).into()), wait_for_comparisons(node, &tenant)).await;
     let (_, state) = gate::read_snapshot(node, tenant.0.as_str()).await?;
     let views = match name {
-        Some(name) => state.ruleset_effects(find_ruleset(&state, &RulesetKey { tenant, name })?),
+        Some(name) => {
+            let key = RulesetKey { tenant, name };
+            let id = find_ruleset(&state, &key)?;
+            if Redactor::new(caller).withholds(&state, id) {
+                return Err(unknown_ruleset(&key));
+            }
+            state.ruleset_effects(id)
+        }
         None => state.unacknowledged_effects(&tenant),
     };
     Ok(v1::ListEffectsResponse { versions: views.iter().map(|view| to_wire(view, sees_details(caller))).collect() })
@@ -98,7 +106,11 @@ fn parse_name(name: &str) -> Result<Name, Status> {
 }
 
 fn find_ruleset(state: &State, key: &RulesetKey) -> Result<RulesetId, Status> {
-    state.ruleset_id(key).ok_or_else(|| Status::not_found(format!("there is no ruleset {}", key.name)))
+    state.ruleset_id(key).ok_or_else(|| unknown_ruleset(key))
+}
+
+fn unknown_ruleset(key: &RulesetKey) -> Status {
+    Status::not_found(format!("there is no ruleset {}", key.name))
 }
 
 fn find_version<'a>(state: &'a State, key: &RulesetKey, version: u32) -> Result<EffectsView<'a>, Status> {

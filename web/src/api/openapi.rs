@@ -112,10 +112,10 @@ fn complete(path: &str, operation: &mut Value) {
     }
 }
 
-/// Sets the schema of a path parameter that names a tenant, a corpus, a ruleset, a report or a destination.
+/// Sets the schema of a path parameter that names a tenant, a corpus, a ruleset, a report, a query or a destination.
 fn restrict_name(mut parameter: Value) -> Value {
     if parameter["in"] == "path"
-        && ["tenant", "name", "corpus", "ruleset", "report"].iter().any(|it| parameter["name"] == *it)
+        && ["tenant", "name", "corpus", "ruleset", "report", "query"].iter().any(|it| parameter["name"] == *it)
     {
         parameter["schema"] = json!({"type": "string", "maxLength": types::Name::MAX_LEN, "pattern": NAME_PATTERN});
     }

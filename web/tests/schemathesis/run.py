@@ -27,7 +27,9 @@ HERE = Path(__file__).resolve().parent
 DOCUMENT = HERE.parent.parent / "openapi.json"
 TIMEOUT_SECONDS = 300
 # The operations that need more than an analyst's token, or that could revoke it.
-ADMIN_OPERATIONS = "^(list_(audit_records|tokens|users)|download_file|get_file_(strings|bytes)|(create|revoke)_token)$"
+ADMIN_OPERATIONS = (
+    "^(list_(audit_records|tokens|users)|download_(file|query_matches)|get_file_(strings|bytes)|(create|revoke)_token)$"
+)
 # Keeps an `--include` argument from adding operations with a location to the admin's run.
 NO_LOCATIONS = [f"--exclude-tag={tag}" for tag in ["alerts", "corpora", "feeds"]]
 

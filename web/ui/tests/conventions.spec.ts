@@ -27,5 +27,5 @@ test("names the rules that need THOR's conventions, and deploys them unchanged",
   await expect(page.getByLabel("Conventions")).toHaveValue("thor");
   await expect(editor(page)).toContainText("not filepath contains");
   await page.getByRole("button", { name: "Versions" }).click();
-  await expect(page.getByRole("list", { name: "Versions" })).toContainText(/Version 2\s*libyara · THOR paths/);
+  await expect(page.getByRole("list", { name: "Versions" })).toContainText(/Version 2.*THOR paths.*Version 1/);
 });

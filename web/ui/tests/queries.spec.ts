@@ -35,6 +35,7 @@ test("goes from a pasted rule to a deployed one, and shows what an edit loses", 
   await expect(page.getByRole("group", { name: "Matching files" })).toContainText("of 47 searched");
   await expect(page.getByRole("group", { name: "Expires" })).toContainText("in 7d");
   await checkAccessibility();
+  await checkNarrow(page);
   await files.getByRole("link").first().click();
   await expect(page.getByText("There are no findings for this content")).toBeVisible();
   await page.goBack();

@@ -78,7 +78,7 @@ test("keeps a draft across a reload and an expired login", async ({ page, contex
   await expect(page.getByRole("dialog")).toContainText(/log in/i);
   await signIn({ role: "analyst", path: "/rules" });
   await expect(page.getByRole("rowheader", { name: "phishing" })).toContainText("Draft");
-  await page.getByRole("link", { name: "phishing" }).click();
+  await page.getByRole("link", { name: "phishing", exact: true }).click();
   await expect(editor(page)).toContainText("unsaved_work");
 
   await choose(page, "Ruleset actions", "Discard draft");

@@ -85,9 +85,9 @@ impl State {
     }
 }
 
-/// Returns whether a hunt may lack results for files that it could scan. Deleted and oversized files have none in any
-/// version.
+/// Returns whether a hunt may lack results for existing files. That includes oversized ones, which keep their findings
+/// if the limit was lowered.
 fn lacks_results(hunt: &Hunt) -> bool {
-    let failed = hunt.outcomes.excepted() - hunt.outcomes.gone - hunt.outcomes.too_large;
+    let failed = hunt.outcomes.excepted() - hunt.outcomes.gone;
     failed > 0 || hunt.rule_failures.files > 0 || hunt.held_files > 0
 }

@@ -242,3 +242,29 @@ fn moved_rule_and_removed_duplicate_lose_nothing() {
     assert_eq!(deploy(&["b.yar"]), "1 rule removed; gained 0 findings, ended 2 (2 open)");
     assert_eq!(deploy(&["c.yar"]), "1 rule changed; gained 0 findings, ended 0");
 }
+
+#[test]
+fn rollback_reopens_the_ticket_of_a_rule_that_has_moved() {
+    let (fixture, receiver) = (Fixture::start(), Receiver::start());
+    fixture.ok(&format!("alerts add tickets --url {}/tickets --triage", receiver.origin()));
+    fixture.add_files("noise", 1, "needle");
+    let deploy = |dir: &str, source: &str, rule: &str| {
+        fixture.cluster.write_dir(dir, &[(source, rule)]);
+        fixture.ok(&format!("rules push {dir} --name words"));
+        fixture.wait_scanned(1);
+        fixture.current_effects();
+    };
+    deploy("first", "a.yar", NEEDLE);
+    let id = fixture.id_of("noise/0");
+    deploy("moved", "b.yar", NEEDLE);
+    deploy("tight", "b.yar", TIGHT);
+    assert_eq!(fixture.flagged(), [(3, 1)]);
+
+    deploy("restored", "b.yar", NEEDLE);
+    assert_eq!(fixture.flagged(), []);
+    let expected = BTreeMap::from([(id, "alert rule_changed returned".to_owned())]);
+    eventually("the ticket reopens", || {
+        let tickets = tickets(&receiver, "/tickets");
+        if tickets == expected { Ok(()) } else { Err(format!("{tickets:#?}")) }
+    });
+}

@@ -58,10 +58,14 @@ fn generated_client_prints_what_the_guide_shows() {
     assert!(output.status.success(), "{}{}", stdout(&output), stderr(&output));
     assert_eq!(fs::read_to_string(dir.join("printed.txt")).unwrap(), expected);
 
-    // The generator also succeeds if it omits a part of the API, so check that the guide names its only warning.
+    // The generator also succeeds if it omits a part of the API, so check that the guide names all of its warnings.
     let log = stdout(&output) + &stderr(&output);
     let warnings: Vec<_> = log.lines().filter(|line| line.starts_with("WARNING parsing")).collect();
-    assert_eq!(warnings, ["WARNING parsing GET /tenants/{tenant}/files/{sha256}/download within files."], "{log}");
+    let downloads = [
+        "WARNING parsing GET /tenants/{tenant}/files/{sha256}/download within files.",
+        "WARNING parsing GET /tenants/{tenant}/queries/{query}/download within files.",
+    ];
+    assert_eq!(warnings, downloads, "{log}");
 
     let refused = run(&web, &dir, "TOKEN=invalid python3 program.py");
     assert_eq!(stderr(&refused), "unauthenticated\n");

@@ -51,6 +51,8 @@ pub(super) struct History {
     pub(super) versions: Vec<Version>,
     /// The namespaces that finding IDs have used, by rule name.
     pub(super) namespaces: BTreeMap<String, BTreeSet<String>>,
+    /// The namespaces that define each possibly moved rule in the new version. Only an incremental scan needs them.
+    pub(super) definitions: BTreeMap<String, BTreeSet<String>>,
     /// The time in milliseconds at which each file's content was listed, if that may follow a resolution.
     pub(super) arrivals: BTreeMap<u32, u64>,
     /// The time in milliseconds at which the corpus was added.
@@ -101,6 +103,8 @@ pub(super) struct Questions {
 pub(super) struct Answers {
     /// The IDs with a triage entry or a chain.
     pub(super) known: BTreeSet<u128>,
+    /// The IDs of open findings that may have ended earlier. Their tickets reopen only under the same ID.
+    pub(super) ended: BTreeSet<u128>,
     /// The time in milliseconds at which each resolved ID was resolved.
     pub(super) resolved_at: BTreeMap<u128, u64>,
     pub(super) false_positives: BTreeSet<u128>,

@@ -79,7 +79,36 @@ impl Runner {
         for v1::RuleRef { rule, namespace } in response.rules {
             history.namespaces.entry(rule).or_default().insert(namespace);
         }
+        if target.from.is_some() {
+            history.definitions = self.load_definitions(target, rows, &history).await?;
+        }
         Ok(history)
+    }
+
+    /// Returns the namespaces that define each rule in `rows` whose IDs have also used another namespace.
+    async fn load_definitions(
+        &self,
+        target: &Target,
+        rows: &[Finding],
+        history: &History,
+    ) -> Result<BTreeMap<String, BTreeSet<String>>, Error> {
+        let may_have_moved = |row: &&Finding| {
+            let used = history.namespaces.get(&row.rule);
+            used.is_some_and(|used| used.iter().any(|namespace| *namespace != row.namespace))
+        };
+        let rules: BTreeSet<&String> = rows.iter().filter(may_have_moved).map(|row| &row.rule).collect();
+        let mut definitions: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        if rules.is_empty() {
+            return Ok(definitions);
+        }
+        let artifact = self.inputs.artifact(target, target.to.digest).await?;
+        for unit in &artifact.units {
+            let Some(source) = artifact.sources.get(unit.source as usize) else { continue };
+            for rule in unit.rules.iter().filter(|rule| rules.contains(rule)) {
+                definitions.entry(rule.clone()).or_default().insert(source.namespace.clone());
+            }
+        }
+        Ok(definitions)
     }
 
     /// Looks up IDs in the tenant's triage, and hashes in its suppressions. Sends no request if there are neither.
@@ -99,6 +128,7 @@ impl Runner {
             };
             let response = self.find_earlier(job, target, request).await?;
             answers.known.extend(split::<16>(&response.known).map(u128::from_be_bytes));
+            answers.ended.extend(split::<16>(&response.ended).map(u128::from_be_bytes));
             let times = split::<16>(&response.known).map(u128::from_be_bytes).zip(response.resolved_at);
             answers.resolved_at.extend(times.filter(|(_, at)| *at > 0));
             answers.false_positives.extend(split::<16>(&response.false_positives).map(u128::from_be_bytes));

@@ -19,17 +19,19 @@ impl Draft<'_> {
     /// Fills in [`Self::former_ids`] for the new findings that inherited no ID.
     pub(super) fn list_former_ids(&mut self) {
         let rules = self.scan.rules;
-        // Only a scan that has loaded all rules can tell that a namespace has lost one.
-        if self.scan.target.from.is_some() && rules.full.is_none() {
-            return;
-        }
+        let has_all_rules = self.scan.target.from.is_none() || rules.full.is_some();
         for &at in &self.new {
             let row = &self.rows[at];
             if self.same_content(at).is_some() || row.base_namespace() != row.namespace {
                 continue;
             }
             for namespace in self.history.namespaces.get(&row.rule).into_iter().flatten() {
-                if !rules.has_rule(namespace, &row.rule) {
+                let has_left = if has_all_rules {
+                    !rules.has_rule(namespace, &row.rule)
+                } else {
+                    self.history.definitions.get(&row.rule).is_some_and(|current| !current.contains(namespace))
+                };
+                if has_left {
                     let namespace = rebased(row, namespace);
                     self.former_ids.entry(at).or_default().insert(u128::from(row.id_in(&namespace)), namespace);
                 }
@@ -37,12 +39,15 @@ impl Draft<'_> {
         }
     }
 
-    /// Gives each unknown finding its former ID, if exactly one is known.
+    /// Gives each unknown finding its former ID, if exactly one is known. Without triage, an ID that ended counts.
     pub(super) fn adopt_ids(&mut self, answers: &Answers) {
         let mut namespaces = BTreeMap::new();
         for (at, mut ids) in std::mem::take(&mut self.former_ids) {
-            ids.retain(|id, _| answers.known.contains(id));
-            if ids.len() == 1 && !answers.known.contains(&u128::from(self.rows[at].id())) {
+            let own = u128::from(self.rows[at].id());
+            let has_triage = ids.keys().chain([&own]).any(|id| answers.known.contains(id));
+            let recorded = if has_triage { &answers.known } else { &answers.ended };
+            ids.retain(|id, _| recorded.contains(id));
+            if ids.len() == 1 && !recorded.contains(&own) {
                 namespaces.extend(ids.into_values().map(|namespace| (at, namespace)));
             }
         }

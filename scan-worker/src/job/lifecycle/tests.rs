@@ -130,6 +130,7 @@ impl Case {
         let questions = draft.questions();
         let answers = Answers {
             known: &self.answers.known & &questions.ids,
+            ended: &self.answers.ended & &questions.ids,
             resolved_at: self.answers.resolved_at,
             false_positives: &self.answers.false_positives & &questions.ids,
             suppressed: &self.answers.suppressed & &questions.hashes,

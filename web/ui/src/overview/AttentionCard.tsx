@@ -6,7 +6,7 @@ import type { Schemas } from "../api/client";
 import { plural } from "../lib/format";
 import { AcknowledgeButton } from "../rules/AcknowledgeButton";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, describe, Link, Notice, type Tone } from "../ui";
+import { Badge, Card, describe, Link, Notice, Table, type Tone } from "../ui";
 import { attentionQuery } from "./queries";
 
 type Item = Schemas["AttentionItem"];
@@ -53,13 +53,13 @@ export function AttentionCard() {
       )}
       {data && data.items.length > 0 && (
         <Card title="Needs attention" flush>
-          <table className="table table-links overview-attention" aria-label="Needs attention">
+          <Table className="table-links overview-attention" aria-label="Needs attention">
             <tbody>
               {data.items.map((item, index) => (
                 <Row key={`${index} ${item.name} ${item.version}`} item={item} />
               ))}
             </tbody>
-          </table>
+          </Table>
         </Card>
       )}
     </>

@@ -100,7 +100,7 @@ export function QueryForm({ children }: { children: ReactNode }) {
       <div className="query-settings">
         <Field
           label="Name"
-          hint={replace ? "Replaces the query of this name." : "Also the ruleset's, if you deploy it."}
+          hint={replace ? "Replaces the query of this name." : "Becomes the ruleset's name if you deploy the query."}
         >
           <input
             {...NAME_INPUT}

@@ -8,7 +8,7 @@ import { HostLink } from "../hosts/HostLink";
 import { plural } from "../lib/format";
 import { MatchFile, MatchIdentity, MatchOccurrence } from "../search/SearchResults";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, Notice, Query, ShowMore, Text } from "../ui";
+import { Badge, Card, Notice, Query, ShowMore, Table, Text } from "../ui";
 import type { RuleQuery } from "./queries";
 
 const RELOAD_DELAY_MS = 300;
@@ -36,7 +36,6 @@ export function QueryMatches({ query, actions }: { query: RuleQuery; actions: Re
   }, [isOutdated, isFetching, error, refetch]);
 
   const lost = list.pages?.reduce((sum, page) => sum + page.lost_matches, 0) ?? 0;
-  const showsHost = list.items.some(({ host }) => host);
   return (
     <Query query={list.query}>
       {() => (
@@ -47,13 +46,11 @@ export function QueryMatches({ query, actions }: { query: RuleQuery; actions: Re
             </Notice>
           )}
           <Card title={plural(matches, "match", "matches")} actions={actions} flush>
-            <table className="table" aria-label="Matches">
+            <Table className="query-matches" aria-label="Matches">
               <thead>
                 <tr>
                   <th className="fill">File</th>
                   <th>Rule</th>
-                  {showsHost && <th>Host</th>}
-                  <th>Corpus</th>
                   <th className="num">Offset</th>
                   <th>Matched bytes</th>
                   <th className="num">Size</th>
@@ -63,7 +60,13 @@ export function QueryMatches({ query, actions }: { query: RuleQuery; actions: Re
               <tbody>
                 {list.items.map((match, index) => (
                   <tr key={index}>
-                    <MatchFile match={match}>{match.gone && <Badge>Deleted or changed</Badge>}</MatchFile>
+                    <MatchFile match={match}>
+                      <div className="row small query-place">
+                        {match.host && <HostLink host={match.host} />}
+                        <span className="muted">{match.corpus}</span>
+                        {match.gone && <Badge>Deleted or changed</Badge>}
+                      </div>
+                    </MatchFile>
                     <td className="query-rule">
                       <Text value={match.rule} truncate />
                       {match.author && (
@@ -72,18 +75,12 @@ export function QueryMatches({ query, actions }: { query: RuleQuery; actions: Re
                         </div>
                       )}
                     </td>
-                    {showsHost && (
-                      <td>
-                        <HostLink host={match.host} />
-                      </td>
-                    )}
-                    <td className="muted">{match.corpus}</td>
                     <MatchOccurrence match={match} />
                     <MatchIdentity match={match} />
                   </tr>
                 ))}
               </tbody>
-            </table>
+            </Table>
           </Card>
           <ShowMore list={list} noun="matches" />
         </>

@@ -16,19 +16,7 @@ import { rulesetQuery } from "../rules/queries";
 import { Reads } from "../rules/Reads";
 import { UnroutedNotice } from "../rules/UnroutedNotice";
 import { useTenant } from "../session/tenant";
-import {
-  Button,
-  Code,
-  EmptyState,
-  ErrorNotice,
-  LinkButton,
-  Notice,
-  Page,
-  Progress,
-  Query,
-  Stat,
-  Text,
-} from "../ui";
+import { Button, Code, EmptyState, ErrorNotice, LinkButton, Notice, Page, Progress, Query, Stat, Text } from "../ui";
 import { RULES_SEARCH } from "./draft";
 import { querySourcesQuery, type RuleQuery, ruleQueryQuery, useQueryAction } from "./queries";
 import { ExportMenu, QueryActions } from "./QueryActions";

@@ -18,16 +18,18 @@ export function UnroutedNotice({ ruleset, unrouted, title }: UnroutedNoticeProps
   const [editing, setEditing] = useState(false);
   const { message, has_destinations } = unrouted;
   const suggested = (unrouted.suggested_default_severity ?? undefined) as SeveritySetting | undefined;
-  const action =
-    suggested && can("Policy/SetDefaultSeverity") ? (
-      <Button size="small" onClick={() => setEditing(true)}>
-        Set a default severity
-      </Button>
-    ) : (
+  const action = (
+    <>
+      {suggested && can("Policy/SetDefaultSeverity") && (
+        <Button size="small" onClick={() => setEditing(true)}>
+          Set a default severity
+        </Button>
+      )}
       <LinkButton size="small" to="/alerts">
         Show destinations
       </LinkButton>
-    );
+    </>
+  );
   return (
     <>
       <Notice tone={has_destinations ? "warning" : undefined} title={title} action={action}>

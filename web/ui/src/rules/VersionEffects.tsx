@@ -88,8 +88,7 @@ function EndedFindings({ effects: { ruleset: name, version, ended_open, restored
               <tr>
                 <th>Outcome</th>
                 <th>Severity</th>
-                <th>Rule</th>
-                <th className="fill">File</th>
+                <th className="fill">Rule and file</th>
                 <th>Corpus</th>
               </tr>
             </thead>
@@ -121,12 +120,10 @@ function EndedRow({ finding }: { finding: Schemas["EndedFinding"] }) {
       <td>
         <Severity level={severity} />
       </td>
-      <td>
-        <Link to={joinUrl("/findings", withParams("", { finding: id }))}>
-          <Text value={rule} />
-        </Link>
-      </td>
       <td className="fill">
+        <Link className="file-link" to={joinUrl("/findings", withParams("", { finding: id }))}>
+          <Text value={rule} truncate />
+        </Link>
         <Link className="file-link" to={filePage(sha256)}>
           <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
         </Link>

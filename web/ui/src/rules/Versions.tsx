@@ -37,7 +37,7 @@ export function VersionList({ ruleset, selected, onSelect }: VersionListProps) {
           <>
             <span className="row">
               <span className="rules-label">Version {version}</span>
-              <span className="muted small">{ENGINES[engine]}{item.conventions !== DEFAULT_CONVENTIONS && ` · ${CONVENTIONS[item.conventions]}`}</span>
+              <span className="muted small">{ENGINES[engine]}</span>
               {index === 0 && <Badge tone="success">Current</Badge>}
               <span className="spacer" />
               <span className="muted small">
@@ -47,6 +47,7 @@ export function VersionList({ ruleset, selected, onSelect }: VersionListProps) {
             <span className="muted small">
               {effects?.rules ? describeRules(effects.rules) : describeChanges(item)} · {formatCount(units_reused)}{" "}
               reused · {formatBytes(source_bytes)}
+              {item.conventions !== DEFAULT_CONVENTIONS && ` · ${CONVENTIONS[item.conventions]}`}
               {item.disabled_rules > 0 && ` · ${formatCount(item.disabled_rules)} disabled`}
             </span>
             {effects && isRecorded(effects) && <span className="muted small">{describeFindings(effects)}</span>}

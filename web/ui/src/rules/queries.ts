@@ -40,7 +40,15 @@ export function sourcesQuery(tenant: string, name: string, version: number) {
     queryKey: [tenant, "ruleset-sources", name, version],
     queryFn: async (): Promise<Schemas["RulesetSources"]> =>
       version === 0
-        ? { name, version, digest: "", engine: DEFAULT_ENGINE, conventions: DEFAULT_CONVENTIONS, sources: [], skipped: [] }
+        ? {
+            name,
+            version,
+            digest: "",
+            engine: DEFAULT_ENGINE,
+            conventions: DEFAULT_CONVENTIONS,
+            sources: [],
+            skipped: [],
+          }
         : unwrap(
             api.GET("/tenants/{tenant}/rulesets/{name}/versions/{version}", {
               params: { path: { tenant, name, version } },

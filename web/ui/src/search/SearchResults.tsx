@@ -190,7 +190,7 @@ export function MatchFile({ match, children }: { match: Schemas["SearchMatch"]; 
         className="file-link"
         to={filePage(match.member_sha256 ?? match.sha256, { corpus, path, file_sha256: match.sha256 })}
       >
-        <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} />
+        <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} host={match.host} />
       </Link>
       {children}
       {omitted_members > 0 && (

@@ -11,7 +11,8 @@ export function Table({ className, ref: given, ...props }: TableProps) {
   const ref = given ?? own;
   // CSS cannot read a column's heading, so each cell gets a copy.
   useLayoutEffect(() => {
-    const [head, ...rows] = ref.current?.rows ?? [];
+    if (!ref.current?.tHead) return;
+    const [head, ...rows] = ref.current.rows;
     const labels = [...(head?.cells ?? [])].map((cell) => (cell.querySelector(".sr-only") ? "" : cell.textContent));
     for (const cell of rows.flatMap((row) => [...row.cells])) cell.dataset.label = labels[cell.cellIndex] ?? "";
   });

@@ -247,6 +247,17 @@ fn counts_say_why_they_are_partial() {
 }
 
 #[test]
+fn oversized_file_makes_the_counts_partial_but_a_deleted_one_does_not() {
+    for (exception, expected) in [(Exception::TooLarge, vec![Unscanned]), (Exception::Gone, vec![])] {
+        let mut scenario = start(1);
+        push(&mut scenario, "b");
+        scan_segment(&mut scenario, 0, &found(1, 1, &[(9, exception)]));
+        compare(&mut scenario, Vec::new());
+        assert_eq!(gaps(&scenario, 2), expected);
+    }
+}
+
+#[test]
 fn losses_are_open_unsuppressed_findings_of_remaining_rules() {
     let mut scenario = start(1);
     set(&mut scenario, 1, TriageState::FalsePositive);

@@ -8,7 +8,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use testcluster::fixtures::{CLUSTER, EDITED_RULES};
+use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES};
 
 use super::hunt::{self, Size};
 use crate::context::{TestContext, number, secs, text};
@@ -17,7 +17,7 @@ use user::User;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     name: "every_cluster_command_works_through_kubectl",
-    timeout: secs(540),
+    timeout: secs(600),
     cluster: ClusterUse::Shared,
     run,
 };
@@ -30,6 +30,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     user.expect_output("login", "admin")?;
     user.expect_output("status", "3 of 3 voters reachable")?;
     check_hunt_commands(&user, ctx.namespace())?;
+    check_rule_changes(&user)?;
     access::add_web_server(ctx, &user)?;
     check_file_commands(&user)?;
     check_search(&user, ctx)?;
@@ -117,6 +118,38 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     let id = token["id"].as_str().context("the token has no ID")?;
     user.expect_output("token list", id)?;
     user.expect_output(&format!("token revoke {id}"), "revoked token")?;
+    Ok(())
+}
+
+/// Runs rules as a query, deploys it, and then edits the ruleset and rolls it back.
+fn check_rule_changes(user: &User<'_>) -> Result<()> {
+    let draft = user.home().join("draft.yar");
+    fs::write(&draft, RULES)?;
+    for (line, expected) in [
+        ("rules query draft.yar --name spare --corpus files-0 --detach", "spare"),
+        ("rules query cancel spare", "spare"),
+        ("rules query delete spare", "deleted query spare"),
+        ("rules query draft.yar --name tried --corpus files-0", "000000.txt"),
+        ("rules query list", "tried"),
+        ("rules query show tried", "000000.txt"),
+        ("rules query refresh tried", "000000.txt"),
+        ("rules query download tried", "wrote 1 file"),
+        ("rules query deploy tried --existing quiet", "1 existing finding without alerts"),
+    ] {
+        user.expect_output(line, expected)?;
+    }
+    fs::write(&draft, EDITED_RULES)?;
+    for (line, expected) in [
+        ("rules push draft.yar --name tried --corpus files-0", "tried version 2"),
+        ("rules diff tried --summary", "1 rule added"),
+        ("rules rollback tried --yes", "has the sources of version 1"),
+        ("rules acknowledge tried", "no losses to acknowledge"),
+        ("rules export tried exported", "wrote tried version 3"),
+        ("rules default-severity tried low", "now has the default severity low"),
+        ("rules retire tried", "tried"),
+    ] {
+        user.expect_output(line, expected)?;
+    }
     Ok(())
 }
 

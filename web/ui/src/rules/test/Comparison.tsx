@@ -146,7 +146,7 @@ function FileRow({ file }: { file: ComparedFile }) {
           <Text value={details} />
         </span>
         {strings && <Strings label="Matching" identifiers={strings.matching} tone="success" />}
-        {strings && <Strings label="Missing" identifiers={strings.missing} tone="danger" />}
+        {strings && <Strings label="Missing" identifiers={strings.missing} tone="neutral" />}
       </div>
     </>
   );

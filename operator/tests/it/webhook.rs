@@ -204,7 +204,7 @@ fn compiler_respects_its_memory_limit() {
         let mut compiler = compiler.stderr(Stdio::null()).spawn().unwrap();
         let request = json!({
             "sources": [{ "namespace": "web", "text": rules }],
-            "options": { "variables": [], "skip_invalid": false, "engine": "libyara" },
+            "options": { "variables": [], "skip_invalid": false, "engine": "libyara", "conventions": "dragnet" },
         });
         let request = request.to_string();
         compiler.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();

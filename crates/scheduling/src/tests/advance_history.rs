@@ -39,7 +39,7 @@ fn corrupt(advance: Advance, rng: &mut Rng) -> Advance {
 }
 
 /// Returns a push of other sources with the same units, or with one more.
-fn extend(ruleset: &Ruleset, rng: &mut Rng) -> Command {
+pub(super) fn extend(ruleset: &Ruleset, rng: &mut Rng) -> Command {
     let digest = Digest::of(&rng.next_u64().to_le_bytes());
     let mut units = ruleset.units().to_vec();
     units.extend(rng.one_in(3).then_some(digest));

@@ -15,14 +15,16 @@ use types::{
 use super::{
     advance_history::advance_command,
     alert_history::{alert_command, feed_command, gone_command},
+    effects_history::effects_command,
     harness::{corpus_key, listed_archive, ruleset_key},
     policy_history::{add_optional_fields, analyst_command},
+    query_history::{expire_query, query_command},
     scale_history::{discovery_result, expire, grant_job, report_index, settle_job, with_scale_settings},
 };
 use crate::{
     ApprovalCommand, AttemptResult, Author, Capabilities, Command, Event, FreeSlots, Grant, ListingResult,
-    NEWEST_FORMAT, Planner, Priority, RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, SetTriage,
-    Share, Stamp, State, Target, TokenCommand, TriageState, Work,
+    NEWEST_FORMAT, Planner, Priority, QUERY_LIFETIME_MS, RescanScope, Reservations, RulesetResult, RulesetState,
+    ScanDone, SetTriage, Share, Stamp, State, Target, TokenCommand, TriageState, Work,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +62,11 @@ pub(super) enum Kind {
     Format12,
     /// Gives a corpus a container size limit. Its results then have the problems of containers.
     Containers,
+    /// Compares replaced findings, or prepares for that.
+    Effects,
+    Query,
+    /// Waits for the lifetime of a query, and deletes one that has expired.
+    ExpireQuery,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -94,6 +101,9 @@ impl Leader {
     pub(super) fn step(&mut self, state: &State, kind: Kind, seed: u64) -> (Stamp, Command) {
         let rng = &mut Rng::new(seed);
         self.ended.extend(state.leases().map(|(id, _)| id));
+        if matches!(kind, Kind::ExpireQuery) {
+            self.at = self.at.plus_ms(QUERY_LIFETIME_MS);
+        }
         let stamp = self.stamp(rng);
         let mut command = self.command(state, kind, rng);
         if self.uses_format_12 {
@@ -116,6 +126,9 @@ impl Leader {
     fn command(&mut self, state: &State, kind: Kind, rng: &mut Rng) -> Command {
         match kind {
             Kind::Containers => set_containers(state, rng),
+            Kind::Effects => effects_command(state, rng),
+            Kind::Query => query_command(state, rng),
+            Kind::ExpireQuery => expire_query(state, self.at, rng).unwrap_or_else(|| query_command(state, rng)),
             Kind::PutCorpus => put_corpus(rng),
             Kind::DeleteCorpus => Command::DeleteCorpus { key: corpus_key(rng.pick(&["a/x", "a/y", "b/x", "b/y"])) },
             Kind::Approvals => Command::Approvals(approvals(state, rng)),

@@ -1,7 +1,7 @@
 //! Checks random histories against the reference model and the invariants after every step.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -15,10 +15,10 @@ use proptest::{
 use super::{
     grantable::grantable,
     history::{Kind, Leader},
-    invariants::SerializationInvariants,
+    invariants::{SerializationInvariants, consistent_effects},
 };
 use crate::{
-    Command, Event, Stamp, State,
+    Command, Event, EventReason, Lane, QueryChange, Stamp, State,
     invariants::{Invariants, Step},
     model::Model,
 };
@@ -89,6 +89,23 @@ pub(super) fn steps_with_raises() -> impl Strategy<Value = Vec<(Kind, u64)>> {
     })
 }
 
+/// Like [`steps_with_raises`], but half of the histories also have queries and the effects of versions.
+pub(super) fn steps_with_format_15() -> impl Strategy<Value = Vec<(Kind, u64)>> {
+    (steps_with_raises(), any::<bool>())
+        .prop_map(|(steps, is_upgraded)| if is_upgraded { with_format_15(steps) } else { steps })
+}
+
+/// Replaces some steps with those of log format 15.
+fn with_format_15(steps: Vec<(Kind, u64)>) -> Vec<(Kind, u64)> {
+    let replace = |(kind, seed): (Kind, u64)| match (seed >> 32) % 100 {
+        0..12 => (Kind::Effects, seed),
+        12..18 => (Kind::Query, seed),
+        18 => (Kind::ExpireQuery, seed),
+        _ => (kind, seed),
+    };
+    steps.into_iter().map(replace).collect()
+}
+
 fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
     let (mut state, mut model, mut leader) = (State::default(), Model::default(), Leader::new());
     let (mut invariants, mut encoded) = (Invariants::default(), SerializationInvariants::default());
@@ -112,6 +129,7 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
         let step = Step { before: &before, stamp, command: &command, events: &events, after, grantable, now };
         invariants.check(&step);
         encoded.check(&step);
+        consistent_effects::check(&step);
     }
 }
 
@@ -124,7 +142,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 5_000, ..config(testkit::budget(8, 300)) })]
 
     #[test]
-    fn state_matches_the_reference_model(steps in steps_with_raises()) {
+    fn state_matches_the_reference_model(steps in steps_with_format_15()) {
         let mut log = Vec::new();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
             return Err(TestCaseError::fail(format_history(&log, panic.as_ref())));
@@ -168,6 +186,68 @@ fn histories_with_containers_match_the_reference_model() {
         run(&steps, &mut log);
     }
     assert!(log.iter().any(|(_, command)| format!("{command:?}").contains("ContainerBytes")));
+}
+
+/// Returns labels for the features of log format 15 that a command has used, or that the state after it shows.
+fn format_15_cases(command: &Command, events: &[Event], state: &State) -> Vec<&'static str> {
+    let mut cases = Vec::new();
+    let is_effective = !matches!(events, [] | [Event::Rejected { .. }]);
+    if let Command::Query(command) = command
+        && is_effective
+    {
+        cases.push(match command.change {
+            QueryChange::Start { .. } => "start",
+            QueryChange::Refresh => "refresh",
+            QueryChange::Cancel => "cancel",
+            QueryChange::Finish { .. } => "finish",
+            QueryChange::Deploy { .. } => "deploy",
+            QueryChange::Delete => "delete",
+            QueryChange::Expire => "expire",
+        });
+    }
+    for (tenant, effects) in state.all_effects() {
+        for record in effects.rulesets.values().flat_map(|ruleset| ruleset.records.values()) {
+            let applies =
+                [("restored loss", record.restored() > 0), ("acknowledgement", record.acknowledged.is_some())];
+            cases.extend(applies.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name));
+        }
+        let entries = state.outbox(tenant, Lane::Retroactive).into_iter().flat_map(|outbox| outbox.triage_entries());
+        for origin in entries.filter_map(|(_, entry)| entry.origin.as_ref()) {
+            cases.push(if origin.reason == EventReason::Returned { "reopened ticket" } else { "closed ticket" });
+        }
+    }
+    cases
+}
+
+/// Checks the first history in which each case occurs, so that the model sees all of them whatever the commit's seed.
+#[test]
+fn histories_with_queries_and_effects_match_the_reference_model() {
+    let queries = ["start", "refresh", "cancel", "finish", "deploy", "delete", "expire"];
+    let effects = ["restored loss", "acknowledgement", "closed ticket", "reopened ticket"];
+    let mut missing: BTreeSet<_> = queries.into_iter().chain(effects).collect();
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..300 {
+        let steps = with_format_15(steps_with_format_12().new_tree(&mut runner).unwrap().current());
+        let (mut state, mut leader, mut is_new) = (State::default(), Leader::new(), false);
+        for (kind, seed) in &steps {
+            let (stamp, command) = leader.step(&state, *kind, *seed);
+            let events = state.apply(stamp, command.clone());
+            leader.on_event(&state, &events);
+            for case in format_15_cases(&command, &events, &state) {
+                is_new |= missing.remove(case);
+            }
+        }
+        if is_new {
+            let mut log = Vec::new();
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(&steps, &mut log))) {
+                panic!("{}", format_history(&log, panic.as_ref()));
+            }
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no history has {missing:?}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! Invariants of serialized states, in addition to those in [`crate::invariants`].
+//! Invariants of serialized states and of private fields, in addition to those in [`crate::invariants`].
 
+pub(super) mod consistent_effects;
 mod identical_replicas;
 mod immutable_clones;
 

@@ -153,7 +153,8 @@ impl<'a> Condition<'a> {
     /// Returns whether an operand so far is the part of a loop or a `with` statement before its body.
     fn is_in_header(&self, so_far: Range<usize>) -> bool {
         let is_word = |position: &usize| self.tokens[*position].kind == Kind::Word;
-        let Some(first) = so_far.clone().find(|position| self.word(*position) != "not") else { return false };
+        let is_prefix = |position: &usize| matches!(self.word(*position), "not" | "defined");
+        let Some(first) = so_far.clone().find(|position| !is_prefix(position)) else { return false };
         // `with` is an ordinary identifier in libyara.
         let has_header = self.word(first) == "for"
             || (self.word(first) == "with" && first + 1 < so_far.end && is_word(&(first + 1)));

@@ -124,3 +124,18 @@ fn dependents(text: &str) -> Vec<Dependent> {
     }
     dependents
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declarations_after_a_prefix_operator_stay_together() {
+        for prefix in ["not", "defined", "not defined"] {
+            let text = format!("rule a {{ condition: {prefix} with x = filename, y = 1 : (y == 1) }}");
+            assert_eq!(crate::syntax_problems(&text), []);
+            let guarded = guard_names(&text).unwrap();
+            assert_eq!(crate::syntax_problems(&guarded), [], "{guarded}");
+        }
+    }
+}

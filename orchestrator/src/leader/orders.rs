@@ -57,6 +57,19 @@ pub(crate) fn kind_for_containers(kind: OrderKind, max_container_bytes: u64) -> 
     if max_container_bytes > 0 { OrderKind::Preview } else { kind }
 }
 
+/// Returns the kind of order that a worker must support to estimate a hunt.
+///
+/// An older worker could not read rules with THOR's conventions. It would also leave large containers out, and so admit
+/// a hunt that exceeds the budget. Every worker that makes estimates has YARA-X.
+pub(crate) fn kind_for_estimate(support: types::RuleSupport, max_container_bytes: u64) -> OrderKind {
+    match support {
+        types::RuleSupport::Libyara | types::RuleSupport::YaraX => {
+            kind_for_containers(OrderKind::EstimateReads, max_container_bytes)
+        }
+        types::RuleSupport::Conventions => OrderKind::Conventions,
+    }
+}
+
 /// Reserves the main lane of a worker that supports this kind of on-demand request.
 pub(crate) async fn assign<'n>(
     dispatcher: &'n Dispatcher,

@@ -213,8 +213,7 @@ impl ReadBudgets {
             (rules.key.clone(), stored.key.name.clone(), state.read_budget(stored, &rules.key));
         let plan = state.coverage(corpus, ruleset).and_then(|coverage| coverage.read_plan(version));
         let is_awaited = plan.is_some_and(|plan| plan.stage == ReadStage::Estimating);
-        // An older worker would leave large containers out, and so admit a hunt that exceeds the budget.
-        let kind = orders::kind_for_containers(OrderKind::EstimateReads, stored.spec.max_container_bytes());
+        let kind = orders::kind_for_estimate(state.needed_support(corpus, ruleset), stored.spec.max_container_bytes());
         let order = run_blocking(|| order::build(&state, corpus, ruleset))?;
         drop(state);
         let estimated = match order {
@@ -260,6 +259,9 @@ impl ReadBudgets {
         let deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
             if !self.dispatcher.supports(tenant, kind) {
+                if self.dispatcher.supports(tenant, OrderKind::EstimateReads) {
+                    return Err(orders::lacks(kind));
+                }
                 return Err(Status::failed_precondition("no worker that can estimate reads is connected"));
             }
             if let Some((assignment, result)) = self.dispatcher.assign_idle(tenant, kind) {

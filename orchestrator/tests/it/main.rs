@@ -29,6 +29,7 @@ mod health;
 mod jobs;
 mod members;
 mod not_here;
+mod older_workers;
 mod policy;
 mod progress;
 mod recovery;

@@ -118,7 +118,9 @@ fn action(kind: GapKind, name: &Name, state: QueryState) -> Option<String> {
     let refresh = format!("`dragnet rules query refresh {name}`");
     let exceptions = format!("`dragnet receipt {name} --exceptions`");
     Some(match kind {
-        GapKind::Unfinished if state == QueryState::Running => format!("wait, with `dragnet rules query show {name}`"),
+        GapKind::Unfinished | GapKind::NotSearched if state == QueryState::Running => {
+            format!("wait, with `dragnet rules query show {name}`")
+        }
         GapKind::Unfinished | GapKind::NotSearched => format!("run {refresh}"),
         GapKind::Held => format!("ask a curator to run `dragnet rules approve {name}`"),
         GapKind::PartlyRead => format!("fix the files that {exceptions} lists, and run {refresh}"),

@@ -2,10 +2,11 @@
 
 use protocol::v1::{self, CoverageGapKind as Kind, RuleQueryState};
 use scheduling::{QUERY_LIFETIME_MS, Query, Ruleset, RulesetState, State};
-use types::{CorpusId, CorpusSelection, RulesetId};
+use types::{CorpusId, CorpusSelection, RuleSupport, RulesetId};
 
 use crate::{
     grpc::{reports, views},
+    metrics::WorkerFeature,
     node::Node,
 };
 
@@ -33,6 +34,9 @@ pub(super) fn message(
     let counts = v1::RuleQueryCounts { pending_files: search.pending_files, ..count(state, &corpora, (id, ruleset)) };
     let mut gaps = gaps(search, query_state);
     add_removed_corpora(&mut gaps, state, ruleset, &corpora);
+    if query_state == RuleQueryState::Running {
+        flag_outdated_workers(&mut gaps, node, state, id);
+    }
     v1::RuleQuery {
         key: Some((&ruleset.key).into()),
         state: query_state.into(),
@@ -104,6 +108,26 @@ fn gaps(search: v1::GetReportResponse, state: RuleQueryState) -> v1::AnswerCover
         }
     }
     coverage
+}
+
+/// Gives the reason for the unsearched files of each corpus in which no worker can run the query's rules.
+fn flag_outdated_workers(gaps: &mut v1::AnswerCoverage, node: &Node, state: &State, id: RulesetId) {
+    for (corpus_id, corpus, _) in state.hunted_corpora(id) {
+        let (feature, problem) = match state.needed_support(corpus_id, id) {
+            RuleSupport::Libyara => continue,
+            RuleSupport::YaraX => (WorkerFeature::YaraX, "to run YARA-X"),
+            RuleSupport::Conventions => (WorkerFeature::Conventions, "for THOR's conventions"),
+        };
+        let sessions = state.sessions().map(|(session, _)| session);
+        if !node.metrics.sessions.all_lack(feature, sessions, &corpus.key.tenant) {
+            continue;
+        }
+        let name = corpus.key.name.as_str();
+        for gap in gaps.gaps.iter_mut().filter(|gap| gap.kind() == Kind::Unfinished && gap.corpus == name) {
+            gap.set_kind(Kind::NotSearched);
+            gap.detail = format!("the workers are too old {problem}; upgrade them");
+        }
+    }
 }
 
 /// Adds a gap if a corpus that the query names, or its last one, has been removed together with its matches.

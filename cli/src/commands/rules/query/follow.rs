@@ -107,6 +107,9 @@ async fn follow(
         }
         if started.elapsed() >= next_progress && !printer.out.is_json() {
             notify(describe_progress(&query));
+            for gap in query.gaps.iter().filter(|gap| gap.kind == GapKind::NotSearched) {
+                notify(format!("warning: {}", one_line(&gap.message)));
+            }
             next_progress = started.elapsed() + PROGRESS_INTERVAL;
         }
         sleep((started.elapsed() / 20).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;

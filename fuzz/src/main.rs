@@ -5,11 +5,13 @@
 mod analysis;
 mod catalog;
 mod clamd;
+mod conventions;
 mod cron;
 mod csv_dialect;
 mod ctimes;
 mod decoder;
 mod document;
+mod feed_lists;
 #[path = "../../crates/documents/src/flow.rs"]
 #[allow(dead_code)]
 mod flow;
@@ -21,6 +23,7 @@ mod header_name;
 #[path = "../../crates/documents/src/hex.rs"]
 #[allow(dead_code)]
 mod hex;
+mod host_path;
 mod host_pattern;
 #[path = "../../crates/documents/src/html.rs"]
 #[allow(dead_code)]
@@ -32,12 +35,14 @@ mod indicator_reader;
 mod layout;
 mod notification;
 mod replies;
+mod rule_search;
 mod sheets;
 mod signer;
 mod statements;
 mod statsd;
 #[path = "../../crates/archive/src/format/fuzz_templates.rs"]
 mod templates;
+mod unknown_names;
 mod unpack;
 mod vba;
 
@@ -55,26 +60,31 @@ const TARGETS: &[(&str, Check)] = &[
     ("analysis", |data| analysis::check(text(data))),
     ("catalog", catalog::check),
     ("clamd", clamd::check),
+    ("conventions", |data| conventions::check(text(data))),
     ("cron", |data| cron::check(text(data))),
     ("csv_dialect", csv_dialect::check),
     ("ctimes", ctimes::check),
     ("decoder", decoder::check),
     ("document", document::check),
+    ("feed_lists", feed_lists::check),
     ("glob", glob::check),
     ("hash_list", hash_list::check),
     ("hash_index", hash_index::check),
     ("hashes", hashes::check),
     ("header_name", |data| header_name::check(text(data))),
+    ("host_path", host_path::check),
     ("host_pattern", host_pattern::check),
     ("identities", identities::check),
     ("index", index::check),
     ("indicator_reader", indicator_reader::check),
     ("notification", notification::check),
     ("replies", replies::check),
+    ("rule_search", |data| rule_search::check(text(data))),
     ("sheets", sheets::check),
     ("signer", signer::check),
     ("statements", |data| statements::check(text(data))),
     ("statsd", statsd::check),
+    ("unknown_names", unknown_names::check),
     ("unpack", unpack::check),
     ("vba", vba::check),
 ];

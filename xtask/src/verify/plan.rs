@@ -37,7 +37,16 @@ fn subjects(step: Step) -> &'static [&'static str] {
         Step::Simulations => {
             &["crates/scheduling/", "crates/site/", "orchestrator/src/leader/", "orchestrator/src/raft/"]
         }
-        Step::Fuzz => &["fuzz/", "crates/archive/", "crates/corpus/", "crates/resp/", "crates/rules/", "crates/sniff/"],
+        Step::Fuzz => &[
+            "fuzz/",
+            "crates/archive/",
+            "crates/corpus/",
+            "crates/engine/src/host_path/",
+            "crates/resp/",
+            "crates/rules/",
+            "crates/sandboxed/src/bundle/",
+            "crates/sniff/",
+        ],
         _others => &[],
     }
 }

@@ -10,6 +10,10 @@ fullnameOverride: ""
 commonLabels: {}
 # -- Annotations for all objects of the chart
 commonAnnotations: {}
+# -- Labels for all objects that the operator creates, including its own Lease and Secrets. A change restarts the pods of all resources
+operandLabels: {}
+# -- Annotations for all objects that the operator creates. A change restarts the pods of all resources
+operandAnnotations: {}
 
 image:
   # -- Registry of the Dragnet image, such as `registry.example.com/team`. No public image exists
@@ -96,7 +100,7 @@ webhook:
 rbac:
   # -- Create the operator's roles and bindings. If disabled, grant the rules in `templates/rbac.yaml` yourself
   create: true
-  # -- Add Dragnet's resources to the built-in roles view, edit and admin
+  # -- Add Dragnet's resources to the built-in roles view, edit and admin, and create the roles `analyst` and `site-connect`
   aggregate: true
   # -- Create the ClusterRole that allows requesting a certificate, as `dragnet login` does, and bind it to `loginSubjects`
   login: true
@@ -104,7 +108,7 @@ rbac:
   loginSubjects: auto
   # -- Names of the Secrets that the operator may read in every watched namespace, for AlertDestinations and the feeds of YaraRulesets
   userSecrets: [dragnet-alerts, dragnet-feeds]
-  # -- Permitted names of Credentials. For each, the operator may manage the Secret `dragnet-credential-<name>` in every watched namespace
+  # -- Names of Credentials that need no Role in their namespace. For each, the operator may manage the Secret `dragnet-credential-<name>` in every watched namespace
   credentials: [ingest, verdict, rules]
 serviceAccount:
   # -- Create a ServiceAccount

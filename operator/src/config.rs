@@ -1,9 +1,9 @@
 //! Command-line arguments and the validated configuration of the operator.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Parser, Subcommand, ValueEnum};
-use crd::Access;
+use crd::{Access, CommonMetadata};
 use service::MetricsAuthArgs;
 
 use crate::{controllers::ruleset, fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
@@ -44,6 +44,14 @@ pub struct Args {
     /// Let the cluster assign the user and group IDs of pods, as OpenShift requires
     #[arg(long, env = "DRAGNET_ASSIGNED_USERS")]
     pub assigned_users: bool,
+
+    /// Labels for every object that the operator creates, as JSON: {"team": "security"}
+    #[arg(long, env = "DRAGNET_COMMON_LABELS", value_name = "JSON", value_parser = parse_metadata)]
+    pub common_labels: Option<BTreeMap<String, String>>,
+
+    /// Annotations for every object that the operator creates, as JSON
+    #[arg(long, env = "DRAGNET_COMMON_ANNOTATIONS", value_name = "JSON", value_parser = parse_metadata)]
+    pub common_annotations: Option<BTreeMap<String, String>>,
 
     /// Namespaces to watch [default: all]
     #[arg(long, env = "DRAGNET_WATCH_NAMESPACES", value_name = "NAMESPACE", value_delimiter = ',')]
@@ -219,6 +227,8 @@ pub struct Settings {
     pub architectures: Vec<String>,
     /// Whether the cluster assigns the user and group IDs of pods.
     pub assigned_users: bool,
+    /// Labels and annotations for every object that the operator creates. A resource's own take precedence.
+    pub common_metadata: CommonMetadata,
     /// Whether the cluster lacks IPv6.
     pub ipv4_only: bool,
     /// Watched namespaces. Empty means all.
@@ -265,6 +275,8 @@ pub struct Webhook {
     pub configuration: String,
     pub secret: String,
     pub certificates: PathBuf,
+    /// Labels and annotations for `secret`.
+    pub metadata: CommonMetadata,
 }
 
 impl Config {
@@ -277,6 +289,8 @@ impl Config {
             image_pull_secrets,
             architectures,
             assigned_users,
+            common_labels,
+            common_annotations,
             watch_namespaces,
             pod_name,
             pod_namespace,
@@ -317,12 +331,17 @@ impl Config {
             Some(names) => fail_point::parse(&names).map_err(Error::FailPoint)?,
             None => Vec::new(),
         };
+        let common_metadata = CommonMetadata {
+            labels: common_labels.unwrap_or_default(),
+            annotations: common_annotations.unwrap_or_default(),
+        };
         let settings = Settings {
             image: image.filter(|image| !image.is_empty()).ok_or(Error::NoImage)?,
             image_pull_policy,
             image_pull_secrets: non_empty(image_pull_secrets),
             architectures: non_empty(architectures),
             assigned_users,
+            common_metadata: common_metadata.clone(),
             ipv4_only: !pod_ips.is_empty() && !pod_ips.iter().any(|ip| ip.contains(':')),
             namespaces,
             network_peers: match network_peers.filter(|peers| !peers.is_empty()) {
@@ -333,6 +352,7 @@ impl Config {
             ca: CaLocation {
                 namespace: pod_namespace.clone(),
                 secret: ca_secret,
+                metadata: common_metadata.clone(),
                 issued: issued_ca_secret.filter(|name| !name.is_empty()),
             },
             max_concurrent_upgrades: usize::try_from(max_concurrent_upgrades.max(1)).unwrap_or(1),
@@ -350,6 +370,7 @@ impl Config {
             configuration: webhook_configuration,
             secret: webhook_secret,
             certificates: webhook_certificates,
+            metadata: common_metadata,
         };
         Ok(Self {
             settings,
@@ -369,9 +390,9 @@ impl Config {
 impl Webhook {
     /// Returns the webhook's configuration, or `None` if it is disabled.
     pub fn config(self) -> Option<webhook::Config> {
-        let Self { mode, listen, namespace, service, configuration, secret, certificates } = self;
+        let Self { mode, listen, namespace, service, configuration, secret, certificates, metadata } = self;
         let mode = match mode {
-            WebhookMode::Own => webhook::Mode::Own { namespace, secret, configuration, service },
+            WebhookMode::Own => webhook::Mode::Own { namespace, secret, configuration, service, metadata },
             WebhookMode::Mounted => webhook::Mode::Mounted { dir: certificates },
             WebhookMode::Off => return None,
         };
@@ -383,6 +404,16 @@ fn parse_lease_duration(text: &str) -> Result<Duration, String> {
     let duration = types::parse::duration_or_secs(text).map_err(|error| error.to_string())?;
     let is_in_range = (Duration::from_secs(6)..=Duration::from_secs(3600)).contains(&duration);
     is_in_range.then_some(duration).ok_or_else(|| "must be between 6s and 1h".to_owned())
+}
+
+/// Parses labels or annotations, and rejects reserved keys.
+fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let entries: BTreeMap<String, String> =
+        serde_json::from_str(text).map_err(|error| format!("must be a JSON object with string values: {error}"))?;
+    match entries.keys().find(|key| CommonMetadata::is_reserved(key)) {
+        Some(key) => Err(format!("the key {key} is reserved for Dragnet or Kubernetes; remove it")),
+        None => Ok(entries),
+    }
 }
 
 /// Removes empty names. An empty environment variable parses as a list with one empty name.

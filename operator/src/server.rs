@@ -128,7 +128,9 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
             () = stop.cancelled() => return Ok(()),
         }
         health.ready();
-        let mut leadership = Leadership::new(client.clone(), &pod_namespace, &lease, &pod_name, lease_duration);
+        let metadata = &settings.common_metadata;
+        let mut leadership =
+            Leadership::new(client.clone(), &pod_namespace, &lease, &pod_name, lease_duration, metadata);
         if !leadership.acquire(&stop).await {
             return Ok(());
         }

@@ -85,6 +85,14 @@ spec:
             - name: DRAGNET_ASSIGNED_USERS
               value: "true"
             {{- end }}
+            {{- with .Values.operandLabels }}
+            - name: DRAGNET_COMMON_LABELS
+              value: {{ toJson . | quote }}
+            {{- end }}
+            {{- with .Values.operandAnnotations }}
+            - name: DRAGNET_COMMON_ANNOTATIONS
+              value: {{ toJson . | quote }}
+            {{- end }}
             {{- if ne (int .Values.httpPort) 8080 }}
             - name: DRAGNET_HTTP_LISTEN
               value: "[::]:{{ .Values.httpPort }}"

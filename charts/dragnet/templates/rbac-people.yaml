@@ -49,6 +49,25 @@ rules:
   {{- nindent 2 . }}
   {{- end }}
 ---
+# Bound in a namespace, lets a user write rules and use `kubectl dragnet` as an analyst. Unlike `edit`, it does not allow
+# reading the namespace's Secrets. The built-in role `admin` has all of these permissions, so its users can bind this role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-analyst
+  {{- include "dragnet.metadata" (list . dict dict) | nindent 2 }}
+rules:
+  - apiGroups: [dragnet.dev]
+    resources: {{ include "dragnet.allResources" . }}
+    verbs: [get, list, watch]
+  - apiGroups: [dragnet.dev]
+    resources: [yararulesets]
+    verbs: [create, update, patch, delete]
+  {{- include "dragnet.portForwardRules" . | nindent 2 }}
+  {{- with include "dragnet.certificateOf" (list . "dragnet-analyst") }}
+  {{- nindent 2 . }}
+  {{- end }}
+---
 # Bound in a Site's namespace, lets its tenants' users reach the router with `kubectl dragnet`. It gives no Dragnet role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -56,15 +75,7 @@ metadata:
   name: {{ $name }}-site-connect
   {{- include "dragnet.metadata" (list . dict dict) | nindent 2 }}
 rules:
-  - apiGroups: [""]
-    resources: [services]
-    verbs: [get]
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list]
-  - apiGroups: [""]
-    resources: [pods/portforward]
-    verbs: [get, create]
+  {{- include "dragnet.portForwardRules" . | nindent 2 }}
 {{- end }}
 {{- if include "dragnet.hasLoginRole" . }}
 ---
@@ -103,4 +114,17 @@ subjects:
   resourceNames: [{{ index . 1 }}]
   verbs: [get]
 {{- end -}}
+{{- end -}}
+
+{{/* The permissions that `kubectl port-forward` needs. */}}
+{{- define "dragnet.portForwardRules" -}}
+- apiGroups: [""]
+  resources: [services]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [get, list]
+- apiGroups: [""]
+  resources: [pods/portforward]
+  verbs: [get, create]
 {{- end -}}

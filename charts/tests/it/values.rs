@@ -33,6 +33,8 @@ fn invalid_values_are_rejected_by_name() {
         (r#"networkPolicy={"apiServer":{"ports":[70000]}}"#, "ports"),
         (r#"rbac={"userSecrets":["*"]}"#, "userSecrets"),
         (r#"rbac={"credentials":["*"]}"#, "credentials"),
+        (r#"operandLabels={"team":"red team"}"#, "operandLabels"),
+        (r#"operandAnnotations={"team":1}"#, "operandAnnotations"),
         (r#"podMonitor={"interval":"soon"}"#, "interval"),
         (r#"tracing={"endpoint":"collector:4317"}"#, "endpoint"),
         (r#"imagePullSecrets=["name"]"#, "imagePullSecrets"),

@@ -187,7 +187,8 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, annotations: &Value) -> 
     let created = kubectl.run_json_with_input(&["create", "--filename=-", "--output=json"], &csr.to_string());
     let created = created.map_err(|error| match error.to_string().contains("(Forbidden)") {
         true => error.context(
-            "you may not request a certificate; ask an administrator to add you to the chart's rbac.loginSubjects",
+            "you may not request a certificate; ask a cluster administrator to add one of your groups to the chart's \
+             rbac.loginSubjects",
         ),
         false => error,
     })?;

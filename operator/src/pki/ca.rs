@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use types::Name;
 
 use super::{LIFETIME, workload_certs::CA_BUNDLE};
-use crate::runtime::{Error, apply::FIELD_MANAGER, labels};
+use crate::runtime::{Error, apply::FIELD_MANAGER, labels, metadata::Additions};
 
 /// Time for which the CA is cached. The CA is then read again, because a user may have replaced it.
 const CACHE_TTL: Duration = Duration::from_secs(300);
@@ -57,6 +57,8 @@ pub(super) struct CachedCa {
 pub struct CaLocation {
     pub namespace: String,
     pub secret: String,
+    /// Labels and annotations for `secret`.
+    pub metadata: crd::CommonMetadata,
     /// Secret with a CA from cert-manager, to use instead of the operator's own.
     pub issued: Option<String>,
 }
@@ -99,7 +101,8 @@ pub(super) async fn get_cached(
 /// Reads the CA from its Secret. Creates the CA if it is missing, and performs the next rotation step if one is due. If
 /// several operators write the Secret at once, the first write wins and all operators use that CA.
 async fn fetch(client: &Client, location: &CaLocation) -> Result<Authority, Error> {
-    let CaLocation { namespace, secret: name, issued } = location;
+    let CaLocation { namespace, secret: name, metadata, issued } = location;
+    let additions = Additions::new(metadata);
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     let get =
@@ -116,11 +119,16 @@ async fn fetch(client: &Client, location: &CaLocation) -> Result<Authority, Erro
                 (Some(pem), _) => pem,
             };
             let message = "created the CA for members, workers and users";
-            (secrets.create(&params, &new_secret(name, pem)).await, message)
+            let mut secret = new_secret(name, pem);
+            secret.metadata = additions.add_to(secret.metadata);
+            (secrets.create(&params, &secret).await, message)
         }
         Some(found) => match rotation_step(&found, wanted(location, issued), Timestamp::now())? {
             Some((next, message)) => (secrets.replace(name, &params, &next).await, message),
-            None => return parse(&found, &format!("Secret {namespace}/{name}")),
+            None => {
+                Box::pin(additions.update_or_warn(&secrets, &found)).await;
+                return parse(&found, &format!("Secret {namespace}/{name}"));
+            }
         },
     };
     let secret = match written {

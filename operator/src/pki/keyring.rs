@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::{Pki, random_token, workload_certs};
-use crate::runtime::{Error, apply::FIELD_MANAGER, pods};
+use crate::runtime::{Error, apply::FIELD_MANAGER, metadata::Additions, pods};
 
 /// Name of the keyring Secret. Every namespace uses the same name, so that the operator's Role can grant access by
 /// name.
@@ -52,11 +52,14 @@ pub(crate) fn mount(container: &mut Container) -> Volume {
 impl Pki {
     /// Ensures that the keyring in the Orchestrator's namespace has a current key. An existing key is never replaced.
     pub(crate) async fn ensure_keyring(&self, orchestrator: &Orchestrator) -> Result<(), Error> {
+        let namespace = orchestrator.namespace().unwrap_or_default();
+        let additions = Additions::shared(orchestrator, false);
+        self.update_metadata(&namespace, SECRET, orchestrator, additions.clone()).await;
         let uid = orchestrator.uid().unwrap_or_default();
         if self.recent_keyring_checks().contains_key(&uid) {
             return Ok(());
         }
-        let result = self.ensure_current_key(&orchestrator.namespace().unwrap_or_default()).await;
+        let result = self.ensure_current_key(&namespace, &additions).await;
         // Record the check even if the API server rejected the request. A missing permission needs a user to fix it, so
         // retrying on every reconcile would not help.
         if result.as_ref().err().is_none_or(|error| error.rejection().is_some()) {
@@ -65,14 +68,15 @@ impl Pki {
         result
     }
 
-    async fn ensure_current_key(&self, namespace: &str) -> Result<(), Error> {
+    async fn ensure_current_key(&self, namespace: &str, additions: &Additions) -> Result<(), Error> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
         self.metrics.request("get");
         let found = secrets.get_opt(SECRET).await.map_err(Error::api(format!("read Secret {SECRET}")))?;
+        let is_new = found.is_none();
         if found.and_then(|secret| secret.data).is_some_and(|data| data.contains_key(CURRENT_KEY)) {
             return Ok(());
         }
-        let secret = Secret {
+        let mut secret = Secret {
             metadata: ObjectMeta {
                 name: Some(SECRET.to_owned()),
                 labels: Some(workload_certs::labels()),
@@ -81,6 +85,10 @@ impl Pki {
             data: Some([(CURRENT_KEY.to_owned(), ByteString(random_token()?.into_bytes()))].into()),
             ..Secret::default()
         };
+        // On an existing Secret, another Orchestrator's value of a label would cause a conflict.
+        if is_new {
+            secret.metadata = additions.add_to(secret.metadata);
+        }
         // Never overwrite a key that was added since the read. With a unique field manager and without `force`, the
         // apply fails with a conflict in that case.
         let manager = format!("{FIELD_MANAGER}-keyring-{}", pods::digest_of(&random_token()?));

@@ -11,6 +11,7 @@
 mod ca;
 pub(crate) mod keyring;
 pub(crate) mod metrics_tls;
+mod secret_metadata;
 pub(crate) mod site;
 pub(crate) mod user_certs;
 pub(crate) mod web;
@@ -59,6 +60,7 @@ pub struct Pki {
     own: Mutex<BTreeMap<String, OwnCredentials>>,
     verified: workload_certs::VerifiedEntries,
     keyring_checks: keyring::LastChecks,
+    metadata_checks: secret_metadata::LastChecks,
 }
 
 struct OwnCredentials {
@@ -70,8 +72,8 @@ struct OwnCredentials {
 
 impl Pki {
     pub fn new(client: Client, metrics: Metrics, location: CaLocation) -> Self {
-        let (authority, own, verified, keyring_checks) = Default::default();
-        Self { client, metrics, location, authority, own, verified, keyring_checks }
+        let (authority, own, verified, keyring_checks, metadata_checks) = Default::default();
+        Self { client, metrics, location, authority, own, verified, keyring_checks, metadata_checks }
     }
 
     /// Returns a dialer that connects to an Orchestrator's members. `access` is the Orchestrator's authentication mode.

@@ -5,11 +5,11 @@ use crd::Kind;
 use kube::{Resource, ResourceExt as _};
 
 use super::{EntryGroup, Identity, Pki, SECRET, SecretEntry, Subject, parse_name, random_token, site, trust_domain};
-use crate::runtime::Error;
+use crate::runtime::{Error, metadata::Owner};
 
 impl Pki {
     /// Issues or renews the web server's certificate as needed. Also creates its session key, which is never rotated.
-    pub(crate) async fn ensure_web<K: Resource<DynamicType = ()>>(&self, owner: &K, kind: Kind) -> Result<(), Error> {
+    pub(crate) async fn ensure_web<K: Owner>(&self, owner: &K, kind: Kind) -> Result<(), Error> {
         let (namespace, name) = (owner.namespace().unwrap_or_default(), owner.name_any());
         let domain =
             if kind == Kind::Site { site::trust_domain(&namespace, &name)? } else { trust_domain(&namespace, &name) };
@@ -27,7 +27,7 @@ impl Pki {
     }
 
     /// Deletes the certificate and the session key.
-    pub(crate) async fn remove_web<K: Resource<DynamicType = ()>>(&self, owner: &K) -> Result<(), Error> {
+    pub(crate) async fn remove_web<K: Owner>(&self, owner: &K) -> Result<(), Error> {
         self.remove_group(EntryGroup::Web, owner).await
     }
 }

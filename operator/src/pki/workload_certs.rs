@@ -26,7 +26,13 @@ use types::Lock as _;
 use super::{LIFETIME, Pki, RENEW_AFTER};
 use crate::{
     config::Settings,
-    runtime::{Error, apply::FIELD_MANAGER, labels, pods},
+    runtime::{
+        Error,
+        apply::FIELD_MANAGER,
+        labels,
+        metadata::{Additions, Owner},
+        pods,
+    },
 };
 
 /// Name of the Secret that holds a namespace's certificates and tokens. Every namespace uses the same name, so that the
@@ -175,16 +181,12 @@ fn metrics_certificate(kind: &str, name: &str) -> String {
 
 impl Pki {
     /// Ensures that the certificates of `owner` exist in its namespace and are not due for renewal.
-    pub(crate) async fn ensure<K: Resource<DynamicType = ()>>(
-        &self,
-        owner: &K,
-        entries: &[SecretEntry],
-    ) -> Result<(), Error> {
+    pub(crate) async fn ensure<K: Owner>(&self, owner: &K, entries: &[SecretEntry]) -> Result<(), Error> {
         self.ensure_in(SECRET, EntryGroup::Own, owner, entries).await
     }
 
     /// Like [`Self::ensure`], for a given Secret and entry group.
-    pub(crate) async fn ensure_in<K: Resource<DynamicType = ()>>(
+    pub(crate) async fn ensure_in<K: Owner>(
         &self,
         secret: &str,
         group: EntryGroup,
@@ -197,7 +199,7 @@ impl Pki {
     /// Like [`Self::ensure_in`], but the Secret can be in any namespace.
     ///
     /// Entries in another namespace remain after `owner` is deleted, because owner references cannot cross namespaces.
-    pub(super) async fn ensure_in_namespace<K: Resource<DynamicType = ()>>(
+    pub(super) async fn ensure_in_namespace<K: Owner>(
         &self,
         namespace: &str,
         secret: &str,
@@ -205,6 +207,7 @@ impl Pki {
         owner: &K,
         entries: &[SecretEntry],
     ) -> Result<(), Error> {
+        self.update_metadata(namespace, secret, owner, additions(namespace, owner)).await;
         let cache_key = cache_key(namespace, secret, group, owner);
         let authority = self.authority().await?;
         {
@@ -227,12 +230,14 @@ impl Pki {
         Ok(())
     }
 
+    /// Updates the labels and annotations of the namespace's Secret, for an `owner` that may have only tokens in it.
+    pub(crate) async fn ensure_metadata<K: Owner>(&self, owner: &K) {
+        let namespace = owner.namespace().unwrap_or_default();
+        self.update_metadata(&namespace, SECRET, owner, additions(&namespace, owner)).await;
+    }
+
     /// Stores the metrics token and certificate that [`secure_metrics`] mounts into the pods of `owner`.
-    pub(crate) async fn ensure_metrics<K: Resource<DynamicType = ()>>(
-        &self,
-        settings: &Settings,
-        owner: &K,
-    ) -> Result<(), Error> {
+    pub(crate) async fn ensure_metrics<K: Owner>(&self, settings: &Settings, owner: &K) -> Result<(), Error> {
         let mut entries = Vec::new();
         if let Some(file) = &settings.metrics_token {
             let failed =
@@ -251,7 +256,7 @@ impl Pki {
 
     /// Returns the token stored under `key` in the namespace's Secret, creating the token if needed. The operator
     /// shares this token with the pods of `owner`.
-    pub(crate) async fn ensure_token<K: Resource<DynamicType = ()>>(
+    pub(crate) async fn ensure_token<K: Owner>(
         &self,
         group: EntryGroup,
         owner: &K,
@@ -292,11 +297,7 @@ impl Pki {
     }
 
     /// Deletes a group of entries from the Secret.
-    pub(super) async fn remove_group<K: Resource<DynamicType = ()>>(
-        &self,
-        group: EntryGroup,
-        owner: &K,
-    ) -> Result<(), Error> {
+    pub(super) async fn remove_group<K: Owner>(&self, group: EntryGroup, owner: &K) -> Result<(), Error> {
         let namespace = owner.namespace().unwrap_or_default();
         let cache_key = cache_key(&namespace, SECRET, group, owner);
         self.verified.locked().remove(&cache_key);
@@ -324,7 +325,7 @@ impl Pki {
     }
 
     /// Writes the entries of `owner` and leaves the others unchanged.
-    async fn write<K: Resource<DynamicType = ()>>(
+    async fn write<K: Owner>(
         &self,
         namespace: &str,
         name: &str,
@@ -333,7 +334,7 @@ impl Pki {
         data: BTreeMap<String, ByteString>,
     ) -> Result<(), Error> {
         let secret = Secret {
-            metadata: ObjectMeta {
+            metadata: additions(namespace, owner).add_to(ObjectMeta {
                 name: Some(name.to_owned()),
                 labels: Some(labels()),
                 owner_references: owner
@@ -341,7 +342,7 @@ impl Pki {
                     .filter(|_| is_in(namespace, owner))
                     .map(|reference| vec![reference]),
                 ..ObjectMeta::default()
-            },
+            }),
             data: Some(data),
             ..Secret::default()
         };
@@ -364,6 +365,11 @@ fn cache_key<K: Resource<DynamicType = ()>>(
     // Include the UID, because the Secret may have been deleted along with an earlier resource of the same name.
     let owner_id = owner.meta().uid.as_deref().unwrap_or_default();
     (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(namespace, owner, group)))
+}
+
+/// Returns the labels and annotations that `owner` adds to a Secret in `namespace`.
+fn additions<K: Owner>(namespace: &str, owner: &K) -> Additions {
+    Additions::shared(owner, is_in(namespace, owner))
 }
 
 fn is_in<K: Resource>(namespace: &str, owner: &K) -> bool {

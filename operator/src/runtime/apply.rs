@@ -13,7 +13,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 use types::Lock as _;
 
-use super::{Context, Error, labels};
+use super::{
+    Context, Error, labels,
+    metadata::{Additions, Owner},
+};
 
 /// Field manager of everything that the operator applies.
 pub const FIELD_MANAGER: &str = "dragnet-operator";
@@ -161,15 +164,17 @@ where
     }
 }
 
-/// Returns the metadata for an object that `owner` controls.
-pub fn meta<K: Resource<DynamicType = ()>>(owner: &K, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
-    ObjectMeta {
+/// Returns the metadata for an object that `owner` controls, including its `spec.commonMetadata`.
+///
+/// Use `metadata::annotate` to add annotations, because assigning them would drop the user's.
+pub fn meta<K: Owner>(owner: &K, name: String, labels: BTreeMap<String, String>) -> ObjectMeta {
+    Additions::new(owner.common_metadata()).add_to(ObjectMeta {
         name: Some(name),
         namespace: owner.namespace(),
         labels: Some(labels),
         owner_references: owner.controller_owner_ref(&()).map(|reference| vec![reference]),
         ..ObjectMeta::default()
-    }
+    })
 }
 
 /// Ownership of an existing object.

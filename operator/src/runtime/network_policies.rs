@@ -13,13 +13,14 @@ use k8s_openapi::{
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
-use kube::{Api, Resource, ResourceExt as _, api::ObjectMeta};
+use kube::{Api, ResourceExt as _, api::ObjectMeta};
 use serde::Deserialize;
 use types::Lock as _;
 
 use super::{
     Context, Error, Key, apply,
     labels::{self, Component},
+    metadata::Owner,
 };
 
 /// Port of the HBONE tunnel, which carries all traffic between pods in Istio's ambient mode.
@@ -49,7 +50,7 @@ pub(super) type PolicyCache = Mutex<BTreeMap<(String, String), NetworkPolicy>>;
 /// created later, so users can opt out by deleting it.
 pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
 where
-    K: Resource<DynamicType = ()> + Debug,
+    K: Owner + Debug,
 {
     ensure_with_clients(ctx, owner, component, is_new, &[]).await
 }
@@ -63,7 +64,7 @@ pub(crate) async fn ensure_with_clients<K>(
     more_clients: &[NetworkPolicyPeer],
 ) -> Result<(), Error>
 where
-    K: Resource<DynamicType = ()> + Debug,
+    K: Owner + Debug,
 {
     let Some(peers) = &ctx.settings.network_peers else { return Ok(()) };
     let peers = Peers { clients: [&peers.clients, more_clients].concat(), ..peers.clone() };
@@ -89,7 +90,7 @@ async fn exists(ctx: &Context, (namespace, name): &Key) -> Result<bool, Error> {
 /// Deletes the policy of a component that `owner` no longer has.
 pub(crate) async fn remove<K>(ctx: &Context, owner: &K, component: Component) -> Result<(), Error>
 where
-    K: Resource<DynamicType = ()>,
+    K: Owner,
 {
     let policy = policy(&Peers::default(), owner, component);
     let key = (policy.namespace().unwrap_or_default(), policy.name_any());
@@ -112,7 +113,7 @@ fn name(instance: &str, component: Component) -> String {
     format!("{instance}-{}", component.as_str())
 }
 
-fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Component) -> NetworkPolicy {
+fn policy<K: Owner>(peers: &Peers, owner: &K, component: Component) -> NetworkPolicy {
     let instance = owner.name_any();
     NetworkPolicy {
         metadata: apply::meta(owner, name(&instance, component), labels::labels(component, &instance)),

@@ -9,9 +9,8 @@ use k8s_openapi::{
     api::{
         apps::v1::{Deployment, StatefulSet},
         core::v1::{
-            Capabilities, Container, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction,
-            LocalObjectReference, ObjectFieldSelector, PodSecurityContext, PodSpec, PodTemplateSpec, Probe,
-            SeccompProfile, SecurityContext, Volume, VolumeMount,
+            Container, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference,
+            ObjectFieldSelector, PodSpec, PodTemplateSpec, Probe, Volume, VolumeMount,
         },
     },
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
@@ -21,29 +20,21 @@ use kube::{Resource, ResourceExt as _};
 use super::{
     affinity,
     labels::{self, Component},
+    security_context,
 };
 use crate::config::Settings;
 
-/// User ID of all containers, unless the cluster assigns IDs per namespace.
-const USER_ID: i64 = 65532;
 /// Annotation that lists disposable local volumes. Other local volumes prevent Cluster Autoscaler from removing the
 /// node.
 const SAFE_TO_EVICT_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
-/// Returns a container with the most restrictive security context. `image` defaults to the operator's setting.
+/// Returns a container for [`template`], which adds its security context. `image` defaults to the operator's setting.
 pub fn container(settings: &Settings, image: Option<&String>, name: &str, command: &[&str]) -> Container {
     Container {
         name: name.to_owned(),
         image: Some(image.unwrap_or(&settings.image).clone()),
         image_pull_policy: settings.image_pull_policy.clone(),
         command: Some(command.iter().map(|word| (*word).to_owned()).collect()),
-        security_context: Some(SecurityContext {
-            allow_privilege_escalation: Some(false),
-            capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
-            read_only_root_filesystem: Some(true),
-            run_as_non_root: Some(true),
-            ..SecurityContext::default()
-        }),
         // Lets conditions report why a container exited.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(vec![mount("tmp", "/tmp")]),
@@ -76,8 +67,8 @@ pub fn template(
         vec![Volume { name: "tmp".to_owned(), empty_dir: Some(EmptyDirVolumeSource::default()), ..Volume::default() }];
     volumes.extend(spec.volumes.into_iter().flatten());
     extend_unique(&mut volumes, &overrides.volumes, |volume| &volume.name);
-    let ids = (!settings.assigned_users).then_some(USER_ID);
     let with_overrides = |mut container: Container| {
+        container.security_context = Some(security_context::for_container(overrides));
         extend_unique(container.env.get_or_insert_default(), &overrides.env, |variable| &variable.name);
         extend_unique(container.volume_mounts.get_or_insert_default(), &overrides.volume_mounts, |mount| {
             &mount.mount_path
@@ -93,15 +84,7 @@ pub fn template(
         node_selector: (!overrides.node_selector.is_empty()).then(|| overrides.node_selector.clone()),
         priority_class_name: overrides.priority_class_name.clone(),
         runtime_class_name: overrides.runtime_class_name.clone(),
-        security_context: Some(PodSecurityContext {
-            fs_group: ids,
-            fs_group_change_policy: Some("OnRootMismatch".to_owned()),
-            run_as_group: ids,
-            run_as_non_root: Some(true),
-            run_as_user: ids,
-            seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None }),
-            ..PodSecurityContext::default()
-        }),
+        security_context: Some(security_context::for_pod(settings, overrides)),
         tolerations: (!overrides.tolerations.is_empty()).then(|| overrides.tolerations.clone()),
         service_account_name: overrides.service_account_name.clone().or(spec.service_account_name),
         topology_spread_constraints: Some(affinity::spread(overrides, component, instance)),
@@ -218,6 +201,9 @@ const EXEC_FORMAT_ERROR: &str = "exec format error";
 /// `spec.storage.credentialsSecret`.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
+    if security_context::is_cause_of(problem) {
+        return "; correct spec.pods.securityContext or spec.pods.containerSecurityContext".to_owned();
+    }
     if problem.starts_with(NOT_CREATED) {
         return "; check the ResourceQuotas and admission policies of the namespace, and spec.pods.priorityClassName"
             .to_owned();

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info_span, warn};
 use types::{Backoff, Lock as _};
 
-use super::{Context, Error, Watched, network_policies, status, watched::cleanup_stub};
+use super::{Context, Error, Watched, metadata::Inherit, network_policies, status, watched::cleanup_stub};
 use crate::crd_check;
 
 /// Maximum concurrent reconciles per kind. Reconciles wait for the network, not the CPU.
@@ -72,7 +72,7 @@ pub async fn run<K, F, Fut>(
     on_delete: OnDelete,
 ) where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-    K: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
+    K: Inherit + Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
     F: Fn(Arc<K>, Arc<Context>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Error>> + Send + 'static,
 {
@@ -102,7 +102,7 @@ async fn run_for_api<K, F, Fut>(
     on_delete: OnDelete,
 ) where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
-    K: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
+    K: Inherit + Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'static,
     F: Fn(Arc<K>, Arc<Context>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Error>> + Send + 'static,
 {
@@ -200,6 +200,7 @@ async fn reconcile_once<K, F, Fut>(
 ) -> Result<Action, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
+    K: Inherit,
     F: Fn(Arc<K>, Arc<Context>) -> Fut,
     Fut: Future<Output = Result<Outcome, Error>>,
 {
@@ -214,13 +215,14 @@ where
     let span = info_span!("reconcile", %kind, namespace, name);
     let start = Instant::now();
     let reconciled = async {
-        let object = match &watched.0 {
+        let mut object = match &watched.0 {
             Ok(object) => object.clone(),
             Err(invalid) => match deletion_stub::<K>(&ctx, kind, invalid).await? {
                 Some(stub) => stub,
                 None => return status::write_invalid::<K>(&ctx, kind, invalid).await.map(|()| Outcome::Resync),
             },
         };
+        object.inherit(&ctx.settings.common_metadata);
         reconcile(Arc::new(object), Arc::clone(&ctx)).await
     };
     let outcome = reconciled.instrument(span).await;

@@ -16,6 +16,7 @@ use kube::{Resource, ResourceExt as _};
 use super::{
     apply,
     labels::{self, Component},
+    metadata::{Owner, annotate},
     pods,
     upgrade_limit::{TEMPLATE, is_same_template},
 };
@@ -25,7 +26,7 @@ pub(crate) fn name<K: Resource>(owner: &K, component: Component) -> String {
     format!("{}-{}", owner.name_any(), component.as_str())
 }
 
-pub(crate) fn meta<K: Resource<DynamicType = ()>>(owner: &K, component: Component) -> ObjectMeta {
+pub(crate) fn meta<K: Owner>(owner: &K, component: Component) -> ObjectMeta {
     apply::meta(owner, name(owner, component), labels::labels(component, &owner.name_any()))
 }
 
@@ -34,7 +35,7 @@ pub(crate) fn selector<K: Resource>(owner: &K, component: Component) -> LabelSel
 }
 
 /// Returns a Service with a single port.
-pub(crate) fn service<K: Resource<DynamicType = ()>>(owner: &K, component: Component, port: ServicePort) -> Service {
+pub(crate) fn service<K: Owner>(owner: &K, component: Component, port: ServicePort) -> Service {
     let selector = selector(owner, component).match_labels;
     Service {
         metadata: meta(owner, component),
@@ -43,12 +44,12 @@ pub(crate) fn service<K: Resource<DynamicType = ()>>(owner: &K, component: Compo
     }
 }
 
-pub(crate) fn account<K: Resource<DynamicType = ()>>(owner: &K, component: Component) -> ServiceAccount {
+pub(crate) fn account<K: Owner>(owner: &K, component: Component) -> ServiceAccount {
     let metadata = meta(owner, component);
     ServiceAccount { metadata, automount_service_account_token: Some(false), ..ServiceAccount::default() }
 }
 
-pub(crate) fn budget<K: Resource<DynamicType = ()>>(owner: &K, component: Component) -> PodDisruptionBudget {
+pub(crate) fn budget<K: Owner>(owner: &K, component: Component) -> PodDisruptionBudget {
     let spec = PodDisruptionBudgetSpec {
         max_unavailable: Some(IntOrString::Int(1)),
         selector: Some(selector(owner, component)),
@@ -58,13 +59,14 @@ pub(crate) fn budget<K: Resource<DynamicType = ()>>(owner: &K, component: Compon
     PodDisruptionBudget { metadata: meta(owner, component), spec: Some(spec), status: None }
 }
 
-pub(crate) fn deployment<K: Resource<DynamicType = ()>>(
+pub(crate) fn deployment<K: Owner>(
     owner: &K,
     component: Component,
     replicas: i32,
     template: PodTemplateSpec,
 ) -> Deployment {
-    let annotations = Some([(TEMPLATE.to_owned(), pods::digest(&template))].into());
+    let mut metadata = meta(owner, component);
+    annotate(&mut metadata, [(TEMPLATE.to_owned(), pods::digest(&template))].into());
     // An old pod stops only after its replacement is ready, so a faulty update causes no outage.
     let rolling_update =
         RollingUpdateDeployment { max_surge: Some(IntOrString::Int(1)), max_unavailable: Some(IntOrString::Int(0)) };
@@ -79,7 +81,7 @@ pub(crate) fn deployment<K: Resource<DynamicType = ()>>(
         template,
         ..DeploymentSpec::default()
     };
-    Deployment { metadata: ObjectMeta { annotations, ..meta(owner, component) }, spec: Some(spec), status: None }
+    Deployment { metadata, spec: Some(spec), status: None }
 }
 
 /// The state of a Deployment's pods.

@@ -21,6 +21,7 @@ use super::{
     Error, Mode, TlsConfigSender,
     certificate::{self, RENEW_BEFORE_EXPIRY, issue},
 };
+use crate::runtime::metadata::Additions;
 
 /// Interval for checking the webhook's certificate and CA bundle. Each check makes two API requests per replica.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
@@ -43,9 +44,9 @@ const KEY: &str = "tls.key";
 pub async fn maintain_certificate(client: Client, mode: Mode, tls_config: TlsConfigSender) {
     loop {
         let result = match &mode {
-            Mode::Own { namespace, secret, configuration, service } => {
+            Mode::Own { namespace, secret, configuration, service, metadata } => {
                 let names = Names { namespace, secret, configuration, service };
-                refresh(&client, &names, &tls_config).await
+                refresh(&client, &names, &Additions::new(metadata), &tls_config).await
             }
             Mode::Mounted { dir } => reload_files(dir, &tls_config).map(|()| FILE_CHECK_INTERVAL),
         };
@@ -66,14 +67,20 @@ struct Names<'a> {
 }
 
 /// Renews and publishes the certificate if needed. Returns the delay until the next check.
-async fn refresh(client: &Client, names: &Names<'_>, tls_config: &TlsConfigSender) -> Result<Duration, Error> {
+async fn refresh(
+    client: &Client,
+    names: &Names<'_>,
+    additions: &Additions,
+    tls_config: &TlsConfigSender,
+) -> Result<Duration, Error> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), names.namespace);
     let read = || format!("read Secret {}", names.secret);
     let found = secrets.get_opt(names.secret).await.map_err(api(read))?;
     let current = match found.as_ref().filter(|secret| !is_due(secret, Timestamp::now())) {
         Some(secret) => secret.clone(),
-        None => renew(&secrets, names, found.as_ref()).await?,
+        None => renew(&secrets, names, additions, found.as_ref()).await?,
     };
+    additions.update_or_warn(&secrets, &current).await;
     let part = |key: &str| {
         current.data.as_ref().and_then(|data| data.get(key)).map(|bytes| bytes.0.as_slice()).unwrap_or_default()
     };
@@ -104,7 +111,12 @@ fn is_due(secret: &Secret, now: Timestamp) -> bool {
 
 /// Issues and stores a new certificate. If several replicas renew at once, all of them use the certificate that was
 /// stored first.
-async fn renew(secrets: &Api<Secret>, names: &Names<'_>, before: Option<&Secret>) -> Result<Secret, Error> {
+async fn renew(
+    secrets: &Api<Secret>,
+    names: &Names<'_>,
+    additions: &Additions,
+    before: Option<&Secret>,
+) -> Result<Secret, Error> {
     let Names { namespace, secret, service, .. } = names;
     let hosts = [format!("{service}.{namespace}.svc"), format!("{service}.{namespace}.svc.cluster.local")];
     let issued = issue(&hosts, Timestamp::now())?;
@@ -128,7 +140,7 @@ async fn renew(secrets: &Api<Secret>, names: &Names<'_>, before: Option<&Secret>
         ..ObjectMeta::default()
     };
     let type_ = before.map_or(Some("kubernetes.io/tls".to_owned()), |it| it.type_.clone());
-    let wanted = Secret { metadata, data: Some(data), type_, ..Secret::default() };
+    let wanted = Secret { metadata: additions.add_to(metadata), data: Some(data), type_, ..Secret::default() };
     let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     let written = match before {
         None => secrets.create(&params, &wanted).await,

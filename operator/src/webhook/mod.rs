@@ -41,6 +41,8 @@ pub enum Mode {
         configuration: String,
         /// The Service that the API server calls.
         service: String,
+        /// Labels and annotations for the Secret.
+        metadata: crd::CommonMetadata,
     },
     /// The operator reads `tls.crt` and `tls.key` from `dir`. Another tool renews these files and updates the CA
     /// bundle.

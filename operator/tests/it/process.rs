@@ -35,7 +35,8 @@ impl Operator {
         Self::install(server, name, &["--set", "authority.issuerRef.name=corporate"], &[])
     }
 
-    fn install(server: &ApiServer, name: &str, values: &[&str], variables: &[(&str, &str)]) -> Self {
+    /// Starts an operator with these arguments for Helm.
+    pub(crate) fn install(server: &ApiServer, name: &str, values: &[&str], variables: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let http = free_port();
         let (kubeconfig, chart) = install(server, dir.path(), values);

@@ -22,7 +22,7 @@ spec: {replicas: 1, storage: {url: 's3://bucket/x'}, access: strict}
 ";
 
 /// Returns a kubeconfig for a user with these roles of the chart in the namespace.
-fn user_kubeconfig(server: &ApiServer, dir: &Path, name: &str, roles: &[&str]) -> String {
+pub(crate) fn user_kubeconfig(server: &ApiServer, dir: &Path, name: &str, roles: &[&str]) -> String {
     let kubectl = server.kubectl();
     kubectl.run(&["create", "serviceaccount", name]).unwrap();
     for role in roles {
@@ -51,7 +51,7 @@ pub(crate) fn path_with_kubectl() -> OsString {
 }
 
 /// Runs `dragnet login` as that user.
-fn log_in(dir: &Path, kubeconfig: &str) -> Output {
+pub(crate) fn log_in(dir: &Path, kubeconfig: &str) -> Output {
     let mut command = Command::new(workspace_program("dragnet"));
     command
         .args(["login", "--json", "--kubeconfig", kubeconfig])

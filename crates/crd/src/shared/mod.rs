@@ -1,5 +1,6 @@
 //! Types that several kinds share.
 
+mod metadata;
 mod pods;
 mod quantity;
 mod reference;
@@ -7,6 +8,7 @@ mod span;
 mod storage;
 mod volume;
 
+pub use metadata::CommonMetadata;
 pub use pods::{PodOverrides, Resources};
 pub use quantity::bytes_of;
 pub(crate) use quantity::millicores_of;

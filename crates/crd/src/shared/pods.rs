@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, EnvVar, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint, Volume,
-        VolumeMount,
+        Affinity, EnvVar, LocalObjectReference, PodSecurityContext, ResourceRequirements, SecurityContext, Toleration,
+        TopologySpreadConstraint, Volume, VolumeMount,
     },
     apimachinery::pkg::api::resource::Quantity,
 };
@@ -49,6 +49,16 @@ pub struct PodOverrides {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub runtime_class_name: Option<String>,
+    /// Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+    /// `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schemas::passthrough")]
+    pub security_context: Option<PodSecurityContext>,
+    /// Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+    /// capabilities, no privilege escalation, and a read-only root file system.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schemas::passthrough")]
+    pub container_security_context: Option<SecurityContext>,
     /// Secrets for pulling the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

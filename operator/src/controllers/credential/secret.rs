@@ -4,7 +4,7 @@ use crd::{Credential, reason};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Api, Client, Resource as _, ResourceExt as _,
-    api::{Patch, PatchParams},
+    api::{ObjectMeta, Patch, PatchParams},
 };
 use serde_json::json;
 
@@ -12,7 +12,12 @@ use super::issuer::{Data, Issuer, KEYS};
 use crate::{
     controllers::outbound::Problem,
     metrics::Metrics,
-    runtime::{Error, apply::FIELD_MANAGER, labels},
+    runtime::{
+        Error,
+        apply::FIELD_MANAGER,
+        labels,
+        metadata::{self, Additions},
+    },
 };
 
 /// Label with the name of the Secret's Credential.
@@ -46,11 +51,7 @@ impl<'a> StoredSecret<'a> {
         metrics.request("get");
         let found = api.get_opt(&name).await.map_err(|error| match error {
             kube::Error::Api(status) if status.code == 403 => {
-                let message = format!(
-                    "the operator lacks permission to manage Secret {name}; add {} to the Helm value rbac.credentials",
-                    owner.name_any()
-                );
-                Problem::new(reason::SECRET_FORBIDDEN, message)
+                Problem::new(reason::SECRET_FORBIDDEN, how_to_grant(owner, &name, &status.message))
             }
             other => local_problem(Error::api(format!("read Secret {name}"))(other)),
         })?;
@@ -68,6 +69,19 @@ impl<'a> StoredSecret<'a> {
             (false, _) => "exists and was not created by the operator; delete it, or rename the Credential",
         };
         Err(Problem::new(reason::NAME_TAKEN, format!("Secret {} {cause}", self.name)))
+    }
+
+    /// Updates the labels and annotations of the Secret, if it exists and is writable.
+    pub(super) async fn update_metadata(&mut self) -> Result<(), Problem> {
+        let (Some(secret), Ok(())) = (&self.found, self.check_writable()) else { return Ok(()) };
+        let Some(patch) = self.additions().patch(&secret.metadata) else { return Ok(()) };
+        self.metrics.request("patch");
+        self.found = metadata::send(&self.api, &self.name, &patch).await.map_err(local_problem)?;
+        Ok(())
+    }
+
+    fn additions(&self) -> Additions {
+        Additions::new(&self.owner.spec.common_metadata)
     }
 
     pub(super) fn data(&self) -> Option<&Data> {
@@ -125,12 +139,33 @@ impl<'a> StoredSecret<'a> {
             // RBAC by name permits creation only through server-side apply. The API server ignores this version when it
             // creates the Secret, and reports a conflict if one exists.
             body["metadata"]["resourceVersion"] = json!("1");
+            let added = self.additions().add_to(ObjectMeta::default());
+            for (field, entries) in [("labels", added.labels), ("annotations", added.annotations)] {
+                for (key, value) in entries.unwrap_or_default() {
+                    body["metadata"][field][key] = json!(value);
+                }
+            }
             Patch::Apply(body)
         };
         self.metrics.request("apply");
         let written = self.api.patch(&self.name, &params, &patch).await;
         written.map_err(Error::api(format!("write Secret {}", self.name))).map_err(local_problem)
     }
+}
+
+/// Explains how an admin of the namespace lets the operator manage a Secret. `refusal` is the API server's message,
+/// which quotes the operator's user name.
+fn how_to_grant(owner: &Credential, secret: &str, refusal: &str) -> String {
+    let account = refusal.split('"').find_map(|part| part.strip_prefix("system:serviceaccount:"));
+    let account = account.unwrap_or("OPERATOR_NAMESPACE:OPERATOR_ACCOUNT");
+    let create = format!("kubectl -n {} create", owner.namespace().unwrap_or_default());
+    format!(
+        "the operator lacks permission to manage Secret {secret}; as an admin of the namespace, run \
+         `{create} role {secret} --verb=get,create,patch,delete --resource=secrets --resource-name={secret}` and \
+         `{create} rolebinding {secret} --role={secret} --serviceaccount={account}`, or add {} to the Helm value \
+         rbac.credentials",
+        owner.name_any()
+    )
 }
 
 /// Describes a failure of the API server or of the operator's CA.

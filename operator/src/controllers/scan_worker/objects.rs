@@ -24,6 +24,7 @@ use crate::{
     runtime::{
         Error, affinity, apply,
         labels::{self, Component},
+        metadata::annotate,
         pods, secret_files, storage, upgrade_limit,
     },
 };
@@ -195,7 +196,7 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
         inputs.extend(candidates.iter().map(|candidate| serde_json::json!(candidate)));
     }
     upgrade_limit::add_dependencies(&mut annotations, &inputs, generations);
-    metadata.annotations = Some(annotations);
+    annotate(&mut metadata, annotations);
     Deployment {
         metadata,
         spec: Some(DeploymentSpec {

@@ -10,19 +10,20 @@ use k8s_openapi::{
             IngressServiceBackend, IngressSpec, IngressTLS, NetworkPolicyPeer, ServiceBackendPort,
         },
     },
-    apimachinery::pkg::{
-        apis::meta::v1::{LabelSelector, ObjectMeta},
-        util::intstr::IntOrString,
-    },
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
-use kube::{Resource, ResourceExt as _};
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::Server;
 use crate::{
     config::Settings,
     pki,
-    runtime::{affinity, pods, proxy, secret_files, service_ports, stateless, storage},
+    runtime::{
+        affinity,
+        metadata::{Owner, annotate},
+        pods, proxy, secret_files, service_ports, stateless, storage,
+    },
 };
 
 /// Port for browsers and API clients.
@@ -108,7 +109,7 @@ fn readiness_probe() -> Probe {
     probe
 }
 
-impl<K: Resource<DynamicType = ()>> Server<'_, K> {
+impl<K: Owner> Server<'_, K> {
     pub(super) fn name(&self) -> String {
         stateless::name(self.owner, self.component)
     }
@@ -122,7 +123,7 @@ impl<K: Resource<DynamicType = ()>> Server<'_, K> {
 
     pub(super) fn service(&self, web: &Web) -> Service {
         let mut service = stateless::service(self.owner, self.component, service_ports::plaintext("web", WEB_PORT));
-        service.metadata.annotations = Some(web.service_annotations.clone()).filter(|all| !all.is_empty());
+        annotate(&mut service.metadata, web.service_annotations.clone());
         service
     }
 
@@ -140,8 +141,8 @@ impl<K: Resource<DynamicType = ()>> Server<'_, K> {
             rules: Some(vec![IngressRule { host: Some(host), http: Some(HTTPIngressRuleValue { paths: vec![path] }) }]),
             default_backend: None,
         };
-        let annotations = Some(annotations).filter(|all| !all.is_empty());
-        let metadata = ObjectMeta { annotations, ..stateless::meta(self.owner, self.component) };
+        let mut metadata = stateless::meta(self.owner, self.component);
+        annotate(&mut metadata, annotations);
         Ingress { metadata, spec: Some(spec), status: None }
     }
 

@@ -6,6 +6,7 @@ mod model;
 
 use std::{pin::pin, time::Duration};
 
+use crd::CommonMetadata;
 use futures::StreamExt as _;
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::metadata::Additions;
 use election::{Election, LeaseState, Step, Timeouts};
 
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +36,7 @@ pub struct Leadership {
     name: String,
     identity: String,
     election: Election,
+    additions: Additions,
     /// Origin of the election's clock.
     started_at: Instant,
 }
@@ -41,7 +44,14 @@ pub struct Leadership {
 impl Leadership {
     /// Creates the election state for a Lease of duration `term`. The replica's identity is `pod` plus a unique suffix.
     /// The suffix distinguishes a restarted container from its predecessor in the same pod.
-    pub fn new(client: Client, namespace: &str, name: &str, pod: &str, term: Duration) -> Self {
+    pub fn new(
+        client: Client,
+        namespace: &str,
+        name: &str,
+        pod: &str,
+        term: Duration,
+        metadata: &CommonMetadata,
+    ) -> Self {
         let since_epoch = jiff::Timestamp::now().as_nanosecond();
         let identity = format!("{pod}_{:x}", since_epoch ^ (i128::from(std::process::id()) << 64));
         Self {
@@ -49,6 +59,7 @@ impl Leadership {
             name: name.to_owned(),
             election: Election::new(identity.clone(), Timeouts::from_term(term)),
             identity,
+            additions: Additions::new(metadata),
             started_at: Instant::now(),
         }
     }
@@ -170,8 +181,9 @@ impl Leadership {
 
     fn lease(&self, version: Option<String>, transitions: i32) -> Lease {
         let now = MicroTime(jiff::Timestamp::now());
+        let metadata = ObjectMeta { name: Some(self.name.clone()), resource_version: version, ..ObjectMeta::default() };
         Lease {
-            metadata: ObjectMeta { name: Some(self.name.clone()), resource_version: version, ..ObjectMeta::default() },
+            metadata: self.additions.add_to(metadata),
             spec: Some(LeaseSpec {
                 holder_identity: Some(self.identity.clone()),
                 lease_duration_seconds: i32::try_from(self.timeouts().term.as_secs()).ok(),

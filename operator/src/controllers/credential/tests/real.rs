@@ -65,7 +65,7 @@ impl Fixture {
         let resource = serde_json::from_value(json!({
             "apiVersion": "dragnet.dev/v1alpha1", "kind": "Credential",
             "metadata": { "name": "ingest", "namespace": "default", "uid": "1" },
-            "spec": { "role": "ingest", "lifetime": "2h", "overlap": "1h" },
+            "spec": { "role": "ingest", "lifetime": "2h", "overlap": "1h", "commonMetadata": { "labels": { "team": "red" } } },
         }));
         Self {
             api: Client::try_from(config).unwrap(),
@@ -115,9 +115,17 @@ async fn tokens_follow_the_secret_through_rotations_and_edits() {
     let (problem, mut ids) = fixture.sync().await;
     assert_eq!((problem, ids.len()), (None, 1));
     let written = kubectl.get("secret", SECRET).unwrap();
+    assert_eq!(written["metadata"]["labels"]["team"], "red");
     assert!(stale.write(&Record::default(), &Data::new()).await.is_err(), "creation never overwrites");
     assert_eq!(fixture.sync_after_backoff().await, (None, ids.clone()));
     assert_eq!(kubectl.get("secret", SECRET).unwrap(), written);
+
+    fixture.resource.spec.common_metadata.labels = [("tier".to_owned(), "1".to_owned())].into();
+    let mut stored = StoredSecret::read(&fixture.api, &metrics, &fixture.resource).await.unwrap();
+    stored.update_metadata().await.unwrap();
+    let labels = kubectl.get("secret", SECRET).unwrap()["metadata"]["labels"].take();
+    assert_eq!((labels["team"].as_str(), labels["tier"].as_str()), (None, Some("1")));
+    assert_eq!(fixture.sync_after_backoff().await, (None, ids.clone()), "a label causes no rotation");
 
     for value in ["1", "2"] {
         fixture.resource.annotations_mut().insert(ROTATE.to_owned(), value.to_owned());

@@ -13,13 +13,18 @@ use k8s_openapi::api::{
         PersistentVolumeClaimTemplate, PodSpec, ResourceRequirements, Volume, VolumeResourceRequirements,
     },
 };
-use kube::ResourceExt as _;
+use kube::{ResourceExt as _, api::ObjectMeta};
 
 use super::object_meta;
 use crate::{
     config::Settings,
     controllers::dataset::names,
-    runtime::{affinity, labels::Component, pods, storage},
+    runtime::{
+        affinity,
+        labels::Component,
+        metadata::{Additions, annotate},
+        pods, storage,
+    },
 };
 
 /// Prefix of the environment variables that hold the storage settings for the builder's input (`--from`).
@@ -52,7 +57,7 @@ pub(crate) fn build_job(
     for container in init_container.iter_mut().chain([&mut container]) {
         container.volume_mounts.get_or_insert_default().push(pods::mount("work", "/scratch"));
     }
-    volumes.push(scratch(&build));
+    volumes.push(scratch(dataset, &build));
     let mut spec = job_spec(settings, dataset, container, init_container, volumes);
     spec.completion_mode = Some("Indexed".to_owned());
     spec.completions = Some(dataset.spec.shards);
@@ -90,7 +95,7 @@ pub(crate) fn finish_job(
 
 fn job(dataset: &BatchDataset, name: String, spec: JobSpec) -> Job {
     let mut metadata = object_meta(dataset, name, Component::DatasetBuild);
-    metadata.annotations = Some([(names::BUILD_SETTINGS.to_owned(), names::build_settings(dataset))].into());
+    annotate(&mut metadata, [(names::BUILD_SETTINGS.to_owned(), names::build_settings(dataset))].into());
     Job { metadata, spec: Some(spec), status: None }
 }
 
@@ -216,7 +221,7 @@ fn requirements(build: &Build) -> ResourceRequirements {
 }
 
 /// Returns the volume for input rows and intermediate files.
-fn scratch(build: &Build) -> Volume {
+fn scratch(dataset: &BatchDataset, build: &Build) -> Volume {
     let volume = Volume { name: "work".to_owned(), ..Volume::default() };
     let Some(Scratch { size, storage_class_name }) = build.scratch.clone() else {
         return Volume { empty_dir: Some(EmptyDirVolumeSource::default()), ..volume };
@@ -230,7 +235,9 @@ fn scratch(build: &Build) -> Volume {
         storage_class_name,
         ..PersistentVolumeClaimSpec::default()
     };
-    let template = PersistentVolumeClaimTemplate { spec, metadata: None };
+    let common = &dataset.spec.common_metadata;
+    let metadata = (!common.is_empty()).then(|| Additions::new(common).add_to(ObjectMeta::default()));
+    let template = PersistentVolumeClaimTemplate { spec, metadata };
     Volume { ephemeral: Some(EphemeralVolumeSource { volume_claim_template: Some(template) }), ..volume }
 }
 

@@ -8,6 +8,8 @@ spec:
     url: s3://my-bucket/dragnet
     region: us-east-1 # outside AWS, add `endpoint`
     credentialsSecret: {name: bucket}
+  backup: {url: "s3://my-bucket/backups", interval: 1h}
+  bootstrap: {policy: RestoreOrEmpty} # after a disaster, restores the newest backup
 ---
 apiVersion: dragnet.dev/v1alpha1
 kind: ScanWorker

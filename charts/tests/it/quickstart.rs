@@ -17,15 +17,16 @@ fn read(path: &str) -> String {
 }
 
 #[test]
-fn five_commands_open_the_ui_and_the_notes_repeat_the_last_three() {
+fn six_commands_open_the_ui_and_the_notes_repeat_the_last_four() {
     let readme = read("examples/quickstart/README.md");
     let section = readme.split_once("## The commands").unwrap().1.split("\n## ").next().unwrap();
     let blocks = section.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let commands: Vec<&str> = blocks.flat_map(str::lines).collect();
-    assert_eq!(commands.len(), 5, "{commands:#?}");
+    assert_eq!(commands.len(), 6, "{commands:#?}");
     assert!(commands[2].starts_with("kubectl create secret generic bucket "), "{}", commands[2]);
-    assert_eq!(commands[3], format!("kubectl apply -f {MANIFEST}"));
-    assert_eq!(commands[4], "kubectl dragnet ui");
+    assert!(commands[3].starts_with("kubectl create secret generic dragnet-keyring "), "{}", commands[3]);
+    assert_eq!(commands[4], format!("kubectl apply -f {MANIFEST}"));
+    assert_eq!(commands[5], "kubectl dragnet ui");
     let notes = read("charts/dragnet/templates/NOTES.txt");
     for command in &commands[2..] {
         assert!(notes.contains(command), "NOTES.txt lacks {command}");
@@ -39,6 +40,7 @@ fn manifest_is_short_and_valid() {
     assert_eq!(text.matches("credentialsSecret").count(), 1);
     let objects = documents(&text).unwrap();
     assert_eq!(objects[0].0["spec"]["storage"]["credentialsSecret"]["name"], "bucket");
+    assert_eq!(objects[0].0["spec"]["bootstrap"]["policy"], "RestoreOrEmpty");
     let kinds: Vec<&str> = objects.iter().map(|object| object.kind()).collect();
     assert_eq!(kinds, ["Orchestrator", "ScanWorker", "Corpus", "YaraRuleset"]);
     for object in &objects {

@@ -7,11 +7,17 @@ use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use protocol::v1;
 use store::{ListedObject, Store};
 
-use super::Error;
+use super::{
+    Error,
+    file::{self, Header},
+};
 
 const SUFFIX: &str = ".backup";
 /// Timestamp format in backup names. Avoids colons, which cause problems in some object stores and shells.
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+
+/// Number of bytes that are read to get a backup's header, which has about 400 plus a URL of at most 1,024.
+const HEADER_BYTES: u64 = 8192;
 
 /// Metadata of a backup, parsed from its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +117,13 @@ impl BackupLocation {
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let found = self.store.get_optional(name).await.map_err(|source| self.storage_error(source))?;
         found.ok_or_else(|| Error::Missing { url: format!("{}/{name}", self.url) })
+    }
+
+    /// Reads only the header of a backup. Returns `None` if the backup is damaged or has been deleted.
+    pub(super) async fn header(&self, backup: &Backup) -> Result<Option<Header>, Error> {
+        let found = self.store.get_start(&backup.name, HEADER_BYTES).await;
+        let found = found.map_err(|source| self.storage_error(source))?;
+        Ok(found.and_then(|(start, _)| file::peek_header(&start)))
     }
 
     pub(crate) async fn remove(&self, backup: &Backup) -> Result<(), Error> {

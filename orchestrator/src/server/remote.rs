@@ -50,7 +50,7 @@ impl Remote for GrpcRemote {
 
     fn storage_clock(&self) -> BoxFuture<'_, Option<v1::ClockReading>> {
         Box::pin(async move {
-            let now = storage_time(&self.storage, &self.replica.identity.cluster_id).await?;
+            let now = storage_time(&self.storage).await?;
             let is_local = self.storage.store.url().starts_with("file:");
             Some(v1::ClockReading { now_ms: now.0, machine: if is_local { service::clock::machine_id() } else { 0 } })
         })

@@ -13,6 +13,7 @@ mod adoption;
 pub(crate) mod audited_revocations;
 pub(crate) mod damage;
 mod health;
+pub(crate) mod heartbeat;
 pub(crate) mod ledger;
 pub(crate) mod object;
 pub(crate) mod repair;

@@ -26,7 +26,7 @@ async fn back_up(cluster: &Cluster, keep: u32) -> v1::BackupResponse {
 }
 
 async fn list(cluster: &Cluster, index: usize) -> Vec<v1::BackupInfo> {
-    let request = v1::ListBackupsRequest { url: backup_url(cluster) };
+    let request = v1::ListBackupsRequest { url: backup_url(cluster), cluster_prefix: None };
     cluster.node(index).list_backups(request).await.unwrap().into_inner().backups
 }
 
@@ -115,7 +115,7 @@ async fn on_demand_backup_uses_the_default_url() {
         cluster.wait_for_status(leader).await.log_appended_bytes > before.log_appended_bytes,
         "the status reports log growth"
     );
-    let by_default = v1::ListBackupsRequest { url: String::new() };
+    let by_default = v1::ListBackupsRequest::default();
     for index in [0, 1] {
         let listed = cluster.node(index).list_backups(by_default.clone()).await.unwrap().into_inner().backups;
         assert_eq!(listed, [], "no backup was requested yet");
@@ -169,6 +169,34 @@ async fn backups_are_verified_listed_and_pruned() {
     let role = cluster.node(1).restore(request).await.unwrap().into_inner();
     assert_eq!(role.restored, second.backup);
     eventually("the node is the leader", async || cluster.status(1).await.filter(|status| status.ready)).await;
+}
+
+#[tokio::test]
+async fn empty_node_finds_the_cluster_that_uses_its_storage() {
+    let cluster = Cluster::start_uninitialized(2, &["--storage-heartbeat-s", "1"]).await;
+    let request = v1::ListBackupsRequest { url: backup_url(&cluster), cluster_prefix: Some("main-".to_owned()) };
+    let search = async || cluster.node(1).list_backups(request.clone()).await.unwrap().into_inner();
+    assert_eq!(search().await.search, Some(v1::ClusterSearch::default()));
+
+    cluster.init(0, "main-1").await;
+    let backup = back_up(&cluster, 0).await.backup.unwrap();
+    let (backups, found) = eventually("the cluster has written a heartbeat", async || {
+        let response = search().await;
+        let found = response.search?.clusters.pop()?;
+        (found.heartbeat_interval_ms == 1000).then_some((response.backups, found))
+    })
+    .await;
+    let expected = v1::StoredCluster {
+        cluster_id: "main-1".to_owned(),
+        address: cluster.address(0).to_owned(),
+        in_storage: true,
+        took_backups: true,
+        other_storage_url: String::new(),
+        ..found.clone()
+    };
+    assert_eq!((backups, found), (vec![backup], expected));
+    let refused = cluster.node(0).list_backups(request.clone()).await.unwrap_err();
+    assert_eq!(refused.code(), Code::FailedPrecondition);
 }
 
 #[tokio::test]

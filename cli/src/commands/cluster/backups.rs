@@ -61,7 +61,7 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
 }
 
 pub(super) async fn list(ctx: &mut Context, url: String, member: Option<String>) -> Result<()> {
-    let request = v1::ListBackupsRequest { url };
+    let request = v1::ListBackupsRequest { url, cluster_prefix: None };
     let operation = "list backups";
     let response = match member {
         Some(member) => {

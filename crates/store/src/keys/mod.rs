@@ -25,6 +25,7 @@
 //! access/<name>/<log index>.json                 a cluster's access ledger; a newer one replaces it
 //! clusters/<name>                                heartbeat of a cluster that uses this storage
 //! markers/<name>                                 marker object; the cluster writes only while it exists
+//! clock                                          empty; written to read the storage's clock
 //! conditional-writes                             probe object for conditional writes
 //! ```
 //! The 2 hex digits keep local directories small, and do no harm in object stores.
@@ -37,6 +38,9 @@ pub use audit::{AuditObject, audit_change, audit_prefix};
 
 /// Key of the probe object for conditional writes. See [`crate::Store::requiring_conditional_writes`].
 pub const CONDITIONAL_WRITE_PROBE: &str = "conditional-writes";
+
+/// Key of an empty object that a node without a cluster writes to read the storage's clock.
+pub const CLOCK_PROBE: &str = "clock";
 
 /// Key of the object in which workers accumulate the scan cost of each rule unit.
 pub const UNIT_COSTS: &str = "costs/units.json";
@@ -108,10 +112,13 @@ pub fn heartbeat(name: &str) -> String {
     format!("{HEARTBEATS}/{name}")
 }
 
+/// Prefix of the marker objects.
+pub const MARKERS: &str = "markers";
+
 /// Returns the key of a cluster's marker object, whose presence shows that the storage is mounted. See
 /// [`crate::Store::requiring_marker`].
 pub fn marker(cluster: &str) -> String {
-    format!("markers/{cluster}")
+    format!("{MARKERS}/{cluster}")
 }
 
 /// Returns the key of a segment's manifest.

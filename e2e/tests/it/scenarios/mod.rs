@@ -10,6 +10,7 @@ mod faults;
 mod hunt;
 mod invalid;
 mod lifecycle;
+mod lost_namespace;
 mod nodes;
 mod plugin;
 mod quickstart;
@@ -29,6 +30,7 @@ pub(crate) const WORKFLOWS: &[Scenario] = &[
     plugin::SCENARIO,
     site::SCENARIO,
     quickstart::SCENARIO,
+    lost_namespace::SCENARIO,
     rescan::SCENARIO,
     lifecycle::SCENARIO,
     autoscale::SCENARIO,

@@ -38,11 +38,14 @@ const FINDINGS: &str = " findings";
 /// registry. The browser copies its page to the directory `opened`.
 const PROFILE: &str = "export HOME=$PWD PATH=$PWD/.local/bin:$PATH REGISTRY=
 export AWS_ACCESS_KEY_ID=quickstart AWS_SECRET_ACCESS_KEY=only-for-trying-out
+export DRAGNET_KEY=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=
 export BROWSER=\"cp --target-directory=$PWD/opened\"
 ";
 
 /// The changes that a user makes to the manifests for their bucket, as (old, new).
-const EDITS: [(&str, &str); 3] = [
+const EDITS: [(&str, &str); 4] = [
+    // The tour's Orchestrator has the same name and backup prefix, in another namespace.
+    ("my-bucket/backups", "quickstart/backups"),
     ("my-bucket/dragnet", "quickstart/short"),
     ("my-bucket/samples", "quickstart/samples"),
     ("region:", "endpoint: http://object-storage.dragnet-quickstart.svc:7070\n    allowHttp: true\n    region:"),
@@ -51,8 +54,8 @@ const GATE_EDITS: [(&str, &str); 1] = [("my-bucket/uploads", "quickstart/uploads
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let commands = page::commands(ctx, QUICKSTART)?;
-    let [install_plugin, install_chart, create_secret, apply, open_ui] = commands.as_slice() else {
-        bail!("{QUICKSTART} should have 5 commands: {commands:#?}")
+    let [install_plugin, install_chart, create_secret, create_keyring, apply, open_ui] = commands.as_slice() else {
+        bail!("{QUICKSTART} should have 6 commands: {commands:#?}")
     };
     let mut tour = page::commands(ctx, TOUR)?;
     let start_storage = take_command(&mut tour, "object-storage.yaml")?;
@@ -62,7 +65,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     let user = User::without_plugin(ctx, PROFILE)?;
     prepare_home(ctx, &user)?;
-    for command in [&start_storage, install_plugin, install_chart, create_secret, &wait_for_samples, apply] {
+    let setup =
+        [&start_storage, install_plugin, install_chart, create_secret, create_keyring, &wait_for_samples, apply];
+    for command in setup {
         user.run_verbatim(command)?;
     }
     let uploads = Uploads::apply(ctx, &user, &s3_address(ctx)?)?;

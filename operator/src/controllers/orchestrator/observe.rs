@@ -86,6 +86,7 @@ pub(crate) async fn observe(
         may_upgrade,
         problem,
         no_quorum_since: None,
+        search: None,
         now: Timestamp::now(),
         resource: orchestrator.clone(),
     }

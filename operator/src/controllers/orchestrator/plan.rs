@@ -4,7 +4,7 @@
 //! the next reconcile, even in another process.
 //!
 //! ```text
-//! bootstrap:  replace unresponsive outdated pods ─► choose an ID ─► bootstrap or restore ─► running
+//! bootstrap:  replace outdated pods ─► choose an ID ─► look for a predecessor ─► bootstrap or restore ─► running
 //! running:    lost volume: remove member ─► join ─► learner ─► voter      (also for scale-out)
 //!             scale-in: transfer leadership ─► remove member ─► delete pod
 //!             new template: followers one by one ─► transfer leadership ─► former leader
@@ -19,6 +19,7 @@ use kube::ResourceExt as _;
 
 use super::{
     observed::{Claim, Member, MemberReport, Observed, Pod, RECOVER_FROM},
+    predecessor::{self, Start},
     quorum::{Quorum, may_recover, quorum, waiting},
 };
 use crate::runtime::{
@@ -68,9 +69,11 @@ pub(crate) enum Step {
         cluster_id: String,
         adopted: bool,
     },
+    /// Start an empty cluster, and publish `warning` as an Event.
     Bootstrap {
         ordinal: i32,
         cluster_id: String,
+        warning: Option<String>,
     },
     /// Restore a backup. `source_cluster` limits the choice to one cluster's backups.
     Restore {
@@ -323,19 +326,27 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
             reason: reason::RECOVERY_FAILED,
             message: format!(
                 "the annotation {RECOVER_FROM} applies only after a loss of quorum, but this cluster was never \
-                 bootstrapped. To restore a backup, recreate the Orchestrator with spec.bootstrap.recovery; to start \
-                 empty, remove the annotation"
+                 bootstrapped. To restore a backup or to start empty, remove the annotation and set spec.bootstrap"
             ),
         };
     }
+    // An outdated pod may have the wrong storage URL or credentials, or an image that cannot search.
+    if !staged && let Some((ordinal, pod)) = observed.pods.iter().find(|(_, pod)| is_outdated(observed, pod)) {
+        return Step::DeletePod { ordinal: *ordinal, uid: pod.uid.clone() };
+    }
     let Some(cluster_id) = chosen else { return Step::ChooseClusterId { cluster_id: new_cluster_id(observed, None) } };
     let cluster_id = cluster_id.to_owned();
-    match observed.resource.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.recovery.as_ref()) {
-        Some(crd::Recovery { url, cluster_id: source_cluster }) => {
-            Step::Restore { ordinal: 0, url: url.clone(), source_cluster: source_cluster.clone(), cluster_id }
-        }
-        None => Step::Bootstrap { ordinal: 0, cluster_id },
+    match predecessor::decide(observed, &cluster_id) {
+        Start::Empty { warning } => Step::Bootstrap { ordinal: 0, cluster_id, warning },
+        Start::Restore { url, source_cluster } => Step::Restore { ordinal: 0, url, source_cluster, cluster_id },
+        Start::WithAnotherId => Step::ChooseClusterId { cluster_id: new_cluster_id(observed, Some(&cluster_id)) },
+        Start::Hold(step) => step,
     }
+}
+
+/// Returns whether the pod has an old template and is not being deleted yet.
+fn is_outdated(observed: &Observed, pod: &Pod) -> bool {
+    pod.template != observed.template && !pod.terminating
 }
 
 /// Returns the next step when a pod is unresponsive and the cluster is not bootstrapped yet.
@@ -459,8 +470,7 @@ fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, sta
 /// Replaces an outdated pod that does not respond. Such a pod contributes nothing to the quorum, and the new template
 /// may fix the pod.
 fn replace_broken(observed: &Observed) -> Option<Step> {
-    let is_broken =
-        |pod: &Pod| pod.template != observed.template && !pod.terminating && !pod.ready && pod.report.is_none();
+    let is_broken = |pod: &Pod| is_outdated(observed, pod) && !pod.ready && pod.report.is_none();
     let (ordinal, pod) = observed.pods.iter().find(|(_, pod)| is_broken(pod))?;
     Some(Step::DeletePod { ordinal: *ordinal, uid: pod.uid.clone() })
 }
@@ -537,12 +547,8 @@ fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberRepor
     if let Some(step) = replace_broken(observed) {
         return step;
     }
-    let outdated: Vec<i32> = observed
-        .pods
-        .iter()
-        .filter(|(_, pod)| pod.template != observed.template && !pod.terminating)
-        .map(|(ordinal, _)| *ordinal)
-        .collect();
+    let outdated: Vec<i32> =
+        observed.pods.iter().filter(|(_, pod)| is_outdated(observed, pod)).map(|(ordinal, _)| *ordinal).collect();
     let healthy: BTreeSet<i32> = healthy(observed, leader);
     let voters = leader.members.iter().filter(|member| member.voter).count();
     let followers = || outdated.iter().rev().filter(|ordinal| **ordinal != leader_ordinal);

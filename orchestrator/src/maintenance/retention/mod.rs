@@ -111,9 +111,7 @@ impl Retention {
         let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let action = action.about_cluster(format!("what ended {} s ago", retention_ms / 1_000));
         self.storage.await_adoption().await.map_err(SweepError::from)?;
-        let users = storage_heartbeat::write_heartbeat(&self.storage.store, &self.replica.identity.cluster_id)
-            .await
-            .map_err(SweepError::from)?;
+        let users = storage_heartbeat::write_heartbeat(&self.storage).await.map_err(SweepError::from)?;
         let skew_ms = users.skew_ms(self.replica.view.time());
         if skew_ms > 0 {
             tracing::warn!(skew_ms, "cluster time is ahead of the object storage's clock; extending the retention");

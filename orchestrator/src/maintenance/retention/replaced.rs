@@ -57,7 +57,7 @@ impl Retention {
         self.replica.ensure_leader().await?;
         self.storage.await_adoption().await?;
         let store = &self.storage.store;
-        let users = storage_heartbeat::write_heartbeat(store, &self.replica.identity.cluster_id).await?;
+        let users = storage_heartbeat::write_heartbeat(&self.storage).await?;
         if !users.others.is_empty() {
             return Ok(());
         }

@@ -1,7 +1,8 @@
 //! Storage heartbeats, which detect other clusters on the same object storage and measure clock skew.
 //!
 //! A cluster would treat another cluster's objects as garbage. Each leader therefore writes a heartbeat object
-//! periodically, and no objects are deleted while another cluster has a recent heartbeat.
+//! periodically, and no objects are deleted while another cluster has a recent heartbeat. The operator also waits for
+//! a cluster's heartbeats to stop before it restores that cluster automatically.
 //!
 //! Heartbeat times come from the storage's clock. Comparing them with cluster time keeps data from expiring early if
 //! cluster time is ahead.
@@ -14,10 +15,12 @@ use types::Timestamp;
 
 use crate::{
     jobs::{Failure, Pass},
-    storage::Storage,
+    storage::{
+        Storage,
+        heartbeat::{Heartbeat, INTERVAL},
+    },
 };
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Age at which another cluster's heartbeat is ignored.
 const HEARTBEAT_TTL_MS: u64 = 7 * 24 * 3_600_000;
 /// Tolerated skew between cluster time and the object storage's clock. Clocks normally differ by seconds, and some
@@ -39,9 +42,14 @@ impl StorageUsers {
     }
 }
 
-pub(super) async fn write_heartbeat(store: &Store, cluster_id: &str) -> Result<StorageUsers, store::Error> {
+/// Writes an additional heartbeat, and reads those of all clusters.
+pub(super) async fn write_heartbeat(storage: &Storage) -> Result<StorageUsers, store::Error> {
+    exchange_heartbeats(&storage.store, &storage.replica.identity.cluster_id, &storage.replica.advertise).await
+}
+
+async fn exchange_heartbeats(store: &Store, cluster_id: &str, address: &str) -> Result<StorageUsers, store::Error> {
     let own = keys::heartbeat(cluster_id);
-    store.put(&own, cluster_id.to_owned().into()).await?;
+    store.put(&own, Heartbeat::new(address, INTERVAL).encode()).await?;
     let heartbeats: Vec<ObjectInfo> = store.list_with_times(keys::HEARTBEATS).try_collect().await?;
     let at = heartbeats.iter().find(|heartbeat| heartbeat.key == own).map_or(0, |heartbeat| heartbeat.written_at_ms);
     let others = heartbeats
@@ -52,17 +60,18 @@ pub(super) async fn write_heartbeat(store: &Store, cluster_id: &str) -> Result<S
 }
 
 /// Reads the storage's clock by writing a heartbeat. Returns `None` if the storage is unavailable.
-pub(crate) async fn storage_time(storage: &Storage, cluster_id: &str) -> Option<Timestamp> {
+pub(crate) async fn storage_time(storage: &Storage) -> Option<Timestamp> {
     storage.await_adoption().await.ok()?;
-    write_heartbeat(&storage.store, cluster_id).await.ok().map(|users| users.at).filter(|at| at.0 > 0)
+    write_heartbeat(storage).await.ok().map(|users| users.at).filter(|at| at.0 > 0)
 }
 
 /// Writes the leader's periodic heartbeat, even if garbage collection is disabled.
-pub(crate) async fn heartbeat(storage: &Storage, pass: &mut Pass) -> Result<(), Failure> {
+pub(crate) async fn heartbeat(storage: &Storage, interval: Duration, pass: &mut Pass) -> Result<(), Failure> {
     storage.replica.ensure_leader().await?;
     storage.await_adoption().await?;
-    write_heartbeat(&storage.store, &storage.replica.identity.cluster_id).await?;
-    pass.next_in(HEARTBEAT_INTERVAL);
+    let key = keys::heartbeat(&storage.replica.identity.cluster_id);
+    storage.store.put(&key, Heartbeat::new(&storage.replica.advertise, interval).encode()).await?;
+    pass.next_in(interval);
     Ok(())
 }
 
@@ -76,13 +85,14 @@ mod tests {
     async fn clusters_on_one_storage_see_each_others_recent_heartbeats() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
-        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, Vec::<String>::new());
-        assert_eq!(write_heartbeat(&store, "green").await.unwrap().others, ["blue"]);
-        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, ["green"]);
+        let others = async |cluster_id| exchange_heartbeats(&store, cluster_id, "a:1").await.unwrap().others;
+        assert_eq!(others("blue").await, Vec::<String>::new());
+        assert_eq!(others("green").await, ["blue"]);
+        assert_eq!(others("blue").await, ["green"]);
         let eight_days = Duration::from_secs(8 * 24 * 3600);
         let green = File::options().write(true).open(dir.path().join("clusters/green")).unwrap();
         green.set_modified(green.metadata().unwrap().modified().unwrap() - eight_days).unwrap();
-        assert_eq!(write_heartbeat(&store, "blue").await.unwrap().others, Vec::<String>::new());
+        assert_eq!(others("blue").await, Vec::<String>::new());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Every cluster command of the CLI, run as `kubectl dragnet` by a user who reaches only the API server.
 
 mod access;
-mod integrations;
+pub(super) mod integrations;
 pub(super) mod user;
 
 use std::fs;

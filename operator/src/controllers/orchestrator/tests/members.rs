@@ -264,7 +264,7 @@ fn broken_pods_are_replaced_during_a_recovery() {
 }
 
 #[test]
-fn only_unresponsive_pods_are_replaced_before_bootstrap() {
+fn outdated_pods_are_replaced_before_bootstrap() {
     let mut sim = Simulation::new(3);
     for _ in 0..2 {
         sim.reconcile();
@@ -273,7 +273,7 @@ fn only_unresponsive_pods_are_replaced_before_bootstrap() {
     sim.pods.get_mut(&2).unwrap().unresponsive = true;
     sim.change_template("t2");
     sim.run_until("record");
-    assert_eq!(sim.history, ["set 3", "replace 2", "choose", "bootstrap 0", "record"]);
+    assert_eq!(sim.history, ["set 3", "replace 2", "replace 0", "replace 1", "choose", "bootstrap 0", "record"]);
     assert_eq!(sim.run().step, Step::Nothing);
 }
 

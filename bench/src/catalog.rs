@@ -95,7 +95,8 @@ fn find(server: &Server, query: &str) -> Result<(u64, f64)> {
 }
 
 fn p95(server: &Server, query: &str, requests: u32) -> Result<(u64, f64)> {
-    let (mut total, mut times) = (0, Vec::new());
+    let mut total = 0;
+    let mut times = Vec::new();
     for _ in 0..requests {
         let (count, time) = find(server, query)?;
         total = count;
@@ -109,7 +110,8 @@ fn p95(server: &Server, query: &str, requests: u32) -> Result<(u64, f64)> {
 fn grep(text: &str, sources: &[PathBuf]) -> Result<(u64, f64)> {
     let mut command = Command::new("grep");
     command.env("LC_ALL", "C").args(["-chiF", text]).args(sources);
-    let (mut total, mut times) = (0, Vec::new());
+    let mut total = 0;
+    let mut times = Vec::new();
     for _ in 0..PEER_ROUNDS {
         let (output, time) = timed(|| command.output().context("failed to run grep"))?;
         total = String::from_utf8(output.stdout)?.lines().map(str::parse::<u64>).sum::<Result<u64, _>>()?;
@@ -131,8 +133,11 @@ fn write_ruleset(dir: &Path, number: u32, edition: &str) -> Result<PathBuf> {
     let mut text = String::new();
     for offset in 0..RULES_PER_RULESET {
         let rule = number * RULES_PER_RULESET + offset;
-        let (sample, code) = (hash(rule, 0), hex_bytes(hash(rule, 1).as_bytes()));
-        let (cve, score, note) = (10_000 + rule % 500, rule % 100, if offset == 0 { edition } else { "none" });
+        let sample = hash(rule, 0);
+        let code = hex_bytes(hash(rule, 1).as_bytes());
+        let cve = 10_000 + rule % 500;
+        let score = rule % 100;
+        let note = if offset == 0 { edition } else { "none" };
         write!(
             text,
             "rule Family_{sample:.8}_{rule} : group_{score} {{ meta: description = \"Detects a loader that exploits \

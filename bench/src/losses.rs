@@ -41,7 +41,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     for detail in machine::describe() {
         println!("{detail}");
     }
-    let (mut rows, mut read_bytes) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut read_bytes = Vec::new();
     for unrelated in [args.unrelated, 10 * args.unrelated] {
         let setup = Setup::new(unrelated)?;
         if read_bytes.is_empty() {
@@ -49,7 +50,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             rows.push(setup.check_lost_files("libyara")?);
         }
         setup.deploy("libyara")?;
-        let (mut ours, mut peer, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut ours = Vec::new();
+        let mut peer = Vec::new();
+        let mut bytes = 0;
         for _ in 0..ROUNDS {
             let (comparison, time) = timed(|| setup.compare(EDITS[0]))?;
             bytes = comparison["read_bytes"].as_u64().context("the comparison has no read_bytes")?;
@@ -76,7 +79,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 impl Setup {
     fn new(unrelated: usize) -> Result<Self> {
         let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
-        let (files, members) = (dir.path().join("files"), dir.path().join("members"));
+        let files = dir.path().join("files");
+        let members = dir.path().join("members");
         for path in [&files, &members] {
             fs::create_dir(path)?;
         }
@@ -111,7 +115,8 @@ impl Setup {
     /// Fails unless each edit loses exactly the files that it loses with `yara`.
     fn check_lost_files(&self, engine: &str) -> Result<Row> {
         self.deploy(engine)?;
-        let (mut ours, mut peer) = (0, 0);
+        let mut ours = 0;
+        let mut peer = 0;
         for edit in EDITS {
             let comparison = self.compare(edit)?;
             let files = comparison["files"].as_array().into_iter().flatten().filter(|file| file["result"] == "lost");

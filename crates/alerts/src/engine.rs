@@ -152,7 +152,8 @@ impl Engine {
             let (_, observed, last_loss) = observed.unwrap_or_default();
             Some(
                 Status { last_loss, ..Status::new(destination, state.alerts(&key.tenant)?, observed) }
-                    .with_verdicts(state, key),
+                    .with_verdicts(state, key)
+                    .with_dropped_events(state, key),
             )
         })
     }

@@ -106,6 +106,13 @@ impl Status {
         self
     }
 
+    /// Counts one failed event for each change to a segment's findings that the full queue of comparisons dropped.
+    pub(crate) fn with_dropped_events(mut self, state: &State, key: &DestinationKey) -> Self {
+        let dropped = state.effects(&key.tenant).map_or(0, |effects| effects.dropped_for(&key.name));
+        self.failed = self.failed.saturating_add(dropped);
+        self
+    }
+
     /// Returns the number of alerts that passed the destination's filter.
     pub fn due(&self) -> u64 {
         [self.delivered, self.pending, self.held_back, self.failed].into_iter().fold(0, u64::saturating_add)

@@ -43,6 +43,19 @@ impl Cluster {
         })
     }
 
+    /// Pushes a ruleset with a change to its default severity. A refused push leaves the default as it was.
+    pub fn put_ruleset_with_severity<'a>(
+        &'a self,
+        ruleset: &'a Name,
+        request: v1::PutRulesetRequest,
+        change: SeverityChange,
+    ) -> BoxFuture<'a, Result<v1::PutRulesetResponse>> {
+        Box::pin(async move {
+            let (pushed, _) = self.with_default_severity(ruleset, change, self.put_ruleset(request)).await?;
+            Ok(pushed)
+        })
+    }
+
     /// Changes a ruleset's default severity, and then runs `start`, so that the first findings already have it. Returns
     /// the result of `start`, and whether the default changed. If the cluster refuses `start`, restores the default.
     pub(crate) async fn with_default_severity<T>(

@@ -7,7 +7,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
-use types::{Conventions, CorpusSelection, Digest, Engine, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp};
+use types::{
+    Conventions, CorpusSelection, Digest, Engine, Exception, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp,
+};
 
 use crate::{Corpus, Coverage, Ruleset, RulesetState, ruleset::Push, triage::check_user};
 
@@ -114,7 +116,8 @@ impl Ruleset {
     /// Returns whether the next result for `segment` completes the search of a query that was deployed quietly.
     pub(crate) fn completes_quiet_search(&self, corpus: &Corpus, coverage: &Coverage, segment: SegmentOrdinal) -> bool {
         let Some(quiet) = &self.quiet_deployment else { return false };
-        // A later hunt was no part of the query, and a full rescan forgets which files are new.
+        // A later hunt was no part of the query, and a full rescan forgets which files are new. The alert history
+        // then marks the quiet segments.
         if coverage.results_since() >= quiet.at {
             return false;
         }
@@ -122,7 +125,14 @@ impl Ruleset {
             None => !coverage.is_fresh(segment) || corpus.discovery.is_first_listed(segment),
             Some(version) => {
                 let plan = coverage.read_plan(version);
-                coverage.lacks_rules(segment) && plan.is_some_and(|plan| plan.withheld_since <= quiet.version)
+                if coverage.lacks_rules(segment) && plan.is_some_and(|plan| plan.withheld_since <= quiet.version) {
+                    return true;
+                }
+                // A retry completes the search too. A later version's result must alert for what its edits gain.
+                let is_old = segment < coverage.first_fresh || corpus.discovery.is_first_listed(segment);
+                let has_failures = coverage.rule_failures_of(segment) > 0
+                    || coverage.unscanned_of(segment).any(|(_, exception)| exception != Exception::Gone);
+                self.current().number == quiet.version && is_old && has_failures
             }
         }
     }

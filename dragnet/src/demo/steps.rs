@@ -15,6 +15,7 @@ use cli::{
 };
 use client::{
     Cluster,
+    default_severity::SeverityChange,
     findings::{Filter, Glob},
     receipt::{Receipt, is_caught_up},
 };
@@ -287,9 +288,9 @@ impl Demo<'_> {
         }
         // Push concurrently, so that the worker reads each file once for all rulesets.
         let cluster = self.cluster;
-        let pushes = compiled
-            .iter()
-            .map(|(name, artifact)| rules::put(cluster, name, artifact, &[], rules::Priority::Sweep, false));
+        let pushes = compiled.iter().map(|(name, artifact)| {
+            rules::put(cluster, name, artifact, &[], rules::Priority::Sweep, false, SeverityChange::Keep)
+        });
         during(self.out, &"pushing the rules", Box::pin(try_join_all(pushes))).await?;
         let names: Vec<_> = compiled.iter().map(|(name, _)| name.as_str()).collect();
         let count: usize = compiled.iter().map(|(_, artifact)| artifact.units.len()).sum();
@@ -375,7 +376,9 @@ impl Demo<'_> {
         let mut last = None;
         for (name, artifact) in self.compile(self.examples.next_versions()?).await? {
             let started = Instant::now();
-            let pushed = rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
+            let pushed =
+                rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false, SeverityChange::Keep)
+                    .await?;
             let number = pushed.version.as_ref().map_or(0, |version| version.number);
             let (new, reused) = (pushed.units_new, pushed.units_carried);
             self.print(format!(
@@ -470,7 +473,7 @@ impl Demo<'_> {
         };
         let started = Instant::now();
         let name: Name = SWEEP.parse().context("invalid ruleset name")?;
-        rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false).await?;
+        rules::put(self.cluster, &name, &artifact, &[], rules::Priority::Sweep, false, SeverityChange::Keep).await?;
         self.print(format!("{SWEEP}: {} for every file", plural(artifact.units.len() as u64, "rule")))?;
         let size: Amount = dirs.iter().map(|dir| dir.scanned).sum();
         let kill_at = if size.contains(LONG_SWEEP) { KILL_AT_PER_MILLE } else { 0 };

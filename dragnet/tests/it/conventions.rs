@@ -68,6 +68,8 @@ fn conventions_stay_with_a_ruleset_and_apply_to_its_collections() {
     assert_eq!([&pushed["units_new"], &pushed["units_carried"]], [2, 1]);
     expect([&["thor/dropped x"][..], &["thor/stray copy"; 4]].concat());
     assert!(fixture.ok(&["findings"]).contains("\n    rule author: =Ada\n"));
+    let tested = fixture.ok(&["rules", "test", "thor.yar", "--conventions", "thor"]);
+    assert!(tested.ends_with("\nrule authors:\n  stray  =Ada\n"), "{tested}");
     assert!(fixture.ok(&["findings", "--format", "csv"]).contains(",\"'=Ada\"\n"));
 
     let again = fixture.run(&["rules", "push", "thor.yar"]);

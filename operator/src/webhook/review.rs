@@ -108,7 +108,8 @@ impl Reviewer {
                         let skipped = format_all(&report.skipped).into_iter().chain(format_all(&report.problems));
                         let skipped = skipped.map(|it| format!("skipped: {it}"));
                         // Unused variables are not reported, because rules in ConfigMaps may use them.
-                        let warnings = skipped.chain(warnings).chain(format_all(&report.warnings));
+                        let warnings = skipped.chain(warnings).chain(report.conventions_warning());
+                        let warnings = warnings.chain(format_all(&report.warnings));
                         Outcome::Valid { warnings: warnings.collect() }
                     }
                     false => Outcome::Invalid { errors: format_all(&report.problems) },

@@ -124,6 +124,12 @@ fn config_map_changes_are_noticed() {
     kubectl.run(&["create", "configmap", "rules", "--from-literal=web.yar=rule a { condition: x }"]).unwrap();
     let ruleset = wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "False", "RulesBroken"));
     assert!(message(&ruleset, "RulesValid").contains("ConfigMap rules, key web.yar, line 1"), "{ruleset}");
+    let windows = json!({ "data": { "web.yar": r#"rule a { condition: filepath contains "\\System32" }"# } });
+    kubectl.patch("configmap", "rules", &windows).unwrap();
+    eventually("the conventions are suggested", || {
+        let ruleset = kubectl.try_get("yararuleset", "web").ok()??;
+        message(&ruleset, "RulesValid").contains("set spec.conventions to thor").then_some(())
+    });
     let good = json!({ "data": { "web.yar": "rule a { condition: true }" } });
     kubectl.patch("configmap", "rules", &good).unwrap();
     wait_for_condition(&kubectl, ("yararuleset", "web"), ("RulesValid", "True", "AsExpected"));

@@ -158,6 +158,9 @@ async fn valid_rules_are_admitted_with_warnings() {
     let response = webhook.send(&create(slow)).await;
     assert_eq!(response["allowed"], true);
     assert!(response["warnings"][0].as_str().unwrap().contains("line 1"), "{response}");
+    let windows = json!([{ "name": "web.yar", "inline": r#"rule a { condition: filepath contains "\\System32" }"# }]);
+    let response = webhook.send(&create(windows)).await;
+    assert!(response["warnings"][0].as_str().unwrap().starts_with("set spec.conventions to thor"), "{response}");
 }
 
 #[tokio::test]

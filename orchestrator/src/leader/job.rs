@@ -187,6 +187,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         has_endings: flags.has_endings,
         is_tracked: flags.is_tracked,
         is_fresh: flags.is_fresh,
+        is_query: ruleset.is_query(),
     })
 }
 

@@ -241,7 +241,7 @@ impl Inputs {
             Some(_) => Some(self.part(target, true).await?),
         };
         self.release_superseded(target).await?;
-        Ok(TargetRules { delta, full })
+        Ok(TargetRules { delta, full, is_query: target.is_query })
     }
 
     /// Frees what only earlier versions of the target's ruleset have used. Running jobs keep their own references.
@@ -451,6 +451,7 @@ mod tests {
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,
+            is_query: false,
             lifecycle: Default::default(),
         }
     }

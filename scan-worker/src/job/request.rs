@@ -87,6 +87,7 @@ pub struct Target {
     pub is_partial: bool,
     /// As `is_partial`, for the scan that wrote the `prior` findings.
     pub was_partial: bool,
+    pub is_query: bool,
     pub lifecycle: LifecycleFlags,
 }
 
@@ -221,6 +222,7 @@ impl Target {
             has_endings,
             is_tracked,
             is_fresh,
+            is_query,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -239,6 +241,7 @@ impl Target {
             archives: archives.unwrap_or_default().try_into()?,
             is_partial,
             was_partial,
+            is_query,
             lifecycle: LifecycleFlags { compares, has_endings, is_tracked, is_fresh },
             disabled: rules::Disabled {
                 from: disabled_before.into_iter().collect(),

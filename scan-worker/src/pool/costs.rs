@@ -70,9 +70,14 @@ fn add_files(costs: &mut BTreeMap<Digest, UnitCost>, units: Vec<Digest>, files: 
 
 impl Costs {
     /// Records the costs that a scanner reported for `files` files scanned with `program`.
+    ///
+    /// Queries are left out. Costs are kept by unit, so a query would add to the cost of an identical live rule.
     pub(crate) fn record(&self, program: &Program, files: usize, costs: &[wire::UnitCost]) {
         let mut pending = self.0.locked();
-        for part in &program.parts {
+        for (position, part) in program.parts.iter().enumerate() {
+            if program.queries.contains(&position) {
+                continue;
+            }
             let key = (part.from, part.to);
             if !pending.rulesets.contains_key(&key) {
                 pending.merge_dropped();
@@ -85,6 +90,9 @@ impl Costs {
             scanned.count += files as u64;
         }
         for wire::UnitCost { part, unit_index: index, files, time_ns } in costs {
+            if program.queries.contains(part) {
+                continue;
+            }
             let Some(units) = program.parts.get(*part).map(|part| part.units.snapshot()) else { continue };
             let Some(unit) = units.iter().nth(*index) else { continue };
             let cost = UnitCost { files: 0, ran: u64::from(*files), time_ns: *time_ns };

@@ -127,6 +127,8 @@ pub type ProgramKey = Vec<(Option<Digest>, Digest, usize)>;
 #[derive(Clone, Debug)]
 pub struct Program {
     pub parts: Vec<Arc<AnalyzedRules>>,
+    /// The positions of the parts that belong to queries.
+    pub queries: Vec<usize>,
 }
 
 impl Program {
@@ -134,7 +136,9 @@ impl Program {
     pub(super) fn of_pass(pass_targets: &mut [PassTarget], parts: &[TargetRules]) -> Self {
         let part = |pass_target: &PassTarget| parts[pass_target.target].part(pass_target);
         pass_targets.sort_by_key(|pass_target| (part(pass_target).from, part(pass_target).to, pass_target.target));
-        Self { parts: pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect() }
+        let is_query = |position: &usize| parts[pass_targets[*position].target].is_query;
+        let queries = (0..pass_targets.len()).filter(is_query).collect();
+        Self { parts: pass_targets.iter().map(|pass_target| Arc::clone(part(pass_target))).collect(), queries }
     }
 
     pub fn key(&self) -> ProgramKey {
@@ -157,7 +161,7 @@ impl Program {
         let text = format!("rule {name} {{ condition: true }}");
         let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
         let part = AnalyzedRules::new(name.to_owned(), None, artifact.digest(), rules::program(&artifact, None));
-        Self { parts: vec![Arc::new(part)] }
+        Self { parts: vec![Arc::new(part)], queries: Vec::new() }
     }
 }
 

@@ -194,7 +194,7 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
         (ArchiveProblem::Encrypted, vec![2]),
     ] {
         let pool = pool();
-        let parts = vec![TargetRules { delta: Arc::clone(&delta), full: None }; 2];
+        let parts = vec![TargetRules { delta: Arc::clone(&delta), full: None, is_query: false }; 2];
         let mut scanned = submit_with_targets(&pool, 1, 1, parts);
         let take_batch = || next_batch(&pool.queue.lock().tasks, false, ONE_FILE);
         while let Some(Batch { task, pass, pass_targets, files, .. }) = take_batch() {

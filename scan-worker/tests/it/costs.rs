@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::v1;
 use rules::{program, split};
 use store::keys;
 use types::{RulesetSource, UnitCost, UnitCosts};
@@ -29,7 +30,10 @@ async fn stopping_worker_adds_rule_costs_to_stored_totals() {
 
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, RULES).await;
-    fixture.scan(&segment, vec![target(1, &rules)]).await;
+    // Queries with the same rules add nothing, whether they share the read or not.
+    let query = v1::ScanTarget { is_query: true, ..target(2, &rules) };
+    fixture.scan(&segment, vec![query.clone(), target(1, &rules)]).await;
+    fixture.scan(&segment, vec![query]).await;
     assert_eq!(fixture.signal_and_wait("-TERM").await.code(), Some(0));
 
     let written: UnitCosts = serde_json::from_slice(&fixture.store.get(keys::UNIT_COSTS).await.unwrap()).unwrap();

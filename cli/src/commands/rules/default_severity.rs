@@ -49,13 +49,10 @@ pub(super) async fn run(DefaultSeverity { ruleset, level }: DefaultSeverity, ctx
     Ok(())
 }
 
-/// Applies the option of a push. Call this before the push, so that its first findings already have the level.
-pub(super) async fn apply(ruleset: &Name, change: Option<SeverityChange>, ctx: &mut Context) -> Result<()> {
-    let Some(SeverityChange::Set(severity)) = change else { return Ok(()) };
-    if ctx.cluster.set_default_severity(ruleset, severity).await? && !ctx.out.is_json() {
-        ctx.out.line(describe(ruleset, severity, true))?;
-    }
-    Ok(())
+/// Describes what the option of a push will change, if anything. Call this before the push.
+pub(super) async fn describe_change(cluster: &Cluster, ruleset: &Name, change: SeverityChange) -> Option<String> {
+    let SeverityChange::Set(severity) = change else { return None };
+    if read(cluster, ruleset).await == severity { None } else { Some(describe(ruleset, severity, true)) }
 }
 
 /// Returns a ruleset's default severity for display. Viewers may not read it, so a failure is not reported.

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use authoring::{Compiled, push::missing_corpora};
 use clap::ValueEnum;
-use client::{Cluster, names};
+use client::{Cluster, default_severity::SeverityChange, names};
 use protocol::v1;
 use rules::ChangeKind;
 use types::{Engine, Name, RulesetArtifact, SkippedSource};
@@ -63,7 +63,7 @@ pub struct Push {
     corpora: Vec<Name>,
     /// Severity of the rules that state none [default: that of the existing ruleset, or none]
     #[arg(long, value_name = "LEVEL", value_parser = crate::parse::default_severity(), ignore_case = true)]
-    default_severity: Option<client::default_severity::SeverityChange>,
+    default_severity: Option<SeverityChange>,
     /// Scheduling priority relative to the tenant's other rulesets
     #[arg(long, value_enum, default_value_t = Priority::Sweep)]
     priority: Priority,
@@ -127,7 +127,8 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     if let Some(report) = report.as_ref().filter(|_| !yes && before.is_some_and(is_in_use)) {
         confirm_removal(&name, report, &mut ctx.out)?;
     }
-    super::default_severity::apply(&name, default_severity, ctx).await?;
+    let severity = default_severity.unwrap_or_default();
+    let severity_note = super::default_severity::describe_change(&ctx.cluster, &name, severity).await;
     let artifact = Arc::new(artifact);
     let analysis = deferred.start(Arc::clone(&artifact))?;
     let pushed = if selective_first {
@@ -138,10 +139,11 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
             corpora: &corpora,
             priority,
             allow_changes,
+            severity,
         };
         Box::pin(push.run(before.is_some(), selective_timeout)).await
     } else {
-        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_changes).await
+        put(&ctx.cluster, &name, &artifact, &corpora, priority, allow_changes, severity).await
     };
     let weak_rules = analysis.join().unwrap_or_else(|panic| resume_unwind(panic));
     let pushed = pushed?;
@@ -185,7 +187,8 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     let mut corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
     corpora.sort();
     corpora.dedup();
-    for line in describe_changes(&name, &version_ref, before, &pushed, &corpora, priority) {
+    let lines = describe_changes(&name, &version_ref, before, &pushed, &corpora, priority);
+    for line in severity_note.into_iter().chain(lines) {
         ctx.out.line(line)?;
     }
     if let Some(before) = conventions_before.filter(|before| *before != artifact.conventions) {
@@ -315,6 +318,7 @@ pub async fn put(
     corpora: &[Name],
     priority: Priority,
     allow_changes: bool,
+    severity: SeverityChange,
 ) -> Result<v1::PutRulesetResponse> {
     let request = v1::PutRulesetRequest {
         key: Some(cluster.key(name)),
@@ -324,7 +328,7 @@ pub async fn put(
         allow_engine_change: allow_changes,
         allow_conventions_change: allow_changes,
     };
-    Ok(cluster.put_ruleset(request).await?)
+    Ok(cluster.put_ruleset_with_severity(name, request, severity).await?)
 }
 
 /// Derives a ruleset name from a directory name or file stem.

@@ -9,7 +9,7 @@ use authoring::{
     selective::{self, SelectiveVersion},
     test_report::RuleTest,
 };
-use client::{Cluster, receipt::Receipt};
+use client::{Cluster, default_severity::SeverityChange, receipt::Receipt};
 use futures::TryStreamExt as _;
 use protocol::v1;
 use tokio::time::timeout;
@@ -30,17 +30,18 @@ pub(super) struct TwoStepPush<'a> {
     pub(super) corpora: &'a [Name],
     pub(super) priority: Priority,
     pub(super) allow_changes: bool,
+    pub(super) severity: SeverityChange,
 }
 
 impl TwoStepPush<'_> {
     /// Pushes the ruleset without its slow new rules, waits up to `time_limit` for the hunts to catch up, and then
     /// pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
-        let Self { cluster, name, artifact, corpora, priority, allow_changes } = *self;
+        let Self { cluster, name, artifact, corpora, priority, allow_changes, severity } = *self;
         let Some(first) = self.first_version(exists).await? else {
-            return put(cluster, name, artifact, corpora, priority, allow_changes).await;
+            return put(cluster, name, artifact, corpora, priority, allow_changes, severity).await;
         };
-        let pushed = put(cluster, name, &first.artifact, corpora, priority, allow_changes).await?;
+        let pushed = put(cluster, name, &first.artifact, corpora, priority, allow_changes, severity).await?;
         let version = pushed.version.unwrap_or_default().number;
         let deferred: Vec<_> = first.deferred.iter().map(String::as_str).collect();
         let (count, names) = (plural(deferred.len() as u64, "rule"), weak::list(&deferred));

@@ -186,7 +186,17 @@ async fn print(report: &RuleTest, by_hash: bool, context: Option<&Cluster>, out:
     if has_sample && !report.chosen.is_empty() {
         out.line("")?;
     }
-    if has_sample { print_random_sample(report, by_hash, context, out).await } else { Ok(()) }
+    if has_sample {
+        print_random_sample(report, by_hash, context, out).await?;
+    }
+    print_authors(report, out)
+}
+
+/// Prints the authors of the rules that matched.
+fn print_authors(report: &RuleTest, out: &mut Out) -> Result<()> {
+    let authored: Vec<_> = report.rules.iter().filter_map(|rule| Some((&rule.rule, rule.author.as_ref()?))).collect();
+    print_heading("rule authors", authored.len(), authored.len() as u64, out)?;
+    authored.iter().try_for_each(|(rule, author)| out.line(format!("  {rule}  {}", one_line(author))))
 }
 
 async fn print_random_sample(report: &RuleTest, by_hash: bool, context: Option<&Cluster>, out: &mut Out) -> Result<()> {

@@ -131,8 +131,11 @@ fn select(plan: &ReadPlan, mut finding: Finding) -> Option<Finding> {
 fn items(plan: &ReadPlan, found: &Found) -> Vec<Item> {
     let has_filter = *plan.filter != AlertFilter::default();
     let is_selected = |change: &Change<'_>| match found.get(&change.key()) {
-        // A return opens a ticket, as an alert does, so suppressions apply to it.
-        Some(Some(finding)) if change.is_return() => plan.matcher.verdict(finding).suppression.is_none(),
+        // A suppression neither closes a ticket nor keeps it closed, because nothing is sent when it ends. In chat, a
+        // return is only another alert.
+        Some(Some(finding)) if plan.summarizes && change.is_return() => {
+            plan.matcher.verdict(finding).suppression.is_none()
+        }
         Some(selected) => selected.is_some(),
         None => !(has_filter && plan.summarizes),
     };

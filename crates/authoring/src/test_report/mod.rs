@@ -1,5 +1,6 @@
 //! Builds a rule test report from the cluster's response. Extrapolates the sampled results to a full hunt.
 
+mod authors;
 mod chosen;
 mod context;
 mod schema;
@@ -35,7 +36,7 @@ impl RuleTest {
         matches.sort_by(|a, b| (&a.rule, &a.corpus, &a.path, &a.member).cmp(&(&b.rule, &b.corpus, &b.path, &b.member)));
         let is_known_good = |found: &RuleTestMatch| known_good.as_ref().is_some_and(|it| it.corpus == found.corpus);
         let (false_positives, matches) = matches.into_iter().partition(is_known_good);
-        Self {
+        let mut test = Self {
             corpora: hunted.into_iter().map(sample).collect(),
             known_good,
             matches,
@@ -47,7 +48,9 @@ impl RuleTest {
             elapsed_seconds: response.elapsed_ms as f64 / 1e3,
             comparison: response.comparison.map(Into::into),
             chosen: response.chosen.into_iter().map(ChosenFile::from).collect(),
-        }
+        };
+        authors::add(&mut test, units);
+        test
     }
 }
 

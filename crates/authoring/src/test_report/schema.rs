@@ -137,6 +137,9 @@ pub struct RuleTestRule {
     pub index_read_share: Option<f64>,
     /// Whether `index_read_share` exceeds 10%.
     pub defeats_index: bool,
+    /// The author that the rule's metadata states. Absent unless the rule matched.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub author: Option<String>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]

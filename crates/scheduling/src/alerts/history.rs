@@ -21,6 +21,10 @@ pub(crate) struct SegmentHistory {
     pub(crate) discarded: BTreeMap<FileOrdinal, Exception>,
     /// The segment's earlier findings objects, oldest first.
     pub(crate) replaced: Vec<ReplacedFindings>,
+    /// Whether a full rescan started before a quietly deployed query had finished its search of the segment. Kept until
+    /// the segment's next result. Added in log format 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_quiet: bool,
 }
 
 /// A superseded findings object, kept for files that no later scan has succeeded on.
@@ -33,7 +37,7 @@ pub(crate) struct ReplacedFindings {
 
 impl SegmentHistory {
     pub(crate) fn is_empty(&self) -> bool {
-        self.discarded.is_empty() && self.replaced.is_empty()
+        self.discarded.is_empty() && self.replaced.is_empty() && !self.is_quiet
     }
 
     pub(crate) fn objects(&self) -> impl Iterator<Item = FindingsObject> {
@@ -57,6 +61,6 @@ impl SegmentHistory {
             !replaced.files.is_empty()
         });
         self.replaced.drain(..self.replaced.len().saturating_sub(MAX_REPLACED));
-        Self { discarded: BTreeMap::new(), replaced: self.replaced }
+        Self { discarded: BTreeMap::new(), replaced: self.replaced, is_quiet: false }
     }
 }

@@ -58,6 +58,9 @@ pub struct Effects {
     pub(crate) uncompared: BTreeSet<(Name, RulesetVersion)>,
     pub(crate) rulesets: BTreeMap<Name, Arc<RulesetEffects>>,
     pub(crate) tickets: Tickets,
+    /// For each destination that receives triage events, the number of replacements that did not fit in the queue.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) dropped: BTreeMap<Name, u64>,
 }
 
 impl Effects {
@@ -84,6 +87,12 @@ impl Effects {
     /// Returns whether the leader has nothing left to compare.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.uncompared.is_empty()
+    }
+
+    /// Returns the number of replacements whose events a destination never got, because the queue was full. Their
+    /// objects were not read, so the number of those events is unknown.
+    pub fn dropped_for(&self, destination: &Name) -> u64 {
+        self.dropped.get(destination).copied().unwrap_or(0)
     }
 
     pub fn record(&self, ruleset: &Name, version: RulesetVersion) -> Option<&VersionRecord> {
@@ -117,12 +126,15 @@ impl Effects {
         Arc::make_mut(self.rulesets.get_mut(ruleset)?).records.get_mut(&version).map(Arc::make_mut)
     }
 
-    /// Queues a replacement. If the queue is full, marks the counts of its version as partial instead.
-    pub(crate) fn push(&mut self, replacement: Replacement) {
-        if self.queue.has_room_for(&replacement) {
-            self.queue.push(replacement);
-        } else if let Some(record) = replacement.version().and_then(|(name, version)| self.record_mut(name, version)) {
+    /// Records that a replacement did not fit in the queue, for its version and for the destinations that miss its
+    /// events.
+    pub(crate) fn count_dropped(&mut self, replacement: &Replacement, destinations: Vec<Name>) {
+        if let Some(record) = replacement.version().and_then(|(name, version)| self.record_mut(name, version)) {
             record.gaps.insert(EffectsGap::Overflow);
+        }
+        for destination in destinations {
+            let dropped = self.dropped.entry(destination).or_default();
+            *dropped = dropped.saturating_add(1);
         }
     }
 

@@ -111,11 +111,11 @@ impl Queue {
         self.replacements.iter()
     }
 
-    pub(super) fn has_room_for(&self, replacement: &Replacement) -> bool {
+    pub(crate) fn has_room_for(&self, replacement: &Replacement) -> bool {
         self.weight + replacement.weight() <= MAX_WEIGHT
     }
 
-    pub(super) fn push(&mut self, replacement: Replacement) {
+    pub(crate) fn push(&mut self, replacement: Replacement) {
         self.weight += replacement.weight();
         self.replacements.insert(self.end().sequence, replacement);
     }

@@ -45,6 +45,7 @@ pub(super) struct LaneRows {
 pub(super) struct HistoryRow {
     pub(super) discarded: Vec<(FileOrdinal, Exception)>,
     pub(super) replaced: Vec<(FindingsObject, BTreeSet<u32>)>,
+    pub(super) is_quiet: bool,
 }
 
 impl AlertTables {
@@ -79,6 +80,7 @@ pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, H
         let row = HistoryRow {
             discarded: history.discarded.clone().into_iter().collect(),
             replaced: history.replaced.iter().map(|it| (it.object, it.files.iter().collect())).collect(),
+            is_quiet: history.is_quiet,
         };
         ((corpus.unwrap_or_default(), ruleset.unwrap_or_default(), segment), row)
     })

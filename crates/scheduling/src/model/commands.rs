@@ -328,6 +328,7 @@ impl Model {
     /// Discards all of the hunt's results to start a full rescan. Records `until` as the time of the reset.
     pub(super) fn discard_results(&mut self, corpus: CorpusId, ruleset: RulesetId, until: Timestamp) -> Vec<Event> {
         self.changed.insert((corpus, ruleset));
+        self.remember_quiet_search(corpus, ruleset);
         self.reset_at.insert((corpus, ruleset), until);
         self.first_fresh.insert((corpus, ruleset), self.next_ordinal(corpus));
         self.backdated.retain(|(c, r, _)| (*c, *r) != (corpus, ruleset));

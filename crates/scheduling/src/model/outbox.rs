@@ -33,6 +33,7 @@ impl Model {
             return;
         }
         let mut history = self.alerts.history.remove(&key).unwrap_or_default();
+        let was_quiet = std::mem::take(&mut history.is_quiet);
         let mut before = std::mem::take(&mut history.discarded);
         before.extend(self.result_row(key).into_iter().flat_map(|row| hunts::unscanned(&row.done)));
         let live = self.is_fresh(key);
@@ -58,7 +59,7 @@ impl Model {
         let mut entry = OutboxEntry { findings, previous, live, ..self.empty_entry(key, version) };
         let specs = self.alerts.tenants[&tenant].destinations.values().map(|row| &row.spec);
         let specs: Vec<_> = specs.filter(|spec| spec.selects_hunt(&entry.ruleset, &entry.corpus)).collect();
-        plan.skips_query_rules = self.completes_quiet_search(key);
+        plan.skips_query_rules = was_quiet || self.completes_quiet_search(key);
         if specs.iter().any(|spec| spec.unscanned) && !plan.skips_query_rules {
             entry = self.with_unscanned(corpus, entry, unscanned);
         }
@@ -92,6 +93,17 @@ impl Model {
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
         for key in self.results.range(all_segments(corpus, ruleset)).map(|(key, _)| *key).collect::<Vec<_>>() {
             self.remember_segment_exceptions(key);
+        }
+    }
+
+    /// Marks the segments that a quietly deployed query has yet to search. Call this before a full rescan.
+    pub(super) fn remember_quiet_search(&mut self, corpus: CorpusId, ruleset: RulesetId) {
+        if !self.alerts.tenants.contains_key(&self.corpora[&corpus].key.tenant) || self.is_silent(ruleset) {
+            return;
+        }
+        let keys = self.segments_of(corpus).map(|(segment, _)| (corpus, ruleset, segment));
+        for key in keys.filter(|key| self.completes_quiet_search(*key)).collect::<Vec<_>>() {
+            self.alerts.history.entry(key).or_default().is_quiet = true;
         }
     }
 

@@ -22,14 +22,17 @@ impl Model {
     /// Returns whether a segment's next result sends no alerts for the rules of a quietly deployed query.
     pub(super) fn completes_quiet_search(&self, key @ (corpus, ruleset, segment): SegmentKey) -> bool {
         let Some(quiet) = &self.rulesets[&ruleset].quiet_deployment else { return false };
-        let is_incomplete = match self.result_row(key) {
-            None => !self.is_fresh(key) || self.corpora[&corpus].discovery.first_listed.contains(&segment),
-            Some(row) => {
-                let plan = self.hunts.get(&(corpus, ruleset, row.version)).and_then(|hunt| hunt.read_plan.as_deref());
-                row.lacks_rules && plan.is_some_and(|plan| plan.withheld_since <= quiet.version)
-            }
-        };
-        is_incomplete && self.results_since(corpus, ruleset) < quiet.at
+        if self.results_since(corpus, ruleset) >= quiet.at {
+            return false;
+        }
+        let is_first_listed = self.corpora[&corpus].discovery.first_listed.contains(&segment);
+        let Some(row) = self.result_row(key) else { return !self.is_fresh(key) || is_first_listed };
+        let plan = self.hunts.get(&(corpus, ruleset, row.version)).and_then(|hunt| hunt.read_plan.as_deref());
+        let is_withheld = row.lacks_rules && plan.is_some_and(|plan| plan.withheld_since <= quiet.version);
+        let has_failures = row.done.rule_failures.files > 0
+            || super::hunts::unscanned(&row.done).iter().any(|(_, exception)| *exception != types::Exception::Gone);
+        let is_old = segment < self.first_fresh[&(corpus, ruleset)] || is_first_listed;
+        is_withheld || (has_failures && is_old && self.current(ruleset) == quiet.version)
     }
 
     pub(super) fn apply_query(&mut self, command: QueryCommand) -> Result<Vec<Event>, Rejection> {

@@ -63,6 +63,7 @@ impl State {
                 if alerts.destinations().next().is_none() {
                     self.alerts.remove(&key.tenant);
                 }
+                self.forget_dropped_replacements(&key);
                 self.drop_verdict_queues(&key);
             }
             AlertCommand::Approve { key, origin, by } => {

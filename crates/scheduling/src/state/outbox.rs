@@ -45,7 +45,8 @@ impl State {
         let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
         let ruleset = self.ruleset(target.ruleset);
-        let is_quiet = ruleset.is_some_and(|it| it.completes_quiet_search(hunt.corpus, hunt.coverage, segment));
+        let is_quiet = history.is_quiet
+            || ruleset.is_some_and(|it| it.completes_quiet_search(hunt.corpus, hunt.coverage, segment));
         let unscanned = if is_quiet { Vec::new() } else { unscanned };
         let plan = AlertPlan { skips_query_rules: is_quiet, ..plan };
         let plan = (findings.is_some() && plan != AlertPlan::default()).then(|| Arc::new(plan));
@@ -80,6 +81,23 @@ impl State {
     /// rescan discards them.
     pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
         self.remember_exceptions_of(corpus, ruleset, &|_| true);
+        self.remember_quiet_search(corpus, ruleset);
+    }
+
+    /// Marks the segments that a quietly deployed query has yet to search, because a full rescan forgets them.
+    fn remember_quiet_search(&mut self, corpus: CorpusId, id: RulesetId) {
+        let Some(ruleset) = self.ruleset(id).filter(|ruleset| ruleset.quiet_deployment.is_some()) else { return };
+        let Some(hunt) = self.alerted_hunt(corpus, id) else { return };
+        let live = hunt.corpus.live().into_iter().map(SegmentOrdinal);
+        let segments: Vec<_> =
+            live.filter(|segment| ruleset.completes_quiet_search(hunt.corpus, hunt.coverage, *segment)).collect();
+        let tenant = hunt.corpus.key.tenant.clone();
+        let key = hunt.key;
+        let Some(alerts) = self.alerts_mut(&tenant) else { return };
+        for segment in segments {
+            let history = alerts.history(&key, segment).cloned().unwrap_or_default();
+            alerts.set_history(&key, segment, SegmentHistory { is_quiet: true, ..history });
+        }
     }
 
     /// Like [`Self::remember_exceptions`], for the segments that `is_selected` accepts.

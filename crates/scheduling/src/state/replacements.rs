@@ -2,11 +2,11 @@
 //!
 //! Each function must be called before the change that it describes, except where it says otherwise.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use roaring::RoaringBitmap;
 use types::{
-    CorpusId, FileOrdinal, LeaseId, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
+    CorpusId, DestinationKey, FileOrdinal, LeaseId, Name, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
     lifecycle::{Ending, Fate},
 };
 
@@ -49,7 +49,7 @@ impl State {
         let touches = results.touches(done, version, after.as_ref(), self.sends_events(&key.tenant));
 
         if must_compare {
-            self.effects_mut(&key.tenant).push(scan);
+            self.queue_replacements(&key.tenant, vec![scan]);
         } else if counts_gains
             && scan.before.is_none()
             && done.findings > 0
@@ -123,7 +123,33 @@ impl State {
 
     fn queue_replacements(&mut self, tenant: &Tenant, replacements: Vec<Replacement>) {
         for replacement in replacements {
-            self.effects_mut(tenant).push(replacement);
+            let queue = &mut self.effects_mut(tenant).queue;
+            if queue.has_room_for(&replacement) {
+                queue.push(replacement);
+            } else {
+                let receivers = self.receivers_of(tenant, &replacement);
+                self.effects_mut(tenant).count_dropped(&replacement, receivers);
+            }
+        }
+    }
+
+    /// Returns the destinations that could get events from a replacement.
+    fn receivers_of(&self, tenant: &Tenant, replacement: &Replacement) -> Vec<Name> {
+        let Some(alerts) = self.alerts(tenant) else { return Vec::new() };
+        let Some(object) = replacement.objects().next() else { return Vec::new() };
+        let mut names = Vec::new();
+        for (name, destination) in alerts.destinations() {
+            if destination.spec.triage && destination.spec.filter.selects_hunt(&object.ruleset, &object.corpus) {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+
+    /// Forgets a deleted destination's count of dropped replacements, so that a later one of its name starts at 0.
+    pub(super) fn forget_dropped_replacements(&mut self, key: &DestinationKey) {
+        if let Some(effects) = self.effects.get_mut(&key.tenant) {
+            Arc::make_mut(effects).dropped.remove(&key.name);
         }
     }
 

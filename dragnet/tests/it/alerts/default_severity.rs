@@ -51,6 +51,21 @@ fn default_severity_applies_to_the_first_alerts_and_to_existing_findings() {
 }
 
 #[test]
+fn refused_push_keeps_the_default_severity() {
+    let fixture = Fixture::start();
+    fixture.add_files("a", 1, "plain");
+    fixture.write("words.yar", PLAIN);
+    fixture.ok("rules query words.yar --name words --detach");
+    let default = || fixture.objects("rules default-severity words")[0]["default_severity"].clone();
+    fixture.fails("rules push words.yar --default-severity high", "is a query");
+    assert_eq!(default(), Value::Null);
+
+    fixture.ok("rules default-severity words low");
+    fixture.fails("rules push words.yar --default-severity none --selective-first", "is a query");
+    assert_eq!(default(), "low");
+}
+
+#[test]
 fn feed_and_destination_name_unrouted_rules_and_the_remedy() {
     let (fixture, receiver, server) = (Fixture::start(), Receiver::start(), Server::start());
     let warnings = |line: &str| stderr(&fixture.command(line).output().unwrap());

@@ -119,21 +119,26 @@ fn edit_closes_tickets_and_each_rollback_reopens_them() {
 }
 
 #[test]
-fn rollback_opens_no_ticket_for_a_suppressed_finding() {
+fn rollback_reopens_the_ticket_of_a_suppressed_finding_but_sends_chat_nothing() {
     let (fixture, receiver) = (Fixture::start(), Receiver::start());
     fixture.ok(&format!("alerts add tickets --url {}/tickets --triage", receiver.origin()));
-    fixture.ok("suppression add --rule needle --path */noise/1 --reason benign");
     fixture.add_files("noise", 2, "needle");
     fixture.deploy(&[NEEDLE]);
-    fixture.wait_receipt("tickets", [1, 0, 1, 0]);
-    let [open, suppressed] = ["noise/0", "noise/1"].map(|file| fixture.id_of(file));
+    fixture.wait_receipt("tickets", [2, 0, 0, 0]);
+    let ids = ["noise/0", "noise/1"].map(|file| fixture.id_of(file));
     fixture.deploy(&[TIGHT]);
-    fixture.wait_receipt("tickets", [3, 0, 1, 0]);
+    fixture.wait_receipt("tickets", [4, 0, 0, 0]);
 
+    // The end of a suppression sends nothing, so the ticket must reopen now. Only the repeated alert is held back.
+    fixture.ok("suppression add --rule needle --path */noise/1 --reason benign");
+    fixture.write("chat.url", &format!("{}/chat", receiver.origin()));
+    fixture.ok("alerts add chat --url-file chat.url --format slack --triage");
     fixture.deploy(&[NEEDLE]);
-    fixture.wait_receipt("tickets", [5, 0, 2, 0]);
+    fixture.wait_receipt("tickets", [7, 0, 1, 0]);
     let tickets = tickets(&receiver, "/tickets");
-    assert_eq!([tickets[&open].trim(), tickets[&suppressed].trim()], ["alert rule_changed returned", "rule_changed"]);
+    assert_eq!(ids.map(|id| tickets[&id].clone()), ["alert rule_changed returned"; 2]);
+    // Chat gets only the other finding's return. Both alerts are held back, one of them for a summary.
+    fixture.wait_receipt("chat", [1, 0, 2, 0]);
 }
 
 #[test]

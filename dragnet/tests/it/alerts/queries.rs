@@ -58,6 +58,8 @@ fn quiet_deployment_alerts_only_for_files_that_arrived_since_the_query() {
     fixture.wait_scanned(4);
     fixture.wait_receipt("hook", [1, 0, 0, 0]);
 
+    fixture.ok("hunt rescan needle");
+    fixture.wait_scanned(4);
     fixture.push("needle", &[NEEDLE.replace("condition: $a", "condition: $a and filesize > 1").as_str()]);
     fixture.add_files("new", 1, "needle");
     fixture.wait_scanned(5);
@@ -76,6 +78,7 @@ fn quiet_deployment_holds_for_unsearched_files_but_not_for_rules_that_are_added(
         assert!(stderr(&output).contains(part), "{part}: {}", stderr(&output));
     }
     fixture.ok("rules query deploy needle --existing quiet");
+    fixture.ok("hunt rescan needle");
     fixture.push("needle", &[NEEDLE, THREAD]);
     fixture.ok("rules approve needle");
     fixture.wait_scanned(3);

@@ -48,6 +48,9 @@ fn analyst_pages_through_a_query_that_other_roles_and_tenants_cannot_see() {
         }
     }
     assert_eq!(viewer.get("/tenants/default/rulesets/needle/reads").ok()["corpora"], json!([]));
+    let effects = "/tenants/default/rulesets/needle/effects";
+    viewer.get(effects).error(404);
+    analyst.get(effects).ok();
     assert_eq!(other.get("/tenants/other/queries").ok()["items"], json!([]));
     other.get("/tenants/other/queries/needle").error(404);
 

@@ -81,6 +81,13 @@ pub(crate) struct CompileReport {
     pub(crate) digest: Option<Digest>,
 }
 
+impl CompileReport {
+    /// Returns the warning about rules that need other conventions. The remedy is first, because long warnings are cut.
+    pub(crate) fn conventions_warning(&self) -> Option<String> {
+        self.needs_thor.as_ref().map(|warning| format!("set spec.conventions to thor, because {warning}"))
+    }
+}
+
 /// The input of a compiler child process.
 #[derive(Debug, Serialize, Deserialize)]
 struct Request<S> {

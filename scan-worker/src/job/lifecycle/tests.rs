@@ -115,7 +115,7 @@ impl Case {
             |name: &str| RulesetSource { namespace: name.to_owned(), text: "rule r { condition: true }".to_owned() };
         let program = rules::program(&rules::split(vec![source("a"), source("b")]), None);
         let delta = Arc::new(AnalyzedRules::new(String::new(), None, self.target.to.digest, program));
-        let (rules, mut hashes) = (TargetRules { delta, full: None }, Hashes::unknown(1));
+        let (rules, mut hashes) = (TargetRules { delta, full: None, is_query: false }, Hashes::unknown(1));
         hashes.set(FileOrdinal(0), Digest::of(b"new"));
         let scan = Scan {
             target: &self.target,

@@ -46,6 +46,7 @@ impl Draft {
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,
+            is_query: false,
             lifecycle: Default::default(),
         };
         Self { target, part: Arc::new(AnalyzedRules { draft_costs: Some(DraftCosts::default()), ..part }) }
@@ -60,7 +61,7 @@ impl Draft {
     }
 
     pub(super) fn prepare(&self) -> PreparedTarget {
-        let parts = TargetRules { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)) };
+        let parts = TargetRules { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)), is_query: false };
         PreparedTarget { index: 0, target: self.target.clone(), parts, prior: Prior::default() }
     }
 

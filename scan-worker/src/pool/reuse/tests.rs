@@ -20,7 +20,7 @@ fn reuse(condition: &str) -> Reuse {
         key: FingerprintKey::of(CorpusId(1)),
         scope: SHA256,
         pass_targets: Vec::new().into(),
-        program: Program { parts: vec![Arc::new(part)] },
+        program: Program { parts: vec![Arc::new(part)], queries: Vec::new() },
         stored: BTreeMap::new(),
     }
 }

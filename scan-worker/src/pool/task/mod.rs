@@ -59,6 +59,8 @@ pub struct TargetRules {
     pub delta: Arc<AnalyzedRules>,
     /// The full ruleset version. May be `None` if every file has a previous result.
     pub full: Option<Arc<AnalyzedRules>>,
+    /// Whether the ruleset is a query, whose costs are not recorded.
+    pub is_query: bool,
 }
 
 impl TargetRules {

@@ -8,13 +8,16 @@ use types::{
 
 use super::disabled_rules::commit;
 use crate::{
-    AttemptResult, Command, CompactionCommand, Cursor, Difference, Effects, EffectsChange, EffectsCommand,
+    AlertCommand, AttemptResult, Command, CompactionCommand, Cursor, Difference, Effects, EffectsChange,
+    EffectsCommand,
     EffectsGap::{self, LostObjects, NotRecorded, Overflow, Running, Stopped, Superseded, Unscanned},
     EndedFinding,
     EventReason::{self, Returned, RuleChanged, RuleRemoved, WorkReset},
     FindingSummary, Lane, Pin, PinFindings, Rejection, Replacement, ReplacementCause, RuleChanges, RulesetState,
     ScanDone, SetTriage, TenantObject, TriageEntry, TriageState, VersionRecord,
-    tests::harness::{Scenario, clean, corpus_key, destination_spec, found, put_destination, scan, target, unchanged},
+    tests::harness::{
+        Scenario, clean, corpus_key, destination_key, destination_spec, found, put_destination, scan, target, unchanged,
+    },
 };
 
 const CORPUS: CorpusId = CorpusId(1);
@@ -188,6 +191,33 @@ impl Scenario {
         scan_segment(&mut scenario, 0, &found(1, 1, &[]));
         scan_segment(&mut scenario, 1, &clean());
         scenario
+    }
+
+    pub(in crate::tests) fn with_dropped_replacements() -> Self {
+        overflow(destination_spec())
+    }
+}
+
+/// Returns a full queue that has dropped 2 replacements, with a second destination `other`.
+fn overflow(other: DestinationSpec) -> Scenario {
+    let mut scenario = start(10);
+    scenario.accept(put_destination("other", other, true));
+    push(&mut scenario, "b");
+    (0..10).for_each(|segment| scan_segment(&mut scenario, segment, &clean()));
+    scenario
+}
+
+#[test]
+fn full_queue_counts_what_it_drops_for_each_destination_that_would_get_events() {
+    let mut elsewhere = DestinationSpec { triage: true, ..destination_spec() };
+    elsewhere.filter.rulesets = vec![name("elsewhere")];
+    for other in [destination_spec(), elsewhere] {
+        let mut scenario = overflow(other);
+        let dropped = ["hook", "other"].map(|destination| effects(&scenario).dropped_for(&name(destination)));
+        assert_eq!((queued(&scenario).len(), dropped), (8, [2, 0]));
+
+        commit(&mut scenario, Command::Alerts(AlertCommand::Delete { key: destination_key("hook") }));
+        assert_eq!(effects(&scenario).dropped_for(&name("hook")), 0);
     }
 }
 

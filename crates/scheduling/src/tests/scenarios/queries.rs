@@ -5,8 +5,8 @@ use types::{CorpusId, CorpusSelection, Digest, Exception, ReadBudget, RulesetId,
 use super::disabled_rules::commit;
 use crate::{
     AlertCommand, BudgetChange, BudgetCommand, Command, Event, ExistingMatches, FindingsJournal, MAX_QUERIES, NewQuery,
-    QUERY_LIFETIME_MS, QueryChange, QueryCommand, ReadPlan, ReadStage, Rejection, ReportSearches, RulesetState,
-    WithheldRule, Work,
+    QUERY_LIFETIME_MS, QueryChange, QueryCommand, ReadPlan, ReadStage, Rejection, ReportSearches, RescanScope,
+    RulesetState, WithheldRule, Work,
     tests::harness::{
         Scenario, clean, corpus_key, destination_key, destination_spec, disable_only, found, push, put_destination,
         ruleset_key,
@@ -34,6 +34,14 @@ fn deploy(rule: &str, alerts: bool) -> Command {
     change("rules", QueryChange::Deploy { digest: Digest::of(rule.as_bytes()), existing })
 }
 
+fn rescan(corpus: CorpusId, scope: RescanScope) -> Command {
+    Command::Rescan { hunts: vec![(corpus, QUERY)], scope }
+}
+
+fn rescan_everything(corpus: CorpusId) -> Command {
+    rescan(corpus, RescanScope::Everything { before: Timestamp(u64::MAX) })
+}
+
 impl Scenario {
     /// Sets up a destination, and the query `rules`, which has yet to search 2 segments of 10 files.
     fn with_query(rule: &str) -> (Self, CorpusId) {
@@ -49,7 +57,7 @@ impl Scenario {
     /// Sets up a quietly deployed query and another query. The two variants differ in every field.
     pub(in crate::tests) fn with_queries(variant: usize) -> Self {
         let rule = "a".repeat(variant);
-        let (mut scenario, _) = Self::with_query(&rule);
+        let (mut scenario, corpus) = Self::with_query(&rule);
         scenario.accept(Command::EnableLifecycle);
         if variant > 1 {
             commit(&mut scenario, disable_only(&["weak"]));
@@ -60,6 +68,7 @@ impl Scenario {
         commit(&mut scenario, start("other", &rule, false));
         if variant > 1 {
             commit(&mut scenario, change("other", QueryChange::Cancel));
+            commit(&mut scenario, rescan_everything(corpus));
         }
         scenario
     }
@@ -126,6 +135,45 @@ fn quiet_deployment_covers_the_rest_of_the_search_but_no_new_file_or_corpus() {
     scenario.search_next(&found(1, 1, &[]));
     let entry = scenario.entries().into_iter().find(|entry| entry.corpus.as_str() == "later").unwrap();
     assert_eq!(entry.plan, None);
+}
+
+#[test]
+fn full_rescan_keeps_the_unsearched_files_of_a_quiet_deployment_quiet() {
+    let (mut scenario, corpus) = Scenario::with_query("a");
+    scenario.search_next(&found(1, 1, &[]));
+    commit(&mut scenario, deploy("a", false));
+    scenario.list(corpus, &[10]);
+    for _ in 0..2 {
+        scenario.wait_ms(1);
+        commit(&mut scenario, rescan_everything(corpus));
+    }
+    (0..3).for_each(|_| scenario.search_next(&found(1, 2, &[])));
+    let mut entries = scenario.quiet_entries();
+    entries.sort_unstable();
+    assert_eq!(entries, [(0, false), (1, true), (2, false)]);
+    let rescanned = scenario.entries().into_iter().find(|entry| entry.segment.0 == 0).unwrap();
+    assert_eq!(rescanned.previous.len(), 1, "the query's findings are not new");
+}
+
+#[test]
+fn retry_after_a_quiet_deployment_alerts_only_for_new_files_or_edited_rules() {
+    for is_edited in [false, true] {
+        let unreadable = found(1, 1, &[(2, Exception::Unreadable)]);
+        let (mut scenario, corpus) = Scenario::with_query("a");
+        (0..2).for_each(|_| scenario.search_next(&unreadable));
+        commit(&mut scenario, deploy("a", false));
+        scenario.list(corpus, &[10]);
+        scenario.search_next(&unreadable);
+        if is_edited {
+            scenario.push("rules", &["edited"]);
+        } else {
+            commit(&mut scenario, rescan(corpus, RescanScope::Incomplete));
+        }
+        (0..3).for_each(|_| scenario.search_next(&found(2, 2, &[])));
+        let mut entries = scenario.quiet_entries();
+        entries.sort_unstable();
+        assert_eq!(entries, [(0, !is_edited), (1, !is_edited), (2, false), (2, false)]);
+    }
 }
 
 #[test]

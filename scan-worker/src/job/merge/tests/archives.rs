@@ -27,7 +27,7 @@ fn archive(members: u64, found: &[MemberHit<'_>], problems: &[ArchiveProblem]) -
 fn update(old: &[&str], new: &[&str]) -> TargetRules {
     let (old, new) = (artifact(old), artifact(new));
     let part = |from, old| Arc::new(AnalyzedRules::new(String::new(), from, NEW, rules::program(&new, old)));
-    TargetRules { delta: part(Some(OLD), Some(&old)), full: Some(part(None, None)) }
+    TargetRules { delta: part(Some(OLD), Some(&old)), full: Some(part(None, None)), is_query: false }
 }
 
 fn run(parts: &TargetRules, password_id: u32, target: &Target, prior: Prior, mut results: Vec<FileResult>) -> Merged {

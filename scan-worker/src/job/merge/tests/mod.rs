@@ -31,7 +31,7 @@ fn parts() -> (TargetRules, Digest, Digest) {
     let delta = AnalyzedRules::new(String::new(), Some(OLD), NEW, rules::program(&new, Some(&old)));
     let (kept, added) = (full.owners.get("n", "kept").unwrap(), full.owners.get("n", "added").unwrap());
     assert!(delta.failure.get().is_none() && OnceLock::<String>::new().get().is_none());
-    (TargetRules { delta: Arc::new(delta), full: Some(Arc::new(full)) }, kept, added)
+    (TargetRules { delta: Arc::new(delta), full: Some(Arc::new(full)), is_query: false }, kept, added)
 }
 
 fn target(excepted: &[u32]) -> Target {
@@ -49,6 +49,7 @@ fn target(excepted: &[u32]) -> Target {
         disabled: rules::Disabled::default(),
         is_partial: false,
         was_partial: false,
+        is_query: false,
         lifecycle: Default::default(),
     }
 }

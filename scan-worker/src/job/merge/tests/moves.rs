@@ -28,7 +28,7 @@ impl Hunt {
         let mut outcome = hits(&vec!["r"; namespaces.len()]);
         let FileOutcome::Scanned { hits: found, .. } = &mut outcome else { unreachable!() };
         found.iter_mut().zip(namespaces).for_each(|(hit, name)| hit.namespace = (*name).to_owned());
-        let parts = TargetRules { delta: Arc::new(delta), full: None };
+        let parts = TargetRules { delta: Arc::new(delta), full: None, is_query: false };
         let prior = Prior { rows: std::mem::take(&mut self.rows), ..Prior::default() };
         let results = &mut [file_result(0, false, outcome)];
         self.rows = merged_with(&parts, None, self.follows_moves, &target(&[]), &[0], prior, results).unwrap().rows;

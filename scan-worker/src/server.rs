@@ -286,7 +286,10 @@ impl Worker {
             // Ignore an empty marker: during an upgrade, leadership may move to an older release that sends none.
             Event::StorageMarker(marker) if marker.is_empty() || marker == self.storage_marker => {}
             Event::StorageMarker(marker) => (self.storage_marker, self.runners) = (marker, None),
-            Event::Ended => self.cancel_jobs(),
+            Event::Ended => {
+                self.cancel_jobs();
+                self.runners = None; // the next session may have another storage, so write no costs to this one
+            }
             Event::Granted(grant) => self.start_job(*grant),
             Event::Revoked(lease) => self.revoke(lease),
             Event::Steal(event) => self.handle_steal_event(event),

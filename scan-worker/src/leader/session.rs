@@ -250,6 +250,8 @@ pub struct Session {
     /// The salt for deriving the password list's ID. The storage marker's key serves as the salt, so this is `None`
     /// before the first `Welcome`.
     salt: Option<String>,
+    /// The object storage that the session's jobs use.
+    storage_url: String,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
 }
@@ -258,6 +260,8 @@ pub struct Session {
 enum Disconnect {
     Broken(String),
     SessionEnded,
+    /// The leader uses another object storage than the session's jobs.
+    StorageChanged,
     Goodbye(oneshot::Sender<()>),
 }
 
@@ -298,6 +302,7 @@ impl Session {
             dataset_report,
             passwords,
             salt: None,
+            storage_url: String::new(),
             announced: None,
         };
         (session, Handle { commands: command_tx }, event_rx)
@@ -327,6 +332,7 @@ impl Session {
                     self.end_watches().await;
                     self.end_session().await;
                 }
+                Disconnect::StorageChanged => {} // `serve` has ended the session
                 Disconnect::Goodbye(ack) => {
                     let _ = ack.send(());
                     return;
@@ -429,7 +435,15 @@ impl Session {
         self.set_members(members).await;
         let session = session.expect("checked by connect").into();
         let (is_new, messages) = self.ledger.welcome(session);
+        if !is_new && storage_url != self.storage_url {
+            // The results of running jobs refer to objects that the new storage lacks, so none of them may be reported.
+            warn!(from = self.storage_url, to = storage_url, "the object storage changed; opening a new session");
+            self.end_session().await;
+            send_goodbye(outbox, inbox).await;
+            return Disconnect::StorageChanged;
+        }
         if is_new {
+            self.storage_url.clone_from(&storage_url);
             self.fail_waiting();
             self.light_jobs = LightJobs::new(&storage_url);
             info!(%session, storage_url, "session opened");

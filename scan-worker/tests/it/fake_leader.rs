@@ -128,6 +128,12 @@ impl FakeLeader {
         self.state().outbox = None;
     }
 
+    /// Closes the worker's stream, as a leader does that restarts with another object storage.
+    pub(crate) fn restart_with_storage(&self, url: String) {
+        self.state().storage_url = url;
+        self.drop_stream();
+    }
+
     pub(crate) fn end_session(&self) {
         let mut state = self.state();
         state.send(to_worker::Message::SessionEnded(v1::SessionEnded {}));

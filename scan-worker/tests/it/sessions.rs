@@ -63,6 +63,33 @@ async fn unacknowledged_result_is_resent_unchanged() {
 }
 
 #[tokio::test]
+async fn worker_follows_the_storage_and_reports_no_result_from_the_old_one() {
+    let mut fixture = Fixture::new(&[]).await;
+    fixture.write("a", "x");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule every { condition: true }").await;
+    let [old, new] = ["storage", "moved"].map(|name| fixture.dir.path().join(name));
+    assert!(std::process::Command::new("cp").arg("-a").args([&old, &new]).status().unwrap().success());
+    fixture.leader.until("a session", |state| (!state.hellos.is_empty()).then_some(())).await;
+    // The findings of this job exist only in the old storage, and the leader has not committed its result.
+    fixture.leader.state().mute = true;
+    let uncommitted = fixture.grant_scan(&segment, vec![target(1, &rules)]);
+    fixture.leader.settled(uncommitted).await;
+
+    let url = format!("file://{}", new.display());
+    fixture.leader.restart_with_storage(url.clone());
+
+    let hello = fixture.leader.until("a new session", |state| state.hellos.get(2).cloned()).await;
+    assert_eq!((hello.resume, hello.holding.len()), (None::<SessionId>, 0));
+    let (lease, _) = fixture.scan(&segment, vec![target(1, &rules)]).await;
+    assert!(fixture.found(1, 1, lease).await.is_empty(), "the old storage gets nothing");
+    fixture.store = store::Store::open(&url).unwrap();
+    assert_eq!(fixture.found(1, 1, lease).await, [("a".to_owned(), "every".to_owned())]);
+    let state = fixture.leader.state();
+    assert_eq!((state.goodbyes, state.repeats), (1, 0));
+}
+
+#[tokio::test]
 async fn an_ended_session_drops_its_jobs_and_a_new_one_is_opened() {
     let fixture = Fixture::new(&[]).await;
     fixture.write("a", "x");

@@ -132,7 +132,7 @@ impl Node {
         let storage = Arc::new(Storage::new(replica.clone(), store, &config.dir));
         let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
         let pins = Arc::new(Pins::new(replica.clone(), proposer.clone(), storage.store.clone()));
-        let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
+        let has_certificates = authenticator.accepts_certificates();
         let keyring = Keyring::new(config.keyring.clone());
         let alerts = Alerts::new(replica.clone(), proposer.clone(), &storage, keyring.clone(), config);
         let on_demand = Arc::new(Dispatcher::new(config.external_autoscaler, config.worker_start_timeout));
@@ -187,7 +187,7 @@ impl Node {
             ledger: cell.ledger.clone(),
             read_audit: ReadAudit::new(audit.clone()),
             artifacts,
-            backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
+            backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), config),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
             retention: Retention::new(
                 replica.clone(),

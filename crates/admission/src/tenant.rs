@@ -167,6 +167,7 @@ cluster_wide!(
     TransferLeaderRequest,
     AdoptStorageRequest,
     BackupRequest,
+    ConfirmTenantRequest,
     SetShareRequest,
     ForgetRequest,
     AnnounceAutoscalerRequest,

@@ -130,6 +130,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     cluster_scoped("Cluster/Check", &[Admin]),
     cluster_scoped("Cluster/Backup", &[Admin]),
     cluster_scoped("Cluster/ListBackups", &[Admin]),
+    cluster_scoped("Cluster/ConfirmTenant", &[Admin]),
     cluster_scoped("Cluster/SetShare", &[Admin]),
     cluster_scoped("Cluster/ListShares", &[Admin]),
     cluster_scoped("Cluster/AnnounceAutoscaler", &[Admin]),

@@ -346,6 +346,7 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Cell(CellCommand::SetHeld { .. }) => crate::HOLD_FORMAT,
             Self::Query(_) => crate::QUERIES_FORMAT,
             Self::EnableFormat15 => 15,
             Self::Alerts(crate::AlertCommand::Progress(progress))

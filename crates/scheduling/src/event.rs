@@ -264,6 +264,11 @@ pub enum Rejection {
     NotGated,
     #[error("a corpus can have at most {MAX_RELEASES} releases; withdraw one first")]
     TooManyReleases,
+    #[error(
+        "tenant {tenant} is on hold, because it was restored from another namespace; an administrator can start it \
+         with spec.confirmedTenants of the Orchestrator, or with `dragnet cluster confirm`"
+    )]
+    TenantHeld { tenant: Tenant },
 }
 
 fn not_here_message(moved_to: Option<&Name>) -> String {

@@ -155,7 +155,7 @@ pub use retries::RetryTimers;
 pub use review::{HELD_REVIEW_FORMAT, HeldFile, HeldReview, HeldRule};
 pub use ruleset::{AUTHORS_FORMAT, Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
-pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, MissingHashCauses, State};
+pub use state::{FAILED_ATTEMPTS_LIMIT, HOLD_FORMAT, LOST_ATTEMPTS_LIMIT, MissingHashCauses, State};
 pub use token::{INGEST_FORMAT, Token, TokenCommand};
 pub use transfer::{
     Chunk, ImportError, LARGE_MOVES_FORMAT, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES,

@@ -7,7 +7,7 @@ use scheduling::{AccessCommand, AuditAction, CellCommand, Command, Event, Stamp,
 use store::{Store, keys};
 use types::{Digest, Timestamp};
 
-use super::{Backup, BackupLocation, Error, file};
+use super::{Backup, BackupLocation, Error, file, hold::hold_foreign_tenants};
 use crate::{
     cluster::{
         authors,
@@ -47,6 +47,8 @@ pub(crate) struct RestoreOptions<'a> {
     pub(crate) cluster_id: &'a str,
     /// URL of the new cluster's object storage, which holds the records of revocations.
     pub(crate) storage_url: &'a str,
+    /// The new cluster's `--home-tenant`. If empty, no tenant is put on hold.
+    pub(crate) home_tenant: &'a str,
 }
 
 /// Writes the first member's log, snapshot and identity to `dir`. The identity is written last, so an interrupted
@@ -72,6 +74,7 @@ pub(crate) async fn restore(
         warn_of_unarchived_revocations(archived_until.unwrap_or_else(|| state.now()));
     }
     let (mut state, node_id) = reset_for_new_cluster(state, index);
+    hold_foreign_tenants(&mut state, index, header.home_tenant.as_deref(), options.home_tenant);
     // Record the restore only if the backup has an audit archive, so that a backup from an older release keeps its log
     // format.
     if state.audit_archive().is_some() {
@@ -294,7 +297,7 @@ mod tests {
         fs::write(snapshots.join("9.snapshot"), "from an interrupted restore").unwrap();
         let url = format!("file://{}", snapshots.display());
         let storage_url = &format!("file://{}", dir.path().display());
-        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "", storage_url };
+        let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "", storage_url, home_tenant: "" };
         restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
         assert_eq!([NAME, "9.snapshot"].map(|name| snapshots.join(name).exists()), [true, false]);
     }

@@ -1,4 +1,5 @@
-//! Rejects requests for tenants that this cell does not serve. In a standalone cluster, every check passes.
+//! Rejects requests for tenants that this cell does not serve. A standalone cluster only rejects the changes and
+//! scans of a tenant that is on hold.
 //!
 //! A handler must use the same state snapshot for the check and for the read. Otherwise the tenant could move to
 //! another cell between the two, and would appear to have no data.
@@ -34,10 +35,15 @@ pub(super) fn check_write(state: &State, tenant: &Tenant) -> Result<(), Status> 
     state.check_write(tenant).map_err(|rejection| rejection_status(&rejection))
 }
 
+/// Checks that `tenant` may have files scanned on demand, which a tenant on hold may not.
+pub(super) fn check_scan(state: &State, tenant: &Tenant) -> Result<(), Status> {
+    state.check_not_held(tenant).map_err(|rejection| rejection_status(&rejection))
+}
+
 /// Like [`check_write`], on the leader's current state.
 pub(super) async fn ensure_writable(node: &Node, tenant: &Tenant) -> Result<(), Status> {
-    // A standalone cluster accepts every tenant. In a cell, confirm leadership first so that the state is current.
-    if node.replica.view.read(|state| state.site().is_some()) {
+    // If the tenant may be rejected, confirm leadership first so that the state is current.
+    if node.replica.view.read(|state| state.site().is_some() || state.is_held(tenant)) {
         node.replica.ensure_leader().await?;
         node.replica.view.read(|state| check_write(state, tenant))?;
     }

@@ -72,6 +72,7 @@ impl on_demand_server::OnDemand for Service {
             self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
         let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        gate::check_scan(&state, &tenant)?;
         let store_in = std::mem::take(&mut header.store_in);
         let stored_path = match &header.file {
             Some(scan_file_wish::File::Sent(sent)) if !store_in.is_empty() => {

@@ -17,6 +17,7 @@ use crate::{
     auth::admit,
     maintenance::access::roles,
     node::Node,
+    proposer::rejection_status,
     storage::revocations::{Access, REVOKE_TOKEN},
 };
 
@@ -85,7 +86,7 @@ impl tokens_server::Tokens for Service {
         let (caller, v1::RevokeTokenRequest { tenant, id }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let tenant = parse_tenant(&tenant)?;
-        gate::check_write(&state, &tenant)?;
+        state.check_token_revocation(&tenant).map_err(|rejection| rejection_status(&rejection))?;
         let digest =
             managed_by(&caller, &state, &tenant, self.now()).map(|(digest, _)| *digest).find(|it| Token::id(it) == id);
         let action = about_token(caller.audit_action(REVOKE_TOKEN), &tenant, &id);

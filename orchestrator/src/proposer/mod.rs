@@ -117,6 +117,7 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         | Rejection::TooManyFeeds
         | Rejection::TooManyReports
         | Rejection::TooManyReleases
+        | Rejection::TenantHeld { .. }
         | Rejection::NotGated
         | Rejection::IsReport { .. }
         | Rejection::IsQuery { .. }

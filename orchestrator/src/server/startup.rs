@@ -93,8 +93,13 @@ pub(super) async fn load_or_create_identity(
                 .map_err(|source| Error::Await { source });
         }
         Start::Restore(url) => {
-            let options =
-                backup::RestoreOptions { url, from_cluster_id: "", cluster_id: "", storage_url: &config.storage_url };
+            let options = backup::RestoreOptions {
+                url,
+                from_cluster_id: "",
+                cluster_id: "",
+                storage_url: &config.storage_url,
+                home_tenant: &config.home_tenant,
+            };
             let restored = backup::restore(&config.dir, &config.advertise, options).await;
             let restored = restored.map_err(|source| Error::Restore { url: url.clone(), source });
             return restored.map(|(identity, _)| identity);

@@ -136,7 +136,7 @@ pub(crate) async fn restore(release: &Path) -> State {
     let objects = release.join("objects");
     let storage = if objects.is_dir() { objects.as_path() } else { dir.path() };
     let storage_url = &format!("file://{}", storage.display());
-    let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green", storage_url };
+    let options = RestoreOptions { url: &url, from_cluster_id: "", cluster_id: "green", storage_url, home_tenant: "" };
     backup::restore(dir.path(), "127.0.0.1:1", options).await.unwrap();
     let snapshots = SnapshotDir::open(identity::snapshot_dir(dir.path())).unwrap();
     Machine::open(snapshots).unwrap().view().clone_state().1

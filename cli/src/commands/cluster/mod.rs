@@ -2,6 +2,7 @@
 
 mod backups;
 mod check;
+mod confirm;
 mod gc;
 mod join;
 mod members;
@@ -207,6 +208,19 @@ Examples:
         #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
     },
+    /// Start a tenant that is on hold because it was restored from another namespace
+    #[command(after_help = "\
+A tenant on hold can be read, but sends no alerts, writes no tags, polls no feeds and scans nothing. Confirm it only \
+after the cluster that was backed up has stopped, or both clusters alert the same receivers. Do not confirm it in a \
+restore drill. In Kubernetes, add the tenant to spec.confirmedTenants of the Orchestrator instead.
+
+Example:
+  dragnet cluster confirm red")]
+    Confirm {
+        /// Tenant to start, as `dragnet status` names it
+        #[arg(value_name = "TENANT")]
+        name: Tenant,
+    },
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
@@ -224,6 +238,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Backup { to, keep, member } => backups::create(ctx, to, keep, member).await,
         Command::Backups { at, member } => backups::list(ctx, at, member).await,
         Command::Share { tenant, weight, max_jobs } => shares::run(ctx, tenant, weight, max_jobs).await,
+        Command::Confirm { name } => confirm::run(ctx, &name).await,
         Command::Restore { node, from, source_cluster, name } => {
             join::restore(
                 ctx,

@@ -31,6 +31,9 @@ pub enum CellCommand {
     /// Suspends all tenants after the cell was restored from a backup. They may have moved to other cells since the
     /// backup was taken.
     SuspendTenants,
+    /// Puts a restored tenant on hold, or confirms that it may run. Only a cluster that is not a cell holds tenants.
+    /// Added in log format 15.
+    SetHeld { tenant: Tenant, is_held: bool },
 }
 
 /// A step in moving a tenant from a source cell to a target cell, or in recovering a cell that was restored from a
@@ -98,7 +101,7 @@ impl CellCommand {
                 let digests = manifest.as_ref().map_or(0, |manifest| manifest.chunks.len());
                 digests * 34 + chunks.iter().map(|chunk| 5 + chunk.bytes().len()).sum::<usize>()
             }
-            Self::Advance { .. } | Self::SuspendTenants => 0,
+            Self::Advance { .. } | Self::SuspendTenants | Self::SetHeld { .. } => 0,
         }
     }
 }

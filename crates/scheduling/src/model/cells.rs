@@ -8,6 +8,7 @@ use types::{CorpusId, Digest, Tenant};
 use super::{Model, commands::malformed};
 use crate::{
     ApprovalCommand, CellCommand, Chunk, Command, Event, Phase, Rejection, Site, Stamp, State, StateManifest, Tenancy,
+    TokenCommand,
     approval::{OUTSIDE_PREFIXES, RESUMED, SUSPENDED},
     location::{enclosing, normalize, normalize_prefixes},
     state::conflict,
@@ -15,7 +16,7 @@ use crate::{
 
 type Result<T> = std::result::Result<T, Rejection>;
 
-/// The tables that only a cell has.
+/// The tables that decide which tenants the cluster serves. Only a cell has rows other than `held`.
 #[derive(Default)]
 pub(super) struct CellRows {
     pub(super) site: Option<Site>,
@@ -23,11 +24,13 @@ pub(super) struct CellRows {
     pub(super) manifests: BTreeMap<Tenant, StateManifest>,
     pub(super) chunks: BTreeMap<(Tenant, Digest), Chunk>,
     pub(super) lease_offset: u64,
+    pub(super) held: BTreeSet<Tenant>,
 }
 
 impl CellRows {
     pub(super) fn from_state(state: &State) -> Self {
         let mut rows = Self { site: state.site().cloned(), lease_offset: state.lease_offset(), ..Self::default() };
+        rows.held.extend(state.held_tenants().cloned());
         for (tenant, tenancy) in state.tenancies() {
             rows.tenancies.insert(tenant.clone(), tenancy.clone());
             let Some(staging) = state.staging(tenant) else { continue };
@@ -42,8 +45,11 @@ impl CellRows {
         Ok(self.tenancies.get(tenant).cloned().unwrap_or_default())
     }
 
-    /// Returns a rejection if the tenant is suspended or its phase is not in `phases`.
+    /// Returns a rejection if the tenant is on hold or suspended, or its phase is not in `phases`.
     fn fence(&self, tenant: &Tenant, phases: &[Phase]) -> Option<Rejection> {
+        if self.held.contains(tenant) {
+            return Some(Rejection::TenantHeld { tenant: tenant.clone() });
+        }
         let row = self.tenancy(tenant).ok().filter(|row| row.suspended || !phases.contains(&row.phase))?;
         let moved_to = match (row.suspended, row.phase) {
             (false, Phase::Moved) => row.peer,
@@ -81,6 +87,7 @@ impl Model {
             Command::Effects(command) => fence(&command.tenant),
             Command::PinFindings(command) => fence(&command.tenant),
             Command::Policy(command) => fence(&command.tenant),
+            Command::Tokens(TokenCommand::Revoke { tenant, .. }) if self.cell.held.contains(&*tenant) => None,
             Command::Tokens(command) => fence(command.tenant()),
             Command::Alerts(command) => fence(&command.key().tenant),
             Command::Feeds(command) => fence(&command.key().tenant),
@@ -167,7 +174,23 @@ impl Model {
                 }
                 Ok(events)
             }
+            CellCommand::SetHeld { tenant, is_held } => self.set_held(tenant, is_held),
         }
+    }
+
+    fn set_held(&mut self, tenant: Tenant, is_held: bool) -> Result<Vec<Event>> {
+        let mut events = Vec::new();
+        if !is_held {
+            events.extend(self.cell.held.take(&tenant).map(|tenant| Event::TenancyChanged { tenant }));
+        } else if self.cell.site.is_some() {
+            return Err(Rejection::TenancyConflict { what: "a cell cannot put a tenant on hold".to_owned() });
+        } else if self.cell.held.insert(tenant.clone()) {
+            let own = self.corpora.iter().filter(|(_, row)| row.key.tenant == tenant);
+            let own: BTreeSet<_> = own.map(|(id, _)| *id).collect();
+            events = self.end_leases(|work| own.contains(&work.corpus()));
+            events.push(Event::TenancyChanged { tenant });
+        }
+        Ok(events)
     }
 
     fn join_site(&mut self, site: Site) -> Result<Vec<Event>> {
@@ -177,6 +200,9 @@ impl Model {
         if let Some(joined) = &self.cell.site {
             let what = format!("this cluster is already cell {} of site {}", joined.cell, joined.id);
             return if *joined == site { Ok(Vec::new()) } else { Err(Rejection::TenancyConflict { what }) };
+        }
+        if let Some(tenant) = self.cell.held.first() {
+            return Err(Rejection::TenantHeld { tenant: tenant.clone() });
         }
         self.cell.site = Some(site);
         let tenants: BTreeSet<_> = (self.corpora.values().map(|row| &row.key.tenant))

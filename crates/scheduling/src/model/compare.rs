@@ -116,7 +116,8 @@ impl Model {
     }
 
     fn compare_tenancies(&self, state: &State, differences: &mut Differences) {
-        let CellRows { site, tenancies, manifests, chunks, lease_offset } = CellRows::from_state(state);
+        let CellRows { site, tenancies, manifests, chunks, lease_offset, held } = CellRows::from_state(state);
+        differences.compare("held tenants", &held, &self.cell.held);
         differences.compare("site", &site, &self.cell.site);
         differences.compare("lease offset", &lease_offset, &self.cell.lease_offset);
         differences.compare_all("tenancy", tenancies.iter(), self.cell.tenancies.iter());

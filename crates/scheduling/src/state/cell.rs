@@ -103,6 +103,7 @@ impl State {
             CellCommand::Advance { tenant, epoch, step } => self.advance(stamp, &tenant, epoch, &step, events),
             CellCommand::Stage { tenant, epoch, manifest, chunks } => self.stage(&tenant, epoch, manifest, chunks),
             CellCommand::SuspendTenants => self.suspend_tenants(events),
+            CellCommand::SetHeld { tenant, is_held } => self.set_held(tenant, is_held, events),
         }
     }
 
@@ -118,6 +119,8 @@ impl State {
             }
             None => {}
         }
+        // A move would end the hold without a confirmation.
+        self.held_tenants().try_for_each(|tenant| self.check_not_held(tenant))?;
         let serving = Tenancy { phase: Phase::Serving, epoch: 1, since: self.now, ..Tenancy::default() };
         let tenancies: BTreeMap<_, _> = self.tenants().into_iter().map(|it| (it.clone(), serving.clone())).collect();
         events.extend(tenancies.keys().map(|tenant| Event::TenancyChanged { tenant: tenant.clone() }));

@@ -1,7 +1,7 @@
 //! The gate that every command passes through. It checks whether this cell may act on the command's tenants.
 //!
-//! A tenant is *fenced* if it is frozen, suspended, or not served by this cell. The gate rejects changes and job grants
-//! for fenced tenants.
+//! A tenant is *fenced* if it is frozen, suspended, on hold, or not served by this cell. The gate rejects changes and
+//! job grants for fenced tenants.
 //!
 //! The `match` over commands has no wildcard arm, so a new command does not compile until its tenants are declared
 //! here.
@@ -11,7 +11,7 @@ use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
 use super::State;
 use crate::{
     ApprovalCommand, CellCommand, Command, Event, PinFindings, PolicyCommand, Rejection, SetTriage, Tenancy,
-    UpdateTriage,
+    TokenCommand, UpdateTriage,
 };
 
 impl State {
@@ -21,9 +21,17 @@ impl State {
         if self.tenancy(tenant).is_none_or(Tenancy::allows_reads) { Ok(()) } else { Err(self.not_here(tenant)) }
     }
 
-    /// Checks that this cell accepts writes for a tenant. Always succeeds in a standalone cluster.
+    /// Checks that this cell accepts writes for a tenant. A standalone cluster accepts them unless the tenant is on
+    /// hold.
     pub fn check_write(&self, tenant: &Tenant) -> Result<(), Rejection> {
+        self.check_not_held(tenant)?;
         if self.allows(tenant, Tenancy::allows_writes) { Ok(()) } else { Err(self.not_here(tenant)) }
+    }
+
+    /// Checks that a tenant's API tokens can be revoked. A hold does not prevent that, because it may last for weeks
+    /// while the tokens can read.
+    pub fn check_token_revocation(&self, tenant: &Tenant) -> Result<(), Rejection> {
+        if self.is_held(tenant) { Ok(()) } else { self.check_write(tenant) }
     }
 
     /// Returns whether a tenant's jobs may start.
@@ -59,7 +67,7 @@ impl State {
     /// in the same command.
     #[inline]
     pub(super) fn admit(&self, mut command: Command, events: &mut Vec<Event>) -> Option<Command> {
-        if self.cell.is_none() {
+        if !self.may_fence() {
             return Some(command);
         }
         let checked = self.check_command(&mut command, events);
@@ -87,6 +95,7 @@ impl State {
             ) => Some(&*tenant),
             Command::PushChanges(changes) => return self.check_command(&mut changes.push, events),
             Command::Effects(command) => Some(&command.tenant),
+            Command::Tokens(TokenCommand::Revoke { tenant, .. }) => return self.check_token_revocation(tenant),
             Command::Tokens(command) => Some(command.tenant()),
             Command::Alerts(command) => Some(&command.key().tenant),
             Command::Feeds(command) => Some(&command.key().tenant),
@@ -146,7 +155,8 @@ impl State {
                 | CellCommand::ClaimTenant { .. }
                 | CellCommand::Advance { .. }
                 | CellCommand::Stage { .. }
-                | CellCommand::SuspendTenants,
+                | CellCommand::SuspendTenants
+                | CellCommand::SetHeld { .. },
             ) => None,
         };
         tenant.map_or(Ok(()), |tenant| self.check_write(tenant))
@@ -177,12 +187,20 @@ impl State {
         self.ruleset(ruleset).map(|ruleset| &ruleset.key.tenant)
     }
 
+    /// Returns whether any tenant can be fenced. Most clusters skip the gate.
+    fn may_fence(&self) -> bool {
+        self.cell.is_some() || !self.held.is_empty()
+    }
+
     fn allows(&self, tenant: &Tenant, is_allowed: fn(&Tenancy) -> bool) -> bool {
-        self.cell.as_ref().is_none_or(|cell| cell.tenancies.get(tenant).is_some_and(is_allowed))
+        match &self.cell {
+            Some(cell) => cell.tenancies.get(tenant).is_some_and(is_allowed),
+            None => !self.is_held(tenant),
+        }
     }
 
     fn allows_corpus(&self, corpus: CorpusId, is_allowed: fn(&Tenancy) -> bool) -> bool {
-        self.cell.is_none() || self.owner_of(corpus).is_none_or(|tenant| self.allows(tenant, is_allowed))
+        !self.may_fence() || self.owner_of(corpus).is_none_or(|tenant| self.allows(tenant, is_allowed))
     }
 
     fn not_here(&self, tenant: &Tenant) -> Rejection {

@@ -17,6 +17,7 @@ mod feeds;
 mod gate;
 mod grant;
 mod hash_index;
+mod hold;
 mod identities;
 mod index;
 mod lifecycle;
@@ -61,6 +62,7 @@ use crate::{
 };
 pub(crate) use cell::conflict;
 pub use hash_index::MissingHashCauses;
+pub use hold::HOLD_FORMAT;
 pub(crate) use rescan::{TRANSIENT_EXCEPTIONS, retry_delay_ms};
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
@@ -142,6 +144,9 @@ pub struct State {
     /// The effects of each tenant's versions and results. Added in log format 15.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     effects: BTreeMap<Tenant, Arc<crate::Effects>>,
+    /// The restored tenants that wait for confirmation. Always empty in a cell. Added in log format 15.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    held: BTreeSet<Tenant>,
 }
 
 impl State {

@@ -50,6 +50,7 @@ impl State {
             cell: _,
             access: _,
             has_lifecycle: _,
+            held: _,
         } = self;
         let export_corpus = |(id, corpus): (&CorpusId, &Arc<Corpus>)| {
             let hunts = coverage.range((*id, RulesetId(0))..=(*id, RulesetId(u32::MAX))).map(|(key, coverage)| {
@@ -192,6 +193,7 @@ impl State {
             cell: _,
             access: _,
             has_lifecycle: _,
+            held: _,
         } = self;
         for (id, corpus) in corpora.extract_if(.., |_, corpus| corpus.key.tenant == *tenant) {
             corpus_ids.remove(&corpus.key);

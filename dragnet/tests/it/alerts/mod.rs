@@ -5,6 +5,7 @@ mod commands;
 mod compaction;
 mod default_severity;
 mod delivery;
+mod drill;
 mod durability;
 mod ended;
 mod gates;

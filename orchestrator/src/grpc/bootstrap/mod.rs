@@ -145,6 +145,7 @@ async fn execute(
                 from_cluster_id: &from_cluster_id,
                 cluster_id: &cluster_id,
                 storage_url: &config.storage_url,
+                home_tenant: &config.home_tenant,
             };
             let restored = backup::restore(&config.dir, &config.advertise, options).await;
             restored.map(|(identity, backup)| (identity, Some(backup))).map_err(|error| backup_status(&error))

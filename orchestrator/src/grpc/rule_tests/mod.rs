@@ -54,6 +54,7 @@ pub(super) async fn test(
     } = request;
     let (_, state) = gate::read_snapshot(node, &tenant).await?;
     let test = Test { node, caller, tenant: Tenant(parse_name(&tenant)?), seconds: time_limit(time_limit_seconds)? };
+    gate::check_scan(&state, &test.tenant)?;
     if files.len() > MAX_CHOSEN_FILES {
         return Err(Status::invalid_argument(format!("a test can name at most {MAX_CHOSEN_FILES} files")));
     }

@@ -178,6 +178,7 @@ impl search_server::Search for Service {
         let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor, reads_gaps }) = admit(request)?;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        gate::check_scan(&state, &tenant)?;
         let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
         pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let Scope { snapshot, position, corpora, mut gaps } =

@@ -26,10 +26,12 @@ impl Deletions {
 
     /// Returns whether garbage collection is currently barred from deleting objects.
     ///
-    /// Deletions pause during a tenant import. They also pause while a tenant is suspended after a restore, because the
-    /// restored state may lack references to that tenant's newest objects.
+    /// Deletions pause during a tenant import. They also pause while a tenant is suspended or on hold after a restore,
+    /// because the restored state may lack references to that tenant's newest objects.
     pub(crate) fn are_paused(state: &State) -> bool {
-        state.is_importing() || state.tenancies().any(|(_, tenancy)| tenancy.suspended)
+        state.is_importing()
+            || state.tenancies().any(|(_, tenancy)| tenancy.suspended)
+            || state.held_tenants().next().is_some()
     }
 
     /// Grants permission to delete one batch of objects. Hold the guard until the batch is deleted.

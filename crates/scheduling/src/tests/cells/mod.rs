@@ -4,6 +4,7 @@ mod completeness;
 mod debug_tree;
 mod formats;
 mod harness;
+mod holds;
 mod invalid_copies;
 mod prefixes;
 mod random_moves;

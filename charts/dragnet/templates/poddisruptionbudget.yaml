@@ -7,6 +7,7 @@ metadata:
   {{- include "dragnet.metadata" (list . dict dict) | nindent 2 }}
 spec:
   maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       {{- include "dragnet.selectorLabels" . | nindent 6 }}

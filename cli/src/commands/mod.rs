@@ -15,6 +15,7 @@ pub mod host;
 pub mod hunt;
 pub mod identity;
 pub mod lint;
+mod lint_warnings;
 pub mod login;
 pub mod lookup;
 pub mod man;

@@ -36,7 +36,6 @@ use crate::{OrchestratorRef, SiteRef, schemas};
 pub struct AlertDestinationSpec {
     /// Orchestrator that sends the alerts. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another AlertDestination for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Site that sends the alerts, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,6 +222,9 @@ pub struct AlertDestinationStatus {
     /// current findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed: Option<String>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,

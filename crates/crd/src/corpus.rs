@@ -21,6 +21,7 @@ use crate::{OrchestratorRef, SiteRef, Span, schemas};
     doc = "A named, growing set of files in object storage. It is listed periodically, and new files are scanned with \
          every ruleset.",
     cel,
+    validation = Rule::new("self.spec.url == oldSelf.spec.url || !has(oldSelf.status) || !((has(oldSelf.status.files) && oldSelf.status.files > 0) || (has(oldSelf.status.gone) && oldSelf.status.gone > 0))").message("spec.url cannot change once files were found: existing results refer to the files at this URL; create another Corpus"),
     validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
     validation = Rule::new(schemas::KEEPS_ORCHESTRATOR).message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus \
          for another Orchestrator"),
@@ -31,16 +32,14 @@ use crate::{OrchestratorRef, SiteRef, Span, schemas};
 pub struct CorpusSpec {
     /// Orchestrator that manages this corpus. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another Corpus for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Site that manages this corpus, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
     /// Location of the files: `s3://bucket/prefix`, `gs://bucket/prefix` or
-    /// `az://container@account.blob.core.windows.net/prefix`.
+    /// `az://container@account.blob.core.windows.net/prefix`. It can be corrected until a file is found.
     #[schemars(length(max = 1024))]
     #[x_kube(validation = (schemas::IS_BUCKET, "url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work"))]
-    #[x_kube(validation = ("self == oldSelf", "url cannot change: existing results refer to the files at this URL; create another Corpus"))]
     pub url: String,
     /// Glob patterns of the files to scan, relative to the URL, such as `**/*.exe`. Default: all files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -215,6 +214,9 @@ pub struct CorpusStatus {
     /// Time at which the API token that sends the change events expires, in RFC 3339 format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub events_token_expires_at: Option<String>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,
@@ -280,13 +282,5 @@ mod tests {
         assert!(rejection(|corpus| corpus.spec.listing_interval = Span("800h".into())).contains("between 1s and 720h"));
         assert!(rejection(|corpus| corpus.spec.max_file_size = Quantity("3Gi".into())).contains("at most 2G"));
         assert!(rejection(|corpus| corpus.metadata.name = Some("x".repeat(64))).contains("63 characters"));
-    }
-
-    #[test]
-    fn url_is_immutable() {
-        let mut moved = corpus();
-        moved.spec.url = "s3://samples/elsewhere".to_owned();
-        let refused = moved.validate_cel_update(&corpus()).unwrap_err().to_string();
-        assert!(refused.contains("url cannot change"), "{refused}");
     }
 }

@@ -76,7 +76,7 @@ fn validate_as<K: CustomResourceExt + Serialize + DeserializeOwned>(object: &Val
     errors
 }
 
-fn schema<K: CustomResourceExt>() -> Value {
+pub(crate) fn schema<K: CustomResourceExt>() -> Value {
     let crd = K::crd();
     let schema = crd.spec.versions.into_iter().next().and_then(|version| version.schema?.open_api_v3_schema);
     serde_json::to_value(schema).expect("a schema always serializes to JSON")

@@ -17,10 +17,23 @@ pub(crate) const IS_PLAIN_URL: &str = "self.matches('^https?://[^/?#@ ]+(/[^?# ]
 /// CEL rule that accepts a list of HTTP or HTTPS URLs without user info, a query or a fragment.
 pub(crate) const ARE_PLAIN_URLS: &str = "self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))";
 
-/// CEL rule that accepts a new `orchestratorRef` only if it names the Orchestrator that already manages the resource.
-pub(crate) const KEEPS_ORCHESTRATOR: &str = "has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) \
+/// CEL rule that accepts a new `orchestratorRef` unless another Orchestrator already manages the resource.
+pub(crate) const KEEPS_ORCHESTRATOR: &str = "!has(self.spec.orchestratorRef) \
     || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) \
-    || oldSelf.status.orchestrator == self.spec.orchestratorRef.name";
+    || oldSelf.status.orchestrator == self.spec.orchestratorRef.name \
+    || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)";
+
+/// CEL rule that accepts a new storage class until a volume is bound, and afterwards only the class of that volume.
+pub(crate) const KEEPS_STORAGE_CLASS: &str = "!has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) \
+    || (has(self.spec.volume.storageClassName) \
+    ? (has(oldSelf.spec.volume.storageClassName) \
+    && self.spec.volume.storageClassName == oldSelf.spec.volume.storageClassName) \
+    || (has(oldSelf.status.volumeClass) && self.spec.volume.storageClassName == oldSelf.status.volumeClass) \
+    : !has(oldSelf.spec.volume.storageClassName))";
+
+/// Message of [`KEEPS_STORAGE_CLASS`].
+pub(crate) const STORAGE_CLASS_IS_FIXED: &str = "spec.volume.storageClassName cannot change after volumes are \
+    created, except to status.volumeClass; for another class, create a new resource and migrate to it";
 
 /// CEL rule that rejects a change of `siteRef` once a Site or an Orchestrator manages the resource.
 pub(crate) const KEEPS_SITE: &str = "!has(oldSelf.status) \

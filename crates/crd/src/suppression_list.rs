@@ -31,7 +31,6 @@ use crate::{OrchestratorRef, SiteRef, schemas};
 pub struct SuppressionListSpec {
     /// Orchestrator that manages this list. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another SuppressionList for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Site that manages this list, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,6 +95,9 @@ pub struct SuppressionListStatus {
     /// Number of entries whose target has a user's suppression, which the operator leaves unchanged.
     #[serde(default)]
     pub held_by_users: i32,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,

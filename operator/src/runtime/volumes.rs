@@ -145,12 +145,17 @@ pub(crate) fn size_to_request(wanted: u128, requested: u128, capacity: u128) -> 
     if wanted < requested { wanted.max((capacity / MIB + 1) * MIB) } else { wanted }
 }
 
-/// Returns whether the PVC has never been bound to a volume. Such a PVC cannot be resized, but holds no data and can be
-/// recreated.
+/// Returns whether the PVC has never been bound to a volume, and does not wait for existing data. Such a PVC cannot be
+/// changed, but can be recreated.
 pub(crate) fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
-    let has_volume =
-        claim.spec.as_ref().is_some_and(|spec| spec.volume_name.as_ref().is_some_and(|name| !name.is_empty()));
-    claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending") && !has_volume
+    let refers_to_data = claim.spec.as_ref().is_some_and(|spec| {
+        spec.volume_name.as_ref().is_some_and(|name| !name.is_empty())
+            || spec.data_source.is_some()
+            || spec.data_source_ref.is_some()
+            || spec.selector.is_some()
+    });
+    let is_pending = claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Pending");
+    is_pending && !refers_to_data && !claim.annotations().contains_key("pv.kubernetes.io/bind-completed")
 }
 
 /// Returns whether recreating an unbound PVC would correct its size. That requires the claim template's size,
@@ -194,7 +199,7 @@ where
     let selector = set.spec.as_ref().and_then(|spec| spec.selector.match_labels.clone()).unwrap_or_default();
     protect_all(ctx, &namespace, &ctx.children.pods.with_labels(&namespace, &selector)).await?;
     apply::delete(ctx, set, true).await?;
-    ctx.event(owner, "Resizing", "recreating the StatefulSet to resize volumes; pods keep running").await;
+    ctx.event(owner, "Resizing", "recreating the StatefulSet to change its claim template; pods keep running").await;
     Ok(())
 }
 
@@ -211,7 +216,7 @@ where
     let wanted = crd::bytes_of(size).unwrap_or(0);
     let existing = ctx.children.claims.get(&key.0, claim);
     if let Some(existing) = existing.as_ref().filter(|existing| is_unbound(existing)) {
-        return recreate_claim(ctx, owner, existing, size).await;
+        return recreate_claim(ctx, owner, existing).await;
     }
     let target = existing.map(|claim| size_to_request(wanted, requested(&claim), capacity(&claim)));
     let rounded = target.filter(|target| *target != wanted).map(|target| Quantity(format!("{}Mi", target / MIB)));
@@ -234,12 +239,7 @@ where
 }
 
 /// Deletes an unbound PVC and the unscheduled pod that waits for it. The StatefulSet recreates both.
-async fn recreate_claim<K>(
-    ctx: &Context,
-    owner: &K,
-    claim: &PersistentVolumeClaim,
-    size: &Quantity,
-) -> Result<(), Error>
+pub(super) async fn recreate_claim<K>(ctx: &Context, owner: &K, claim: &PersistentVolumeClaim) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()>,
 {
@@ -252,7 +252,7 @@ where
     if let Some(pod) = pod.filter(|pod| pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_none())) {
         apply::delete(ctx, pod.as_ref(), false).await?;
     }
-    ctx.event(owner, "Resizing", format!("volume {name} was never provisioned and is recreated with size {}", size.0))
+    ctx.event(owner, "Resizing", format!("volume {name} was never provisioned and is recreated from spec.volume"))
         .await;
     Ok(())
 }

@@ -33,9 +33,11 @@ impl<'de, K: Resource + Deserialize<'de>> Deserialize<'de> for Watched<K> {
         if revision::has_default_status(&object) {
             object["status"] = Value::Null;
         }
+        let warnings = specs::ignored::warnings(&object);
         let DeserializeGuard(read) = DeserializeGuard::<K>::deserialize(object).map_err(D::Error::custom)?;
         let mut watched = Self(read);
         watched.meta_mut().managed_fields = None;
+        super::ignored::attach(watched.meta_mut(), &warnings);
         Ok(watched)
     }
 }

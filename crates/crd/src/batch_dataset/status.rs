@@ -71,9 +71,15 @@ pub struct BatchDatasetStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schemas::quantity")]
     pub volume_capacity: Option<Quantity>,
+    /// Storage class of the bound volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume_class: Option<String>,
     /// Address for clients: `redis://HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,
@@ -183,6 +189,9 @@ pub struct BuildStatus {
     pub job: String,
     /// Digest of the build's input: the source and the number of shards.
     pub input: String,
+    /// Value of `spec.versions.url` when the build started.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub location: String,
     /// Digest of the settings of the build's latest Job.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub settings: String,

@@ -10,7 +10,6 @@ use crate::schemas;
 /// Persistent volume of each pod.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("has(self.storageClassName) == has(oldSelf.storageClassName)", "storageClassName cannot change after volumes are created"))]
 pub struct Volume {
     /// Size of the volume. It can be increased if the storage class allows expansion. Volumes never shrink, but an
     /// increase that has not taken effect can be reverted.
@@ -18,10 +17,9 @@ pub struct Volume {
     #[schemars(schema_with = "schemas::quantity")]
     #[x_kube(validation = ("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))", "size must be a quantity above zero, such as 10Gi"))]
     pub size: Quantity,
-    /// Storage class of the volume. It cannot be changed later. Default: the cluster's default class.
+    /// Storage class of the volume. It can be corrected until a volume is bound. Default: the cluster's default class.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
-    #[x_kube(validation = ("self == oldSelf", "storageClassName cannot change after volumes are created"))]
     pub storage_class_name: Option<String>,
     /// Retention policy for volumes that are no longer needed.
     #[serde(default)]

@@ -80,11 +80,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     // Updates are validated too.
     ctx.apply(&orchestrator(ctx.namespace(), 1, "  paused: true\n"))?;
-    let elsewhere = orchestrator("another-place", 1, "  paused: true\n");
-    let error = ctx.kubectl().apply_invalid(&elsewhere)?;
-    ensure!(
-        error.contains("storage.url cannot change"),
-        "unexpected error for moving the storage of {CLUSTER}:\n{error}"
-    );
+    let error = ctx.kubectl().apply_invalid(&orchestrator(ctx.namespace(), 2, "  paused: true\n"))?;
+    ensure!(error.contains("must be 1, 3 or 5"), "unexpected error for scaling {CLUSTER}:\n{error}");
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Builds the request for a Corpus's [`CorpusPatch`], and compares the patch with the cluster's copy.
 
-use crd::CorpusSpec;
+use crd::{Corpus, CorpusSpec};
 use protocol::{corpus_settings, v1};
 use types::{ArchiveLimits, ArchivePatch, CorpusPatch};
 
@@ -22,6 +22,15 @@ pub(super) fn is_same(url: &str, wanted: &CorpusPatch, existing: &v1::Corpus) ->
         (wanted.adaptive_listing, wanted.no_compaction) = (None, None);
     }
     url == stored.url && wanted.apply(stored.clone()) == Ok(stored)
+}
+
+/// Returns whether `existing` must be deleted to apply a new `spec.url`, which the orchestrator would reject.
+///
+/// Only a corpus that this resource has registered, and that has no results to lose, is deleted.
+pub(super) fn is_url_corrected(corpus: &Corpus, existing: &v1::Corpus) -> bool {
+    let is_ours = corpus.status.as_ref().is_some_and(|status| status.orchestrator.is_some() || status.site.is_some());
+    let is_empty = existing.files == 0 && existing.gone_files == 0 && existing.segments == 0;
+    existing.url != corpus.spec.url && is_ours && is_empty
 }
 
 /// Checks that the orchestrator did not ignore a setting, as older releases do.
@@ -58,6 +67,23 @@ mod tests {
     use super::*;
 
     const URL: &str = "s3://samples/in";
+
+    #[test]
+    fn only_an_own_corpus_without_files_is_recreated_at_a_new_url() {
+        let mut corpus = Corpus::new("in", serde_json::from_value(json!({ "url": URL })).unwrap());
+        let mistyped = v1::Corpus { url: "s3://sampels/in".to_owned(), ..v1::Corpus::default() };
+        assert!(!is_url_corrected(&corpus, &mistyped), "a user created it");
+        corpus.status.get_or_insert_default().orchestrator = Some("main".to_owned());
+        assert!(is_url_corrected(&corpus, &mistyped));
+        for kept in [
+            v1::Corpus { url: URL.to_owned(), ..mistyped.clone() },
+            v1::Corpus { files: 1, ..mistyped.clone() },
+            v1::Corpus { gone_files: 1, ..mistyped.clone() },
+            v1::Corpus { segments: 1, ..mistyped },
+        ] {
+            assert!(!is_url_corrected(&corpus, &kept), "{kept:?}");
+        }
+    }
     const QUEUE: &str = "https://sqs.test/123/samples";
 
     fn spec(mut fields: Value) -> CorpusSpec {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crd::{Credential, CredentialStatus, reason};
+use crd::{Credential, CredentialRole, CredentialStatus, reason};
 use jiff::Timestamp;
 use protocol::v1::{self, ApiToken};
 use scheduling::Token;
@@ -60,7 +60,14 @@ impl Syncer<'_> {
         if !tokens.is_empty() {
             now_ms = self.client.cluster_time_ms().await.map_err(|error| self.failed(&error))?;
         }
-        let before = plan(&desired, &self.secret.record(self.issuer), &tokens, now_ms);
+        let mut record = self.secret.record(self.issuer);
+        // `spec.role` can change between issuing a token and recording it in the status. Both roles with a token use
+        // the same key of the Secret.
+        let wants_verdicts = self.resource.spec.role == CredentialRole::Verdict;
+        record
+            .token_id
+            .take_if(|id| tokens.iter().any(|token| token.id == *id && token.verdict_only != wants_verdicts));
+        let before = plan(&desired, &record, &tokens, now_ms);
         self.revoke_and_record(&before).await?;
         self.secret.check_writable()?;
         self.blocker.take().map_or(Ok(()), Err)?;

@@ -16,6 +16,7 @@ pub(crate) mod access;
 mod admin;
 mod build;
 mod controller;
+mod idle_servers;
 mod names;
 mod objects;
 mod observe;

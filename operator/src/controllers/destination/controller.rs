@@ -86,7 +86,8 @@ async fn reconcile(
         }
     }
     let generation = resource.metadata.generation;
-    let updates = status::condition_updates(&synced, &key.1, resource.spec.paused);
+    let mut updates = status::condition_updates(&synced, &key.1, resource.spec.paused);
+    status.warnings = runtime::ignored::report(resource, &mut updates);
     status.conditions =
         conditions::merge(Kind::AlertDestination, &status.conditions, &updates, generation, Timestamp::now());
     status.observed_generation = generation;

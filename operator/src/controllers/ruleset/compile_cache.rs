@@ -34,6 +34,8 @@ pub(crate) struct CompiledEntry {
     pub(crate) locations: Arc<BTreeMap<String, String>>,
     /// Warnings about hash lists and overrides. Unlike `report`, they can change while `cache_key` stays the same.
     pub(crate) warnings: Arc<[String]>,
+    /// Warnings about the keys of ConfigMaps that are not read.
+    pub(crate) ignored: Arc<[specs::ignored::Warning]>,
 }
 
 /// A cache of compilation results. Also tracks which rulesets to reconcile when a ConfigMap changes.
@@ -138,7 +140,13 @@ mod tests {
         let (digest, report, locations) = (Digest::of(text), Arc::default(), Arc::default());
         Checked {
             spec_version: Some(spec_version("a", 1)),
-            rules: Ok(CompiledEntry { cache_key: digest, report, locations, warnings: Arc::default() }),
+            rules: Ok(CompiledEntry {
+                cache_key: digest,
+                report,
+                locations,
+                warnings: Arc::default(),
+                ignored: Arc::default(),
+            }),
         }
     }
 

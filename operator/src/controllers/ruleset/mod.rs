@@ -18,7 +18,6 @@ mod options;
 mod overrides;
 mod plan;
 mod rescan;
-mod sources;
 pub(crate) mod status;
 pub(crate) mod webhook_probe;
 
@@ -27,5 +26,6 @@ pub use compiler::{CHILD_ARGUMENT, Compiler, Task, child};
 pub(crate) use controller::{Shared, run};
 pub(crate) use feed::{SentFeeds, is_below};
 pub(crate) use options::CompileOptions;
-pub(crate) use sources::{Gathered, Rejection, gather_inline};
+use specs::sources;
+pub(crate) use specs::sources::{Gathered, Rejection, gather_inline};
 pub(crate) use webhook_probe::WebhookProbe;

@@ -56,7 +56,7 @@ fn weak_access(cell: &Orchestrator) -> Option<Unresolved> {
 fn shared_storage(site: &Site, cell: &Orchestrator) -> Option<Unresolved> {
     site.spec.storage.below("").starts_with(&cell.spec.storage.below("")).then(|| {
         unsuitable(format!(
-            "spec.storage.url is within the storage of Orchestrator {}; recreate the Site with a separate prefix",
+            "spec.storage.url is within the storage of Orchestrator {}; use a separate prefix",
             cell.name_any()
         ))
     })

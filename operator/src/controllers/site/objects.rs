@@ -27,6 +27,8 @@ const FILE_NAME: &str = "site.yaml";
 const CERTIFICATES_DIR: &str = "/etc/dragnet/certificates";
 /// Pod annotation that lists the cells whose certificates the pod mounts.
 const CELLS: &str = "dragnet.dev/cells";
+/// Pod annotation with a digest of `spec.storage.url`, which pods read only when they start.
+const STORAGE: &str = "dragnet.dev/storage";
 
 /// A program that runs in a Deployment of a Site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +148,7 @@ fn template(settings: &Settings, site: &Site, program: Program) -> PodTemplateSp
     let overrides = pods::with_restart(&program.settings(site).pods, status.and_then(|it| it.restarted.as_ref()));
     let settings = affinity::settings_for(settings, &overrides, status.and_then(|it| it.architecture.as_ref()));
     let template = pods::template(&settings, &overrides, program.component(), &instance, pod);
+    let template = pods::with_annotation(template, STORAGE, &pods::digest_of(&site.spec.storage.url));
     pods::with_annotation(template, CELLS, &cells.join(","))
 }
 

@@ -67,7 +67,8 @@ async fn reconcile(
         Ok(resolved) => Box::pin(sync(list, &resolved, collector, &mut status)).await.err(),
         Err(unresolved) => Some(Problem::new(unresolved.reason, unresolved.message)),
     };
-    let updates = condition_updates(problem.as_ref(), &status);
+    let mut updates = Vec::from(condition_updates(problem.as_ref(), &status));
+    status.warnings = runtime::ignored::report(list, &mut updates);
     status.conditions =
         conditions::merge(Kind::SuppressionList, &status.conditions, &updates, generation, Timestamp::now());
     status.observed_generation = generation;

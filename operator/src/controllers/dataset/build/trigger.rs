@@ -29,7 +29,9 @@ pub(crate) fn next_build_time(spec: &BatchDatasetSpec, build: &BuildStatus) -> O
 pub(super) fn current_build(dataset: &BatchDataset, source: &DatasetSource, now: Timestamp) -> BuildStatus {
     let input = names::build_input(dataset, source);
     let before = dataset.status.as_ref().and_then(|status| status.build.as_ref());
-    let same = before.filter(|build| build.input == input);
+    // Shards that were written to a mistyped location are of no use. Older operators recorded no location.
+    let location = dataset.spec.versions.url.clone();
+    let same = before.filter(|build| build.input == input && (build.location.is_empty() || build.location == location));
     if let Some(build) = same.filter(|build| !is_next_due(dataset, build, now) && !should_retry(dataset, build)) {
         return build.clone();
     }
@@ -37,6 +39,7 @@ pub(super) fn current_build(dataset: &BatchDataset, source: &DatasetSource, now:
     BuildStatus {
         job: names::build_job(&dataset.name_any(), &id),
         input,
+        location,
         id,
         phase: RUNNING.to_owned(),
         start_time: Some(format!("{now:.0}")),
@@ -96,6 +99,15 @@ mod tests {
         }
         *recorded = Some(BuildStatus { phase: phase.to_owned(), ..build.clone() });
         Some(build)
+    }
+
+    #[test]
+    fn corrected_location_replaces_a_running_build() {
+        let mut dataset = dataset(None);
+        let first = start(&mut dataset, "01T00:00", RUNNING).unwrap();
+        assert_eq!(start(&mut dataset, "01T00:01", RUNNING), None);
+        dataset.spec.versions.url = "s3://facts/corrected".to_owned();
+        assert_ne!(start(&mut dataset, "01T00:02", RUNNING).unwrap().job, first.job);
     }
 
     fn set_revision(dataset: &mut BatchDataset, revision: &str) {

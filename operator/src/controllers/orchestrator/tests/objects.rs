@@ -143,6 +143,17 @@ fn nodes_can_be_drained_before_bootstrap() {
 }
 
 #[test]
+fn failing_pod_can_be_evicted_while_there_is_one_voter() {
+    for (replicas, voters, is_allowed) in [(1, 1, true), (1, 0, true), (3, 1, true), (1, 2, false), (3, 3, false)] {
+        let mut orchestrator = orchestrator(serde_json::json!({}));
+        orchestrator.spec.replicas = replicas;
+        orchestrator.status = Some(crd::OrchestratorStatus { founded: true, voters, ..Default::default() });
+        let policy = objects::supporting_objects(&orchestrator).budget.spec.unwrap().unhealthy_pod_eviction_policy;
+        assert_eq!(policy.is_some(), is_allowed, "{replicas} replicas, {voters} voters");
+    }
+}
+
+#[test]
 fn pod_overrides_cannot_replace_operator_settings() {
     let pods = serde_json::json!({
         "serviceAccountName": "cloud",

@@ -6,15 +6,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crd::{
     ConditionType::{Complete, Degraded, Ready},
-    RuleOverride, YaraRuleset, reason,
+    YaraRuleset, reason,
 };
 use specs::ruleset::rule_override;
 use tonic::Code;
-use types::{RulesetSource, Severity};
+use types::Severity;
 
 use super::plan::Intent;
 use crate::{
@@ -110,32 +108,4 @@ impl Unapplied {
             set(Complete, false);
         }
     }
-}
-
-/// Returns a warning for each override that selects no rule in `sources`. There are none for a feed, which has no
-/// sources in the spec.
-pub(super) fn warnings(overrides: &[RuleOverride], sources: &[RulesetSource]) -> Vec<String> {
-    if overrides.is_empty() || sources.is_empty() {
-        return Vec::new();
-    }
-    let mut namespaces: BTreeMap<&str, BTreeSet<&str>> =
-        overrides.iter().map(|entry| (entry.rule.as_str(), BTreeSet::new())).collect();
-    for source in sources {
-        for name in rules::rule_names(&source.text) {
-            if let Some(found) = namespaces.get_mut(name.as_str()) {
-                found.insert(source.namespace.as_str());
-            }
-        }
-    }
-    let warning = |(index, entry): (usize, &RuleOverride)| {
-        let (rule, wanted) = (entry.rule.as_str(), entry.namespace.as_str());
-        let found = &namespaces[rule];
-        let problem = match found.first() {
-            None => format!("there is no rule {rule}"),
-            Some(_) if wanted.is_empty() || found.contains(wanted) => return None,
-            Some(actual) => format!("rule {rule} is in the namespace {actual:?}, not {wanted:?}"),
-        };
-        Some(format!("spec.overrides[{index}] has no effect: {problem}"))
-    };
-    overrides.iter().enumerate().filter_map(warning).collect()
 }

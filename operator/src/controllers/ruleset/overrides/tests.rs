@@ -1,5 +1,6 @@
-//! Tests the requests, conditions and warnings for `spec.overrides`.
+//! Tests the requests and conditions for `spec.overrides`.
 
+use crd::RuleOverride;
 use protocol::v1;
 use serde_json::{Value, json};
 
@@ -59,17 +60,4 @@ fn only_an_active_ruleset_with_overrides_stops_being_ready() {
     assert_eq!(amended(true, Intent::Hunt), "Degraded=true Ready=false Complete=false");
     assert_eq!(amended(true, Intent::Pause), "Ready=true Degraded=true");
     assert_eq!(amended(false, Intent::Hunt), "Ready=true Degraded=true");
-}
-
-#[test]
-fn override_that_selects_no_rule_gets_a_warning() {
-    let overrides = [("a", ""), ("a", "web"), ("a", "web.yar"), ("b", "")]
-        .map(|(rule, namespace)| entry(json!({ "rule": rule, "namespace": namespace, "reason": "noisy" })));
-    let source = RulesetSource { namespace: "web".to_owned(), text: "rule a { condition: true } // rule b".to_owned() };
-    let expected = [
-        r#"spec.overrides[2] has no effect: rule a is in the namespace "web", not "web.yar""#,
-        "spec.overrides[3] has no effect: there is no rule b",
-    ];
-    assert_eq!(warnings(&overrides, &[source]), expected);
-    assert_eq!(warnings(&overrides, &[]), [""; 0], "the rules of a feed are unknown");
 }

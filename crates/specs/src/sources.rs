@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crd::{ConfigMapKey, RuleSource, reason};
-use k8s_openapi::api::core::v1::ConfigMap;
+use crd::{ConfigMap, ConfigMapKey, RuleSource, reason};
 use rules::{HashList, MAX_LIST_HASHES};
 use types::{MAX_RULESET_BYTES, RulesetSource};
 
+use crate::ignored::{self, Warning};
+
 /// Rule files with a description of where each came from: `spec.sources[0]`, or a ConfigMap and key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Gathered {
-    pub(crate) sources: Vec<RulesetSource>,
+pub struct Gathered {
+    pub sources: Vec<RulesetSource>,
     /// The location that each rule file came from, keyed by the file's YARA namespace.
-    pub(crate) locations: BTreeMap<String, String>,
-    /// A warning for each file that is partly or wholly skipped.
-    pub(crate) warnings: Vec<String>,
+    pub locations: BTreeMap<String, String>,
+    /// A warning for each hash list that is partly or wholly skipped.
+    pub warnings: Vec<String>,
+    /// Warnings about the keys of ConfigMaps that are not read.
+    pub ignored: Vec<Warning>,
     /// Number of hashes in all lists.
     hashes: usize,
     /// Whether an unusable hash list is passed on as invalid rules, which the compiler skips.
@@ -23,40 +26,50 @@ pub(crate) struct Gathered {
 
 /// The reason why the rules cannot be used. The message names the field and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rejection {
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
+pub struct Rejection {
+    pub reason: &'static str,
+    pub message: String,
 }
 
 /// Returns the names of the ConfigMaps to fetch.
-pub(crate) fn config_maps(sources: &[RuleSource]) -> BTreeSet<&str> {
+pub fn config_maps(sources: &[RuleSource]) -> BTreeSet<&str> {
     sources.iter().filter_map(|source| source.config_map.as_ref()).map(|map| map.name.as_str()).collect()
 }
 
 /// Collects the rule files of all sources. `maps` holds the ConfigMaps named by [`config_maps`], except those that do
 /// not exist.
-pub(crate) fn gather(
+pub fn gather(
     sources: &[RuleSource],
     maps: &BTreeMap<String, ConfigMap>,
     skip_invalid: bool,
 ) -> Result<Gathered, Rejection> {
-    gather_some(sources.iter().enumerate(), maps, skip_invalid)
+    gather_some(sources, |_| true, maps, skip_invalid)
+}
+
+/// Like [`gather`], but leaves out the sources whose ConfigMap is not in `maps`.
+pub fn gather_available(
+    sources: &[RuleSource],
+    maps: &BTreeMap<String, ConfigMap>,
+    skip_invalid: bool,
+) -> Result<Gathered, Rejection> {
+    let is_available = |source: &RuleSource| source.config_map.as_ref().is_none_or(|map| maps.contains_key(&map.name));
+    gather_some(sources, is_available, maps, skip_invalid)
 }
 
 /// Collects only the inline sources. They can be compiled without the ConfigMap sources, because sources cannot refer
 /// to each other's rules.
-pub(crate) fn gather_inline(sources: &[RuleSource], skip_invalid: bool) -> Result<Gathered, Rejection> {
-    let inline = sources.iter().enumerate().filter(|(_, source)| source.config_map.is_none());
-    gather_some(inline, &BTreeMap::new(), skip_invalid)
+pub fn gather_inline(sources: &[RuleSource], skip_invalid: bool) -> Result<Gathered, Rejection> {
+    gather_available(sources, &BTreeMap::new(), skip_invalid)
 }
 
-fn gather_some<'a>(
-    sources: impl Iterator<Item = (usize, &'a RuleSource)>,
+fn gather_some(
+    sources: &[RuleSource],
+    is_selected: impl Fn(&RuleSource) -> bool,
     maps: &BTreeMap<String, ConfigMap>,
     skip_invalid: bool,
 ) -> Result<Gathered, Rejection> {
     let mut gathered = Gathered { skip_invalid, ..Gathered::default() };
-    for (index, source) in sources {
+    for (index, source) in sources.iter().enumerate().filter(|(_, source)| is_selected(source)) {
         let field = format!("spec.sources[{index}]");
         match (&source.inline, &source.config_map) {
             (Some(text), None) => {
@@ -67,7 +80,7 @@ fn gather_some<'a>(
                     &field,
                 )?;
             }
-            (None, Some(wanted)) => gathered.add_map(&source.name, wanted, maps, &field)?,
+            (None, Some(wanted)) => gathered.add_map(&source.name, wanted, maps, &field, sources)?,
             (Some(_), Some(_)) | (None, None) => {
                 let message = format!("{field} must set exactly one of inline and configMap");
                 return Err(Rejection { reason: reason::INVALID_SPEC, message });
@@ -93,6 +106,7 @@ impl Gathered {
         wanted: &ConfigMapKey,
         maps: &BTreeMap<String, ConfigMap>,
         field: &str,
+        all_sources: &[RuleSource],
     ) -> Result<(), Rejection> {
         let not_found = |message| Rejection { reason: reason::REFERENCE_NOT_FOUND, message };
         let ConfigMapKey { name: map_name, key } = wanted;
@@ -117,12 +131,22 @@ impl Gathered {
                 self.add(strip_extension(name).to_owned(), bytes, format!("ConfigMap {map_name}, key {key}"), field)
             }
             None => {
+                let (files, others): (Vec<_>, Vec<_>) =
+                    values.into_iter().partition(|(key, _)| strip_extension(key) != *key);
+                let references = all_sources.iter().filter_map(|source| source.config_map.as_ref());
+                let named: BTreeSet<&str> = references
+                    .filter(|other| other.name == *map_name)
+                    .filter_map(|other| other.key.as_deref())
+                    .collect();
+                let unread = others.into_iter().map(|(key, _)| key).filter(|key| !named.contains(key));
+                self.ignored.extend(ignored::unread_keys(field, map_name, unread));
                 let mut found = false;
-                for (key, bytes) in values.into_iter().filter(|(key, _)| strip_extension(key) != *key) {
+                for (key, bytes) in files {
                     let location = format!("ConfigMap {map_name}, key {key}");
                     let is_binary = map.binary_data.as_ref().is_some_and(|data| data.contains_key(key));
                     if is_binary && !matches!(HashList::parse(bytes), Ok(Some(_))) {
-                        self.warnings.push(format!("{location} is skipped because it is binary; save it as UTF-8"));
+                        let message = format!("{location} is skipped because it is binary; save it as UTF-8");
+                        self.ignored.push(Warning::mistake(message));
                         continue;
                     }
                     found = true;
@@ -191,7 +215,7 @@ fn strip_extension(key: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::ByteString;
+    use crd::ByteString;
 
     use super::*;
 
@@ -224,6 +248,21 @@ mod tests {
         assert_eq!(texts, [("all/a", "rule a"), ("all/b", "rule b"), ("c", "rule c")]);
         assert_eq!(gathered.locations["all/b"], "ConfigMap rules, key b.yara");
         assert_eq!(gathered.locations["c"], "spec.sources[1] (c.yar)");
+    }
+
+    #[test]
+    fn keys_that_no_source_reads_get_a_warning() {
+        let maps = maps(&["a.yar", "b.rules", "C.YAR", "README", "iocs.txt"].map(|key| (key, "rule a")));
+        let sources = [from_map("all", "rules", None), from_map("iocs", "rules", Some("iocs.txt"))];
+        let message = |keys: &str| {
+            format!(
+                "spec.sources[0].configMap: ConfigMap rules has ignored keys: {keys}; end a key in lowercase .yar or \
+                 .yara, or name it in the configMap.key of another source"
+            )
+        };
+        let expected = [Warning::mistake(message("C.YAR, b.rules")), Warning::remark(message("README"))];
+        assert_eq!(gather(&sources, &maps, false).unwrap().ignored, expected);
+        assert_eq!(gather(&sources[1..], &maps, false).unwrap().ignored, [], "the source selects one key");
     }
 
     #[test]
@@ -284,9 +323,10 @@ mod tests {
         let data = [("a.yar", list), ("b.yar", b"rule b \xff".to_vec())];
         let binary_data = Some(data.into_iter().map(|(key, bytes)| (key.to_owned(), ByteString(bytes))).collect());
         let maps = BTreeMap::from([("rules".to_owned(), ConfigMap { binary_data, ..ConfigMap::default() })]);
-        let Gathered { sources, warnings, .. } = gather(&[from_map("all", "rules", None)], &maps, false).unwrap();
+        let Gathered { sources, ignored, .. } = gather(&[from_map("all", "rules", None)], &maps, false).unwrap();
         assert_eq!(sources.iter().map(|it| it.namespace.as_str()).collect::<Vec<_>>(), ["all/a"]);
-        assert_eq!(warnings, ["ConfigMap rules, key b.yar is skipped because it is binary; save it as UTF-8"]);
+        let message = "ConfigMap rules, key b.yar is skipped because it is binary; save it as UTF-8";
+        assert_eq!(ignored, [Warning::mistake(message.to_owned())]);
     }
 
     #[test]

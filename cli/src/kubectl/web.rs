@@ -174,6 +174,12 @@ fn reason_to_wait(resource: &Value, required: &[&str]) -> Option<String> {
         let mut conditions = resource["status"]["conditions"].as_array().into_iter().flatten();
         match conditions.find(|condition| condition["type"] == *name) {
             Some(condition) if condition["status"] == "True" => None,
+            // Logging in needs no object storage, and the UI shows what is wrong with it.
+            Some(condition)
+                if condition["reason"] == "StorageRefused" || condition["reason"] == "StorageUnreachable" =>
+            {
+                None
+            }
             Some(condition) => {
                 Some(format!("not {name}: {}", one_line(condition["message"].as_str().unwrap_or_default())))
             }
@@ -219,6 +225,8 @@ mod tests {
             { "type": "Ready", "status": "True", "message": "" },
         ] } });
         assert_eq!(reason_to_wait(&resource, &["Ready"]), None);
+        let refused = json!([{ "type": "Ready", "status": "False", "reason": "StorageRefused" }]);
+        assert_eq!(reason_to_wait(&json!({ "status": { "conditions": refused } }), &["Ready"]), None);
         assert_eq!(reason_to_wait(&resource, &["Ready", "WebReady"]).unwrap(), r"not WebReady: no\npods");
         assert_eq!(reason_to_wait(&json!({}), &["Ready"]).unwrap(), "the operator has not reported Ready yet");
     }

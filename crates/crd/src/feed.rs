@@ -105,7 +105,7 @@ pub struct FeedStatus {
     /// Last applied revision: a commit ID for a git repository, or the SHA-256 of the file for a URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Degraded`
+    /// Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Ready`
     /// gives the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_revision: Option<String>,

@@ -1,8 +1,14 @@
 //! Merges a controller's condition updates into a status.
 
-use crd::{Condition, ConditionType, Kind, reason};
+use crd::{
+    Condition,
+    ConditionType::{self, Degraded, Interrupted, Ready},
+    Kind, reason,
+};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use super::health::{self, Cause, Verdict};
 
 /// Maximum length of a condition message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -27,27 +33,10 @@ impl ConditionUpdate {
     }
 }
 
-/// Reports a likely mistake in a spec, unless `degraded` already has a cause. Returns whether it was reported.
-///
-/// A true `ready` stays true, but takes the reason and message, because `kubectl get` prints that reason.
-pub(crate) fn warn(
-    ready: &mut ConditionUpdate,
-    degraded: &mut ConditionUpdate,
-    reason: &'static str,
-    message: &str,
-) -> bool {
-    if degraded.status == Some(true) {
-        return false;
-    }
-    *degraded = ConditionUpdate::yes(ConditionType::Degraded, reason, message);
-    if ready.status == Some(true) {
-        *ready = ConditionUpdate::yes(ConditionType::Ready, reason, message);
-    }
-    true
-}
-
 /// Merges updates into a resource's conditions, and returns all conditions of `kind` in their defined order. A
 /// condition without an update keeps its previous value, or is `Unknown` if it is new.
+///
+/// `Ready`, `Degraded` and `Interrupted` may have several updates, which [`health`] combines.
 ///
 /// A condition's transition time is set to `now` only if its status changed. Repeating an update therefore gives
 /// identical conditions.
@@ -58,22 +47,24 @@ pub(crate) fn merge(
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let merged = kind.conditions().iter().map(|condition| {
-        let old = find(before, *condition);
-        match updates.iter().find(|update| update.condition == *condition) {
-            Some(update) => to_condition(update, old, generation, now),
-            None => old.cloned().unwrap_or_else(|| {
-                let unknown = ConditionUpdate {
-                    condition: *condition,
-                    status: None,
-                    reason: reason::UNKNOWN,
-                    message: "the operator has not checked yet".to_owned(),
-                };
-                to_condition(&unknown, None, generation, now)
-            }),
+    let mut merged = Merged { conditions: Vec::new(), before, generation, now };
+    for &condition in kind.conditions() {
+        let update = updates.iter().find(|update| update.condition == condition && !health::decides(condition));
+        match (update, find(before, condition)) {
+            (Some(update), _) => merged.set(condition, update.status, Cause::new(update.reason, &update.message)),
+            (None, Some(old)) => merged.conditions.push(old.clone()),
+            (None, None) => {
+                merged.set(condition, None, Cause::new(reason::UNKNOWN, "the operator has not checked yet"))
+            }
         }
-    });
-    merged.collect()
+    }
+    merged.conditions.extend(find(before, Interrupted).cloned());
+    let has_ready = updates.iter().any(|update| update.condition == Ready);
+    if has_ready || updates.iter().any(|update| update.condition == Degraded && update.status == Some(true)) {
+        let verdict = health::decide(updates, &merged.conditions, before, generation, now);
+        merged.set_health(verdict);
+    }
+    merged.conditions
 }
 
 /// Finds a condition by type.
@@ -81,32 +72,66 @@ pub(crate) fn find(conditions: &[Condition], condition: ConditionType) -> Option
     conditions.iter().find(|existing| existing.type_ == condition.as_str())
 }
 
-fn to_condition(
-    update: &ConditionUpdate,
-    old: Option<&Condition>,
+/// The conditions of a status that is being built.
+struct Merged<'a> {
+    conditions: Vec<Condition>,
+    before: &'a [Condition],
     generation: Option<i64>,
     now: Timestamp,
-) -> Condition {
-    let status = match update.status {
-        Some(true) => "True",
-        Some(false) => "False",
-        None => "Unknown",
-    };
-    let since = old.filter(|old| old.status == status).map_or(Time(now), |old| old.last_transition_time.clone());
-    let mut message = update.message.clone();
+}
+
+impl Merged<'_> {
+    fn set_health(&mut self, Verdict { ready, degraded, interrupted }: Verdict) {
+        let cause = degraded.clone().unwrap_or_else(|| Cause::new(reason::AS_EXPECTED, ""));
+        self.set(Degraded, Some(degraded.is_some()), cause.clone());
+        let Some((is_ready, shown)) = ready else {
+            // Readiness is as before, but `kubectl get` must show the new problem.
+            if let Some(ready) = self.conditions.iter_mut().find(|it| it.type_ == Ready.as_str()) {
+                (ready.reason, ready.message) = (cause.reason, shorten(cause.message));
+            }
+            return;
+        };
+        self.set(Ready, Some(is_ready), shown);
+        self.conditions.retain(|it| it.type_ != Interrupted.as_str());
+        if let Some(cause) = interrupted {
+            let since = cause.since(self.before).unwrap_or(self.now);
+            self.set(Interrupted, Some(true), cause);
+            if let Some(added) = self.conditions.last_mut() {
+                added.last_transition_time = Time(since);
+            }
+        }
+    }
+
+    /// Replaces or adds a condition.
+    fn set(&mut self, condition: ConditionType, status: Option<bool>, Cause { reason, message }: Cause) {
+        let status = match status {
+            Some(true) => "True",
+            Some(false) => "False",
+            None => "Unknown",
+        };
+        let unchanged = find(self.before, condition).filter(|old| old.status == status);
+        let new = Condition {
+            type_: condition.as_str().to_owned(),
+            status: status.to_owned(),
+            reason,
+            message: shorten(message),
+            observed_generation: self.generation,
+            last_transition_time: unchanged.map_or(Time(self.now), |old| old.last_transition_time.clone()),
+        };
+        match self.conditions.iter_mut().find(|it| it.type_ == new.type_) {
+            Some(existing) => *existing = new,
+            None => self.conditions.push(new),
+        }
+    }
+}
+
+fn shorten(mut message: String) -> String {
     if message.len() > MAX_MESSAGE_BYTES {
         let end = (0..=MAX_MESSAGE_BYTES).rev().find(|end| message.is_char_boundary(*end)).unwrap_or(0);
         message.truncate(end);
         message.push('…');
     }
-    Condition {
-        type_: update.condition.as_str().to_owned(),
-        status: status.to_owned(),
-        reason: update.reason.to_owned(),
-        message,
-        observed_generation: generation,
-        last_transition_time: since,
-    }
+    message
 }
 
 #[cfg(test)]
@@ -136,7 +161,7 @@ mod tests {
     fn transition_time_changes_only_with_the_status() {
         let yes = [ConditionUpdate::yes(ConditionType::Ready, reason::AS_EXPECTED, "")];
         let other = [ConditionUpdate::yes(ConditionType::Ready, reason::ROLLING, "one of three")];
-        let no = [ConditionUpdate::no(ConditionType::Ready, reason::NO_LEADER, "")];
+        let no = [ConditionUpdate::no(ConditionType::Ready, reason::QUORUM_LOST, "")];
         let first = merge(Kind::Corpus, &[], &yes, Some(1), at(5));
         let second = merge(Kind::Corpus, &first, &other, Some(2), at(6));
         let third = merge(Kind::Corpus, &second, &no, Some(2), at(7));

@@ -13,8 +13,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{Context, Error, Watched, apply::FIELD_MANAGER, conditions};
-use crate::runtime::conditions::ConditionUpdate;
+use super::{Context, Error, Watched, apply::FIELD_MANAGER, conditions, health};
 
 /// Conditions whose unhealthy state produces a Warning Event.
 const WARNINGS: [&str; 7] =
@@ -46,14 +45,13 @@ where
 {
     let name = invalid.metadata.name.clone().unwrap_or_default();
     let message = format!("failed to parse this resource: {}; correct it, or delete it", invalid.error);
-    let updates = [
-        ConditionUpdate::no(crd::ConditionType::Ready, reason::INVALID_SPEC, message.clone()),
-        ConditionUpdate::yes(crd::ConditionType::Degraded, reason::INVALID_SPEC, message),
-    ];
+    let updates = health::fault(reason::INVALID_SPEC, message);
     let stored = stored::<K>(ctx, kind, invalid).await?;
     let before = conditions_of(stored.data.get("status").unwrap_or(&Value::Null));
     let generation = invalid.metadata.generation;
-    let merged = conditions::merge(kind, &before, &updates, generation, Timestamp::now());
+    let mut merged = conditions::merge(kind, &before, &updates, generation, Timestamp::now());
+    // A later apply could not remove this condition if the merge patch below owned one of its fields.
+    merged.retain(|condition| !is_timer(condition));
     if merged == before {
         return Ok(());
     }
@@ -161,6 +159,7 @@ fn notable_changes<'a>(before: &[Condition], after: &'a [Condition]) -> Vec<&'a 
         let old = before.iter().find(|old| old.type_ == condition.type_);
         let changed = old.is_none_or(|old| (&old.status, &old.reason) != (&condition.status, &condition.reason));
         changed
+            && !is_timer(condition)
             && condition.status != "Unknown"
             && condition.reason != reason::UNKNOWN
             && (old.is_some() || is_notable_initially(condition))
@@ -178,6 +177,11 @@ fn is_notable_initially(condition: &Condition) -> bool {
     is_unhealthy(condition) || condition.reason != reason::AS_EXPECTED && condition.reason != reason::NOT_CONFIGURED
 }
 
+/// Returns whether the condition only times a grace period, and is absent otherwise. It has no Events and no metric.
+fn is_timer(condition: &Condition) -> bool {
+    condition.type_ == crd::ConditionType::Interrupted.as_str()
+}
+
 fn is_unhealthy(condition: &Condition) -> bool {
     WARNINGS.contains(&condition.type_.as_str())
         && condition.status == if condition.type_ == "Degraded" { "True" } else { "False" }
@@ -188,7 +192,7 @@ fn export_conditions<K: Resource<DynamicType = ()>, S: Serialize>(ctx: &Context,
     if let Ok(value) = serde_json::to_value(status) {
         let namespace = object.meta().namespace.as_deref().unwrap_or_default();
         let name = object.meta().name.as_deref().unwrap_or_default();
-        for condition in conditions_of(&value) {
+        for condition in conditions_of(&value).into_iter().filter(|condition| !is_timer(condition)) {
             let is_true = match condition.status.as_str() {
                 "True" => Some(true),
                 "False" => Some(false),
@@ -210,6 +214,7 @@ fn to_value<S: Serialize>(status: &S) -> Result<Value, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::conditions::ConditionUpdate;
 
     fn conditions(updates: &[ConditionUpdate], before: &[Condition]) -> Vec<Condition> {
         conditions::merge(Kind::Orchestrator, before, updates, Some(1), Timestamp::UNIX_EPOCH)

@@ -2,4 +2,5 @@
 
 pub(crate) mod argo;
 pub(crate) mod golden;
+pub(crate) mod health;
 pub(crate) mod site;

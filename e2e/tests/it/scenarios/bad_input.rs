@@ -230,7 +230,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         let location = storage(ctx.namespace(), name);
         document("Orchestrator", name, &expand(ctx, &format!("{{MEMBER, storage: {location}}}")))
     };
+    // Without this policy, a cluster whose storage cannot be searched would not start.
     let locked_out = member("locked-out").replace("{name: s3}", "{name: not-the-key}");
+    let locked_out = locked_out.replacen("spec: {", "spec: {bootstrap: {policy: Empty}, ", 1);
     ctx.apply(&[orchestrator(ctx.namespace(), 1, ""), member("taken"), locked_out].join("---\n"))?;
     create_service_owned_by_main(ctx, "second-orchestrator")?;
     let cases = CASES.iter().map(|(kind, name, spec, ..)| document(kind, name, &expand(ctx, spec)));
@@ -238,6 +240,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
 
     wait_for_reason(ctx, "orchestrator", "taken", "NameTaken", "taken-orchestrator")?;
     wait_for_reason(ctx, "orchestrator", "second", "NameTaken", "Orchestrator main")?;
+    wait_for_reason(ctx, "orchestrator", "locked-out", "StorageRefused", STORAGE_FIELD)?;
+    ctx.wait_for_condition("orchestrator", "locked-out", "Ready", "False", 10)?;
     for (kind, name, _, reason, fragment) in CASES {
         wait_for_reason(ctx, kind, name, reason, fragment)?;
     }

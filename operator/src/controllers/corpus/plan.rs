@@ -10,12 +10,12 @@ use scheduling::location;
 
 use crate::{
     controllers::ruleset::status::{saturating_i64, truncate},
-    runtime::conditions::{self, ConditionUpdate},
+    runtime::{conditions::ConditionUpdate, health},
     tenant_watch::Target,
 };
 
 /// Start of the note with which workers report a dataset that scans wait for.
-const NOT_SERVED_YET: &str = "not served yet";
+pub(super) const NOT_SERVED_YET: &str = "not served yet";
 
 /// Checks that a corpus URL is below one of the tenant's allowed prefixes. `None` allows every URL.
 ///
@@ -90,11 +90,11 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     let listed = listed_condition(inputs);
     let target = inputs.target.map_or_else(|| "the Orchestrator".to_owned(), Target::to_string);
     let unreachable = || format!("{target} does not respond; see its conditions");
-    let mut ready = match inputs.state {
+    let ready = match inputs.state {
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
             ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
         }
-        // Ready stays true, because the missing YaraRuleset may be applied only once the Corpus is ready.
+        // Ready stays true at first, because the missing YaraRuleset may be applied only once the Corpus is ready.
         State::Present(corpus) if !corpus.gate_problems.is_empty() => {
             let problems = corpus.gate_problems.join("; ");
             let message = format!("files get no verdict: {problems}{}", notes(inputs.spec, corpus));
@@ -124,7 +124,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
             ConditionUpdate::no(Progressing, reason::AS_EXPECTED, "")
         }
     };
-    let mut degraded = match inputs.state {
+    let degraded = match inputs.state {
         State::Unreachable => ConditionUpdate::yes(Degraded, reason::ORCHESTRATOR_UNREACHABLE, unreachable()),
         State::Rejected(cause) => ConditionUpdate::yes(Degraded, reason::INVALID_SPEC, cause),
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
@@ -143,11 +143,11 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         }
         State::Present(_) | State::Pending | State::NeverSent => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
     };
+    let mut warnings = Vec::new();
     if let State::Present(corpus) = inputs.state
         && let Some(warning) = no_files_warning(corpus, &listed)
-        && conditions::warn(&mut ready, &mut degraded, reason::NO_FILES, &warning)
     {
-        ready.message = truncate(&format!("{warning}{}", notes(inputs.spec, corpus)));
+        warnings = health::warning(reason::NO_FILES, truncate(&format!("{warning}{}", notes(inputs.spec, corpus))));
     }
     let paused = match inputs.spec.paused {
         true => ConditionUpdate::yes(
@@ -157,7 +157,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         ),
         false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
-    vec![ready, progressing, degraded, paused, listed]
+    [vec![ready, progressing, degraded, paused, listed], warnings].concat()
 }
 
 /// Returns the time at which the API token of the last event expires, if the event had one.
@@ -284,8 +284,35 @@ mod tests {
             let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
             format!("{}{is_true}{}", it.condition, it.reason)
         };
-        status(&inputs).1.into_iter().map(formatted).collect::<Vec<_>>().join(" ")
+        health::resolved(&status(&inputs).1).into_iter().map(formatted).collect::<Vec<_>>().join(" ")
     }
+
+    fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+        let mut corpus = listed_corpus();
+        let note = |note: &str| vec![v1::DatasetNote { dataset: "known".into(), note: note.into(), passing: true }];
+        match situation {
+            "working" | "no workers" | "no leader" => {}
+            "missing bucket" => corpus.listing_error = "404 Not Found (NoSuchBucket)".into(),
+            "rejected key" => corpus.listing_error = "403 Forbidden (InvalidAccessKeyId)".into(),
+            "wrong prefix" => corpus.files = 0,
+            "wrong queue" => {
+                let (watched_by, events_error) = ("worker-0".into(), "NonExistentQueue".into());
+                corpus.discovery = Some(v1::DiscoveryStatus { watched_by, events_error, ..Default::default() });
+            }
+            "missing gating ruleset" => corpus.gate_problems = vec!["gating ruleset typo does not exist".into()],
+            "unserved dataset" => corpus.dataset_notes = note("not served yet (no version); scans wait for it"),
+            "dataset outage" => corpus.dataset_notes = note("currently unavailable: timed out"),
+            other => panic!("unknown situation {other}"),
+        }
+        let (spec, generation) = (spec(), crate::testing::health::GENERATION);
+        let state = if situation == "no leader" { State::Unreachable } else { State::Present(&corpus) };
+        let inputs = StatusInputs { spec: &spec, generation, target: Some(&MAIN), state, missing_datasets: &[] };
+        let mut updates = status(&inputs).1;
+        updates.extend(super::super::dependencies::condition_updates(&corpus, situation == "no workers"));
+        crate::runtime::conditions::merge(crd::Kind::Corpus, before, &updates, generation, now)
+    }
+
+    crate::testing::health::health_tests!(Corpus, conditions_in);
 
     #[test]
     fn unopened_archives_are_noted() {
@@ -341,7 +368,7 @@ mod tests {
         let (spec, state) = (spec(), State::Present(corpus));
         let inputs =
             StatusInputs { spec: &spec, generation: Some(1), target: Some(&MAIN), state, missing_datasets: &[] };
-        status(&inputs).1.into_iter().find(|it| it.condition == Ready).unwrap().message
+        health::resolved(&status(&inputs).1).into_iter().find(|it| it.condition == Ready).unwrap().message
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::{
         outbound::{Problem, is_temporary},
         ruleset::status::{saturating_i64, truncate},
     },
-    runtime::conditions::{self, ConditionUpdate},
+    runtime::{conditions::ConditionUpdate, health},
     tenant_watch::Target,
 };
 
@@ -87,22 +87,15 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
     let problem = synced.problem.clone().or_else(|| delivery_problem(synced.destination.as_ref()?, name));
     let origin = synced.destination.as_ref().map_or("", |destination| &destination.origin);
     let pause_message = "spec.paused is true, so alerts stay pending";
-    let mut ready = match &problem {
+    let ready = match &problem {
         Some(problem) => problem.condition(Ready, false),
         None if is_paused => ConditionUpdate::no(Ready, reason::PAUSED_BY_SPEC, pause_message),
         None => ConditionUpdate::yes(Ready, reason::AS_EXPECTED, format!("alerts are sent to {origin}")),
     };
-    let mut degraded = match &problem {
+    let degraded = match &problem {
         Some(problem) => problem.condition(Degraded, true),
         None => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
     };
-    if !synced.unknown.is_empty() {
-        conditions::warn(&mut ready, &mut degraded, reason::REFERENCE_NOT_FOUND, &truncate(&synced.unknown.join("; ")));
-    }
-    let delivery = synced.destination.as_ref().and_then(|destination| destination.status.as_ref());
-    if let Some(status) = delivery.filter(|status| !status.warning.is_empty()) {
-        conditions::warn(&mut ready, &mut degraded, reason::DELIVERY_FAILING, &truncate(&status.warning));
-    }
     let progressing = match is_transient(synced) {
         true => ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator"),
         false => ConditionUpdate::no(Progressing, reason::AS_EXPECTED, ""),
@@ -111,7 +104,15 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
         true => ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, pause_message),
         false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
-    vec![ready, progressing, degraded, paused]
+    let mut updates = vec![ready, progressing, degraded, paused];
+    if !synced.unknown.is_empty() {
+        updates.extend(health::warning(reason::REFERENCE_NOT_FOUND, truncate(&synced.unknown.join("; "))));
+    }
+    let delivery = synced.destination.as_ref().and_then(|destination| destination.status.as_ref());
+    if let Some(status) = delivery.filter(|status| !status.warning.is_empty()) {
+        updates.extend(health::warning(reason::DELIVERY_FAILING, truncate(&status.warning)));
+    }
+    updates
 }
 
 /// Returns whether the spec cannot be applied yet because the cluster is starting, overloaded or being upgraded.
@@ -138,7 +139,11 @@ fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem
             Some(Problem::new(reason::NOT_APPROVED, message))
         }
         DeliveryState::Retrying => {
-            let message = format!("delivery to {origin} failed and will be retried: {}", truncate(&status.error));
+            let message = format!(
+                "delivery to {origin} failed and will be retried: {}; check the receiver, spec.url or spec.urlFrom, \
+                 and spec.secretFrom",
+                truncate(&status.error)
+            );
             Some(Problem::new(reason::DELIVERY_FAILING, message))
         }
         DeliveryState::Unspecified | DeliveryState::Paused | DeliveryState::CaughtUp | DeliveryState::Delivering => {

@@ -8,7 +8,7 @@ use super::{
     request::{Secrets, pause_request, request},
     status::{Synced, approved_location, check_headers, check_role, condition_updates, record},
 };
-use crate::{controllers::outbound::Problem, tenant_watch::Target, testing::argo};
+use crate::{controllers::outbound::Problem, runtime::health, tenant_watch::Target, testing::argo};
 
 fn destination(state: DeliveryState) -> v1::Destination {
     let status = v1::DeliveryStatus { state: state.into(), error: "HTTP 503".to_owned(), ..Default::default() };
@@ -127,7 +127,8 @@ fn warning_about_an_object_leaves_the_destination_ready() {
     let mut stored = destination(DeliveryState::Delivering);
     stored.status.as_mut().unwrap().warning = "10 tags".to_owned();
     let updates = condition_updates(&Synced { destination: Some(stored), ..Synced::default() }, "tags", false);
-    assert_eq!((updates[0].status, updates[0].message.as_str()), (Some(true), "10 tags"));
+    let ready = &health::resolved(&updates)[0];
+    assert_eq!((ready.status, ready.message.as_str()), (Some(true), "10 tags"));
 }
 
 fn synced(state: DeliveryState, problem: Option<&'static str>) -> Synced {
@@ -157,12 +158,12 @@ fn conditions_report_the_spec_first_and_then_delivery() {
     }
     assert_eq!(summary(synced(DeliveryState::Paused, None), true), "PausedBySpec: Paused");
     let failing = condition_updates(&synced(DeliveryState::Retrying, None), "siem", false);
-    assert_eq!(failing[0].message, "delivery to https://siem.example failed and will be retried: HTTP 503");
+    assert!(failing[0].message.starts_with("delivery to https://siem.example failed and will be retried: HTTP 503;"));
 }
 
 /// Returns the status, reason and message of Ready and of Degraded.
 fn ready_and_degraded(synced: &Synced) -> [(Option<bool>, &'static str, String); 2] {
-    let updates = condition_updates(synced, "siem", false);
+    let updates = health::resolved(&condition_updates(synced, "siem", false));
     [&updates[0], &updates[2]].map(|it| (it.status, it.reason, it.message.clone()))
 }
 
@@ -215,3 +216,18 @@ fn argo_cd_reports_the_health_of_a_destination() {
         argo::assert_health(Kind::AlertDestination, &updates, health);
     }
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestamp) -> Vec<crd::Condition> {
+    let working = synced(DeliveryState::CaughtUp, None);
+    let synced = match situation {
+        "working" => working,
+        "failing receiver" => synced(DeliveryState::Retrying, None),
+        "not approved" => synced(DeliveryState::AwaitingApproval, None),
+        "wrong filter" => Synced { unknown: vec!["spec.filter.rulesets: there is no typo".to_owned()], ..working },
+        other => panic!("unknown situation {other}"),
+    };
+    let updates = condition_updates(&synced, "siem", false);
+    crate::runtime::conditions::merge(Kind::AlertDestination, before, &updates, crate::testing::health::GENERATION, now)
+}
+
+crate::testing::health::health_tests!(AlertDestination, conditions_in);

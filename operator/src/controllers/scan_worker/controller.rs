@@ -28,6 +28,7 @@ use super::{
     objects::{self, Dependencies},
     scaling::{DELETION_COST, History, capacity, deletion_costs, recommend, share, work},
     status::{self, StatusInputs},
+    storage_health::StorageErrors,
 };
 use crate::{
     controllers::orchestrator::{
@@ -106,6 +107,7 @@ pub(super) fn history_of<'a>(
 
 /// The pool's load, as the leader reports it.
 struct PoolLoad {
+    storage_errors: StorageErrors,
     sessions: i32,
     /// Number of running jobs, by pod name.
     leases: BTreeMap<String, u32>,
@@ -209,7 +211,12 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
     let selector = labels::selector(Component::ScanWorker, &name);
     let kube_pods = ctx.children.pods.with_labels(&namespace, &selector);
     let deployment = ctx.children.deployments.get(&namespace, &objects::name(&worker));
+    let storage = match &pool_load {
+        Some(load) if worker.spec.replicas > 0 => load.storage_errors.condition_updates(others == 0),
+        _idle => Vec::new(),
+    };
     let inputs = StatusInputs {
+        storage,
         worker: &worker,
         deployment: deployment.as_deref(),
         orchestrator: orchestrator.as_ref().and_then(|it| it.metadata.name.as_deref()),
@@ -331,6 +338,7 @@ async fn fetch_load(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWor
         waiting: load.waiting,
         backlog: load.waiting.saturating_add(load.listings).saturating_add(load.working),
         demand: load.demand,
+        storage_errors: StorageErrors { of_leader: load.storage_error, of_worker: load.worker_storage_error },
     })
 }
 

@@ -13,6 +13,7 @@ mod memory;
 mod objects;
 mod scaling;
 mod status;
+mod storage_health;
 mod storage_profiles;
 #[cfg(test)]
 mod tests;

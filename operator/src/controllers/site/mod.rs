@@ -47,7 +47,7 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
     if stored.metadata.deletion_timestamp.is_some() {
         return Ok(Outcome::Resync);
     }
-    let site = with_recorded_settings(ctx, stored);
+    let mut site = with_recorded_settings(ctx, stored);
     let cells = cells::check(ctx, &site);
     let file = cells.conflict.map_or_else(|| site_file::render(&site), Err);
 
@@ -72,8 +72,10 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
         placement,
         pins,
     };
-    let mut status = status::status(&site, &observed, Timestamp::now());
-    Box::pin(web::Server::of_site(&site).reconcile(ctx, &mut status.conditions)).await;
+    let mut with_web = site.status.as_ref().map(|status| status.conditions.clone()).unwrap_or_default();
+    Box::pin(web::Server::of_site(&site).reconcile(ctx, &mut with_web)).await;
+    site.status.get_or_insert_default().conditions = with_web;
+    let status = status::status(&site, &observed, Timestamp::now());
     runtime::status::write(ctx, Kind::Site, &site, stored.status.as_ref(), &status).await?;
     let progressing = conditions::find(&status.conditions, ConditionType::Progressing);
     match failed {

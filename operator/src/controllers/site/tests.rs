@@ -58,6 +58,10 @@ fn placement(pinned_to: &str) -> v1::ListTenantsResponse {
 
 /// Returns the status of a healthy site after `change` was made to the observations.
 fn status_after(site: &Site, change: impl FnOnce(&mut Observed<'_>)) -> SiteStatus {
+    status_at(site, Timestamp::UNIX_EPOCH, change)
+}
+
+fn status_at(site: &Site, now: Timestamp, change: impl FnOnce(&mut Observed<'_>)) -> SiteStatus {
     let workload = Workload { ready: 2, is_settled: true, problem: None };
     let mut observed = Observed {
         invalid: None,
@@ -69,7 +73,7 @@ fn status_after(site: &Site, change: impl FnOnce(&mut Observed<'_>)) -> SiteStat
         pins: Pins::of(site),
     };
     change(&mut observed);
-    status(site, &observed, Timestamp::UNIX_EPOCH)
+    status(site, &observed, now)
 }
 
 fn running() -> Site {
@@ -202,14 +206,14 @@ fn new_site_progresses_until_it_is_healthy() {
 #[test]
 fn lost_cell_degrades_a_site_that_stays_ready() {
     let status = with_lost_cell();
-    assert_eq!(summary(&status), ["True AsExpected", "False AsExpected", "True CellUnreachable"]);
+    assert_eq!(summary(&status), ["True CellUnreachable", "False AsExpected", "True CellUnreachable"]);
     assert_eq!((status.ready_cells.as_deref(), status.cells[1].error.as_deref()), (Some("1/2"), Some("refused")));
 }
 
 #[test]
 fn unreachable_router_keeps_the_last_known_tenants() {
     let status = status_after(&running(), |observed| observed.placement = Err("timed out".to_owned()));
-    assert_eq!(summary(&status), ["False RouterUnreachable", "False AsExpected", "True RouterUnreachable"]);
+    assert_eq!(summary(&status), ["True RouterUnreachable", "False AsExpected", "True RouterUnreachable"]);
     assert_eq!(status.tenants, running().status.unwrap().tenants);
 }
 
@@ -226,3 +230,26 @@ fn only_open_moves_are_reported() {
     assert_eq!(summary(&with_move(MoveStage::Verifying, "cannot read"))[2], "True MoveBlocked");
     assert_eq!(with_move(MoveStage::Aborted, "requested"), running().status.unwrap());
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+    let mut site = running();
+    site.status.as_mut().unwrap().conditions = before.to_vec();
+    let status = status_at(&site, now, |observed| match situation {
+        "working" => {}
+        "missing secret" => {
+            let problem = "pod x-router-0: CreateContainerConfigError: secret \"keys\" not found";
+            let problem = Some(format!("{problem}{}", crate::runtime::pods::remedy(problem, None, &[])));
+            observed.router = Workload { problem, ..Workload::default() };
+            observed.placement = Err("no router pod is ready".to_owned());
+        }
+        "lost cell" => observed.placement.as_mut().unwrap().cells[1].error = "refused".to_owned(),
+        "all cells lost" => {
+            observed.placement.as_mut().unwrap().cells.iter_mut().for_each(|cell| cell.error = "refused".to_owned());
+        }
+        "lost router" => observed.placement = Err("timed out".to_owned()),
+        other => panic!("unknown situation {other}"),
+    });
+    status.conditions
+}
+
+crate::testing::health::health_tests!(Site, conditions_in);

@@ -94,3 +94,29 @@ fn moved_entry_is_replaced_once_and_never_deleted() {
         assert!(plan::apply(&list.name, list.entries.as_ref().unwrap(), &after).put.is_empty());
     }
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestamp) -> Vec<crd::Condition> {
+    use crd::reason;
+
+    use crate::controllers::outbound::Problem;
+
+    let problem = match situation {
+        "working" => None,
+        "invalid entry" => {
+            let entry = serde_json::from_value(json!({ "sha256": "typo", "reason": "ok" })).unwrap();
+            plan::entries("a", &[entry]).err().map(|message| Problem::new(reason::INVALID_SPEC, message))
+        }
+        "no leader" => Some(Problem::new(reason::ORCHESTRATOR_UNREACHABLE, "Orchestrator main does not respond")),
+        other => panic!("unknown situation {other}"),
+    };
+    let updates = super::condition_updates(problem.as_ref(), &crd::SuppressionListStatus::default());
+    crate::runtime::conditions::merge(
+        crd::Kind::SuppressionList,
+        before,
+        &updates,
+        crate::testing::health::GENERATION,
+        now,
+    )
+}
+
+crate::testing::health::health_tests!(SuppressionList, conditions_in);

@@ -77,7 +77,13 @@ fn rejected_version_is_not_served(ctx: &TestContext<'_>, served: &str) -> Result
     // This version lacks 99% of the keys, so it must be rejected.
     upload(ctx, "three", KEYS_PER_SHARD / 100)?;
     let build = run_scheduled_build(ctx)?;
-    let object = ctx.wait_for_condition(KIND, NAME, "Degraded", "True", 150)?;
+    // The dataset is already degraded, because it is stale.
+    let object = ctx.wait_for("the rollback is reported", 150, || {
+        let object = ctx.kubectl().get(KIND, NAME)?;
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        let is_reported = conditions.any(|it| it["type"] == "Degraded" && it["reason"] == "RolledBack");
+        Ok(is_reported.then_some(object))
+    })?;
     ensure!(object["status"]["badVersions"][0]["version"] == build["version"], "{build} was not rejected");
     ensure!(text(&object, "/status/servingVersion") == served, "the bad version is served");
     ensure!(canary_value(ctx)? == "two", "a value came from the bad version");

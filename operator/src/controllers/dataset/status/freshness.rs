@@ -56,7 +56,8 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
     match stale_time(spec, built) {
         Some(stale) if inputs.now < stale => ConditionUpdate::yes(Fresh, reason::AS_EXPECTED, age),
         Some(stale) => {
-            let message = format!("{age} and has been stale since {stale:.0}: {}", cause(inputs));
+            let limit = if spec.max_age.is_some() { "spec.maxAge" } else { "spec.build.schedule" };
+            let message = format!("{age} and has been stale since {stale:.0} ({limit}): {}", cause(inputs));
             ConditionUpdate::no(Fresh, reason::STALE, message)
         }
         None => ConditionUpdate::no(Fresh, reason::INVALID_SPEC, "spec.build.schedule or spec.maxAge is invalid"),
@@ -69,7 +70,7 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
 /// that rejects every Job.
 pub(crate) fn stale_after_error(before: &BatchDatasetStatus, now: Timestamp) -> Option<ConditionUpdate> {
     let stale = before.stale_time.as_ref()?.parse().ok().filter(|stale: &Timestamp| *stale <= now)?;
-    let message = format!("the served version has been stale since {stale:.0}; see the Degraded condition");
+    let message = format!("the served version has been stale since {stale:.0}, and the dataset cannot be reconciled");
     Some(ConditionUpdate::no(Fresh, reason::STALE, message))
 }
 

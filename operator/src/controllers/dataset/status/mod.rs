@@ -18,7 +18,10 @@ use super::{
     rollout::Decision,
     storage_from::Inherited,
 };
-use crate::runtime::{conditions::ConditionUpdate, pods};
+use crate::{
+    controllers::orchestrator::storage_reason,
+    runtime::{conditions::ConditionUpdate, health, pods},
+};
 
 pub(crate) use freshness::stale_after_error;
 
@@ -83,6 +86,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
         restarted: before.restarted.clone(),
         architecture: before.architecture.clone(),
         volume_capacity: before.volume_capacity.clone(),
+        volume_class: before.volume_class.clone(),
+        warnings: Vec::new(),
         conditions: Vec::new(),
     };
     let updates = condition_updates(inputs, &status, good == all);
@@ -243,7 +248,29 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
         true => ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, "spec.paused is true; the servers keep serving"),
         false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
-    vec![ready, progressing, degraded, paused, source_built, freshness::condition(inputs, status)]
+    let mut updates = vec![ready, progressing, degraded, paused, source_built, freshness::condition(inputs, status)];
+    if let Some(error) = inputs.servers.iter().find_map(storage_error) {
+        let (reason, message) = (storage_reason(&error.text), storage_message(error));
+        updates.extend(if version.is_some() {
+            health::warning(reason, message)
+        } else {
+            health::fault(reason, message)
+        });
+    }
+    updates
+}
+
+/// Returns a server's current object storage error. An error about a version outlasts its cause, so it counts only
+/// while the server waits to retry.
+fn storage_error(server: &Server) -> Option<&VersionError> {
+    let report = server.report.as_ref()?;
+    let error = report.last_error.as_ref().filter(|error| error.is_storage_error && !error.is_missing)?;
+    (error.version.is_none() || report.state == kv_admin::State::BackingOff.as_str()).then_some(error)
+}
+
+fn storage_message(error: &VersionError) -> String {
+    let (text, hint) = (&error.text, pods::KEY_REFRESH_HINT);
+    format!("failed to fetch a version: {text}; check spec.versions and its credentialsSecret; {hint}")
 }
 
 fn was_building(inputs: &StatusInputs<'_>) -> bool {
@@ -323,11 +350,7 @@ fn fetch_error<'a>(inputs: &StatusInputs<'a>) -> Option<&'a VersionError> {
 
 fn no_version_message(inputs: &StatusInputs<'_>) -> String {
     match (fetch_error(inputs), &inputs.build) {
-        (Some(error), _) if error.is_storage_error => format!(
-            "failed to fetch a version: {}; check spec.versions and its credentialsSecret; {}",
-            error.text,
-            pods::KEY_REFRESH_HINT
-        ),
+        (Some(error), _) if error.is_storage_error => storage_message(error),
         (Some(error), _) => format!("failed to fetch a version: {}", error.text),
         (None, Some(build)) => match (build.phase.as_str(), &build.version) {
             (RUNNING, _) => "there is no version yet; the first one is being built".to_owned(),

@@ -390,3 +390,31 @@ fn problems_with_inherited_storage_name_the_orchestrator() {
     let remedy = "correct spec.storage.credentialsSecret of the Orchestrator in spec.storageFrom";
     assert!(find(&updates, Degraded).2.ends_with(remedy), "{updates:?}");
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+    let (mut servers, mut decision) = (server_with_build_time(Timestamp::UNIX_EPOCH), serving(A));
+    let (mut problems, mut build, mut error) = (Problems { now, ..Problems::default() }, None, None);
+    match situation {
+        "working" | "nothing announced" => {}
+        "missing bucket" => error = Some("404 Not Found (NoSuchBucket)"),
+        "rejected key" => error = Some("403 Forbidden (InvalidAccessKeyId)"),
+        "wrong column" => build = Some(BuildStatus { phase: FAILED.into(), ..BuildStatus::default() }),
+        "stopped source" => problems.max_age = Some("1h"),
+        other => panic!("unknown situation {other}"),
+    }
+    if matches!(situation, "nothing announced" | "missing bucket") {
+        (servers, decision) = ([server(0, None, false)], Decision::default());
+    }
+    servers[0].report.as_mut().unwrap().last_error =
+        error.map(|text| VersionError { is_storage_error: true, text: text.into(), ..VersionError::default() });
+    let (_, updates) = evaluate(&servers, &decision, build, &problems);
+    crate::runtime::conditions::merge(
+        crd::Kind::BatchDataset,
+        before,
+        &updates,
+        crate::testing::health::GENERATION,
+        now,
+    )
+}
+
+crate::testing::health::health_tests!(BatchDataset, conditions_in);

@@ -10,7 +10,7 @@ use types::FeedReport;
 use super::Synced;
 use crate::{
     controllers::{outbound::Problem, ruleset::status::truncate},
-    runtime::conditions::ConditionUpdate,
+    runtime::{conditions::ConditionUpdate, health},
 };
 
 /// Adds the feed's state to a status that was computed from the ruleset and its hunts.
@@ -30,7 +30,9 @@ pub(in super::super) fn amend(
     };
     let feed = synced.feed.as_ref();
     let problem = synced.problem.clone().or_else(|| feed_problem(feed?, name));
-    if let Some(problem) = &problem {
+    // A held update is an analyst's task, and not a fault.
+    let held = problem.as_ref().filter(|problem| problem.reason == reason::UPDATE_HELD);
+    if let (Some(problem), None) = (&problem, held) {
         set(problem.condition(Degraded, true));
     }
     if let Some(valid) = feed.and_then(rules_condition) {
@@ -38,6 +40,7 @@ pub(in super::super) fn amend(
     }
     let is_active = synced.problem.is_none() && feed.is_none_or(|it| it.approval.is_some() && it.applied.is_some());
     if is_active || matches!(status.state, Some(RulesetState::Paused | RulesetState::Expired)) {
+        updates.extend(held.into_iter().flat_map(|held| health::note(held.reason, held.message.clone())));
         return;
     }
     let fetching = Problem::new(reason::FETCHING, "the first revision of the feed is being fetched");
@@ -74,7 +77,7 @@ fn feed_problem(feed: &v1::Feed, name: &str) -> Option<Problem> {
         ),
         FeedState::Rejected => (reason::UPDATE_REJECTED, format!("revision {revision} was rejected: {cause}")),
         FeedState::Failing => {
-            (reason::FEED_FAILING, format!("failed to poll the feed; retrying: {}", truncate(&status.error)))
+            (reason::FEED_FAILING, format!("failed to poll spec.feed; retrying: {}", truncate(&status.error)))
         }
     };
     Some(Problem::new(reason, message))

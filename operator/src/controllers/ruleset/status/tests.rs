@@ -61,12 +61,16 @@ impl Scenario {
     }
 
     fn evaluate(&self) -> (YaraRulesetStatus, Vec<ConditionUpdate>) {
+        self.with_inputs(status)
+    }
+
+    fn with_inputs<T>(&self, compute: impl FnOnce(&StatusInputs<'_>) -> T) -> T {
         let locations = BTreeMap::from([("web".to_owned(), "ConfigMap rules, key web.yar".to_owned())]);
         let rules = match &self.rejection {
             Some(rejection) => Rules::Rejected(rejection),
             None => Rules::Checked { report: &self.report, locations: &locations, warnings: &self.warnings },
         };
-        status(&StatusInputs {
+        compute(&StatusInputs {
             spec: &self.spec,
             generation: Some(4),
             target: Some(&Target::Orchestrator("main".to_owned())),
@@ -419,3 +423,40 @@ fn pending_hunt_names_the_dataset_that_it_waits_for() {
         "corpus a waits for dataset known; check the BatchDataset, and spec.datasets of the ScanWorkers"
     );
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestamp) -> Vec<crd::Condition> {
+    use super::super::feed;
+
+    let (mut scenario, mut feed_state) = (Scenario::hunting(vec![hunt("a", 2, 100, 0)]), None);
+    let mut pending = hunt("a", 2, 100, 10);
+    match situation {
+        // The hunt has a file that is too large.
+        "working" | "unscanned files" | "no workers" => {}
+        "syntax error" => scenario.report.problems = vec![compile_error()],
+        "wrong corpus" => scenario.spec.corpora = vec!["typo".to_owned()],
+        "old workers" => pending.hunt.needs_newer_workers = true,
+        "feed outage" => feed_state = Some(v1::FeedState::Failing),
+        "held feed" => feed_state = Some(v1::FeedState::Held),
+        "held rules" => {
+            pending.hunt.read_plan = Some(v1::ReadPlan { held_count: 1, ..Default::default() });
+            pending.hunt.held_files = 10;
+        }
+        other => panic!("unknown situation {other}"),
+    }
+    if matches!(situation, "no workers" | "old workers" | "held rules") {
+        scenario.hunts = Some(vec![pending]);
+    }
+    let feed = feed_state.map(|state| v1::Feed {
+        approval: Some(v1::OutboundApproval::default()),
+        applied: Some(v1::AppliedRevision::default()),
+        status: Some(v1::FeedStatus { state: state.into(), ..Default::default() }),
+        ..Default::default()
+    });
+    let (mut status, mut updates) = scenario.evaluate();
+    feed::amend(&feed::Synced { status: None, feed, problem: None }, "rules", &mut status, &mut updates);
+    let lacks_workers = matches!(situation, "no workers" | "held rules");
+    updates.extend(scenario.with_inputs(|inputs| stalls::condition_updates(inputs, &status, lacks_workers)));
+    crate::runtime::conditions::merge(crd::Kind::YaraRuleset, before, &updates, crate::testing::health::GENERATION, now)
+}
+
+crate::testing::health::health_tests!(YaraRuleset, conditions_in);

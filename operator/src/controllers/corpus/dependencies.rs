@@ -1,0 +1,61 @@
+//! Reports the workers, datasets, gating rulesets and event source that hold up a corpus.
+
+use crd::reason;
+use jiff::Timestamp;
+use protocol::v1;
+
+use super::plan::NOT_SERVED_YET;
+use crate::{
+    controllers::ruleset::status::truncate,
+    runtime::{conditions::ConditionUpdate, health},
+};
+
+/// Returns whether a listing is due and has not started.
+pub(super) fn awaits_worker(corpus: &v1::Corpus, now: Timestamp) -> bool {
+    let is_due = |it: &v1::DiscoveryStatus| i128::from(it.next_listing_at_ms) <= i128::from(now.as_millisecond());
+    !corpus.listing_now && (corpus.last_listed_at_ms.is_none() || corpus.discovery.as_ref().is_some_and(is_due))
+}
+
+/// Returns the reports. `lacks_workers` means that a listing is due, and no worker is connected.
+pub(super) fn condition_updates(corpus: &v1::Corpus, lacks_workers: bool) -> Vec<ConditionUpdate> {
+    let mut updates = Vec::new();
+    if lacks_workers {
+        let message = "new files are not discovered, because no worker is connected; create a ScanWorker, or see its \
+                       conditions and spec.replicas";
+        updates.extend(health::stall(reason::NO_WORKERS, message));
+    }
+    if !corpus.gate_problems.is_empty() {
+        let message = format!("files get no verdict: {}", corpus.gate_problems.join("; "));
+        updates.extend(health::stall(reason::GATE_HOLDING, truncate(&message)));
+    }
+    for v1::DatasetNote { dataset, note, .. } in corpus.dataset_notes.iter().filter(|note| note.passing) {
+        let message = format!("spec.datasets: dataset {dataset} is {}; see its BatchDataset", truncate(note));
+        updates.extend(match note.starts_with(NOT_SERVED_YET) {
+            true => health::stall(reason::WAITING_FOR_DATASET, message),
+            false => health::warning(reason::DATASET_UNAVAILABLE, message),
+        });
+    }
+    // Without a watcher, the error only says that workers are starting, or describes one rejected webhook request.
+    let watched = corpus.discovery.as_ref().filter(|discovery| !discovery.watched_by.is_empty());
+    if let Some(discovery) = watched.filter(|discovery| !discovery.events_error.is_empty()) {
+        let message = format!("spec.events: events are not arriving: {}", truncate(&discovery.events_error));
+        updates.extend(health::warning(reason::EVENTS_FAILING, message));
+    }
+    updates
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_due_listing_that_has_not_started_awaits_a_worker() {
+        let awaits = |last_listed_at_ms, next_listing_at_ms, listing_now| {
+            let discovery = Some(v1::DiscoveryStatus { next_listing_at_ms, ..Default::default() });
+            let corpus = v1::Corpus { last_listed_at_ms, listing_now, discovery, ..Default::default() };
+            awaits_worker(&corpus, Timestamp::from_millisecond(10).unwrap())
+        };
+        assert!(awaits(None, 11, false) && awaits(Some(1), 10, false));
+        assert!(!awaits(Some(1), 11, false) && !awaits(None, 0, true));
+    }
+}

@@ -91,8 +91,15 @@ impl DatasetProbe {
     }
 
     async fn keep_sampling(&self, name: &Name) {
+        let mut was_down = false;
         loop {
-            let (notes, interval) = match self.datasets.sample(name).await {
+            let sampled = self.datasets.sample(name).await;
+            if was_down && sampled.is_ok() {
+                // The leader retries failed lookups when the outage ends, so their circuit breakers must be closed.
+                self.scan_datasets.reset(name).await;
+            }
+            was_down = sampled.is_err();
+            let (notes, interval) = match sampled {
                 Ok(records) => {
                     (warnings(&records).into_iter().map(|text| note(name, text, false)).collect(), PROBE_INTERVAL)
                 }

@@ -3,9 +3,6 @@
 use protocol::v1;
 use types::Name;
 
-/// The user name of the Kubernetes operator. A cluster without authentication cannot tell it from other clients.
-const OPERATOR: &str = "operator";
-
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("ruleset {ruleset} has no stored version {version}; `dragnet rules show {ruleset}` lists its versions")]
@@ -35,13 +32,6 @@ pub fn earlier_version(name: &Name, ruleset: &v1::Ruleset, wanted: Option<u32>) 
     }
 }
 
-/// Returns whether the operator pushed the current sources, which means that a YaraRuleset manages them.
-pub fn is_from_operator(ruleset: &v1::Ruleset) -> bool {
-    let current = ruleset.versions.last().map(digest);
-    let mut same_sources = ruleset.versions.iter().rev().take_while(|version| Some(digest(version)) == current);
-    same_sources.any(|version| version.author == OPERATOR)
-}
-
 fn number(version: &v1::RulesetVersion) -> u32 {
     version.version.as_ref().map_or(0, |version| version.number)
 }
@@ -54,11 +44,10 @@ fn digest(version: &v1::RulesetVersion) -> Option<&[u8]> {
 mod tests {
     use super::*;
 
-    /// Creates a ruleset from the number, digest and author of each version.
-    fn ruleset(versions: &[(u32, u8, &str)]) -> v1::Ruleset {
-        let version = |&(number, digest, author): &(u32, u8, &str)| v1::RulesetVersion {
+    /// Creates a ruleset from the number and digest of each version.
+    fn ruleset(versions: &[(u32, u8)]) -> v1::Ruleset {
+        let version = |&(number, digest): &(u32, u8)| v1::RulesetVersion {
             version: Some(v1::VersionRef { number, digest: vec![digest] }),
-            author: author.to_owned(),
             ..Default::default()
         };
         v1::Ruleset { versions: versions.iter().map(version).collect(), ..Default::default() }
@@ -67,18 +56,12 @@ mod tests {
     #[test]
     fn previous_sources_skip_versions_with_the_same_digest() {
         let name: Name = "team".parse().unwrap();
-        let team = ruleset(&[(2, 1, ""), (3, 1, ""), (4, 2, ""), (5, 2, "")]);
+        let team = ruleset(&[(2, 1), (3, 1), (4, 2), (5, 2)]);
         assert_eq!(earlier_version(&name, &team, None), Ok(3));
         assert_eq!(earlier_version(&name, &team, Some(2)), Ok(2));
         let collected = Error::NoSuchVersion { ruleset: name.clone(), version: 1 };
         assert_eq!(earlier_version(&name, &team, Some(1)), Err(collected));
         let none = Error::NoEarlierSources { ruleset: name.clone() };
-        assert_eq!(earlier_version(&name, &ruleset(&[(1, 1, ""), (2, 1, "")]), None), Err(none));
-    }
-
-    #[test]
-    fn override_by_a_user_does_not_hide_the_operator() {
-        assert!(is_from_operator(&ruleset(&[(1, 1, "operator"), (2, 1, "ada")])));
-        assert!(!is_from_operator(&ruleset(&[(1, 1, "operator"), (2, 2, "ada")])));
+        assert_eq!(earlier_version(&name, &ruleset(&[(1, 1), (2, 1)]), None), Err(none));
     }
 }

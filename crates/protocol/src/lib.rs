@@ -3,6 +3,7 @@
 //! Packages are versioned, fields are never renumbered, and unknown fields are ignored. A missing message field causes
 //! an error that names the field.
 
+mod authors;
 mod cells;
 mod changes;
 mod channel;
@@ -58,6 +59,13 @@ pub const FAILING_STARTING: &str = "starting";
 ///
 /// Clients of several clusters set this key, in case a name or address has been reassigned to a different cluster.
 pub const ADDRESSEE_METADATA: &str = "dragnet-addressee";
+
+/// Request metadata key that marks a call as the Kubernetes operator's. A cluster without authentication then records
+/// the operator as the author of what the call creates. It grants nothing, and authenticated calls ignore it.
+pub const OPERATOR_METADATA: &str = "dragnet-operator";
+
+/// The [`v1::FileReason`] of a file whose rules ran without a dataset. It is stored, so it must not be reworded.
+pub const LOOKUP_FAILED: &str = "a dataset that the rules need was unavailable; see `dragnet corpus show`";
 
 /// Metadata key for the cluster's trust domain. A server sets this key when it rejects a call that lacks a required
 /// client certificate.

@@ -132,6 +132,38 @@ fn first_scans_wait_until_the_dataset_is_served() {
 }
 
 #[test]
+fn false_findings_end_as_soon_as_a_worker_has_the_dataset() {
+    let mut cluster = Cluster::unstarted(free_ports(ALL_PORTS));
+    let [listen, admin] = [1, 2].map(|offset| format!("127.0.0.1:{}", cluster.port + ALL_PORTS - offset));
+    let port = cluster.port.to_string();
+    cluster.up(&["--port", &port, "--orchestrators", "1", "--scanners", "1", "--no-web"]);
+    let files = cluster.write_dir("files", &[("known", "as installed"), ("unknown", "unpackaged")]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--dataset", "packages"]);
+    let plain = r#"rule plain { strings: $a = "absent" condition: $a }"#;
+    for (name, text) in [("asking", RULES), ("plain", plain)] {
+        cluster.ok(&["rules", "push", cluster.write_dir(name, &[("r.yar", text)]).to_str().unwrap(), "--name", name]);
+    }
+    let matches = || Vec::from_iter(findings(&cluster).into_iter().map(|(file, rule, _)| format!("{file} {rule}")));
+    let plain_receipt = || cluster.objects(&["receipt", "plain"]).remove(0);
+    eventually("both rulesets have run", || matches().len() == 2 && plain_receipt()["clean"] == 2);
+    assert_eq!(matches(), ["known unpackaged", "unknown unpackaged"]);
+    let problem = "corpus files is scanned without dataset packages";
+    eventually("the status names the dataset", || cluster.ok(&["status"]).contains(problem));
+    let scanned_bytes = plain_receipt()["scanned_bytes"].as_u64().unwrap();
+
+    let url = build_named(cluster.dir.path(), "packages", &[("as installed", known_good_row())], 1);
+    let mut command = dragnet(&["kv-server", "--dataset", &url, "--data-dir", "kv", "--disk-reserve", "1"]);
+    command.args(["--listen", &listen, "--admin-listen", &admin]).current_dir(cluster.dir.path());
+    let _server = Process::spawn(&mut command);
+    let (leader, source) = (format!("127.0.0.1:{port}"), format!("packages=redis://{listen}"));
+    let mut command = dragnet(&["scan-worker", "--orchestrators", &leader, "--scanners", "1", "--kv", &source]);
+    let _worker = Process::spawn(command.args(["--name", "with-dataset"]).current_dir(cluster.dir.path()));
+    eventually("the false finding ends", || matches() == ["known packaged", "unknown unpackaged"]);
+    assert_eq!(plain_receipt()["scanned_bytes"], scanned_bytes, "rules without dataset variables ran again");
+    assert!(!cluster.ok(&["status"]).contains(problem));
+}
+
+#[test]
 fn losing_kv_servers_mid_sweep_loses_enrichment_but_no_results() {
     const FILES: usize = 600;
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,9 @@
 //! Shared state of the controllers.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
 
 use crd::{BatchDataset, ScanWorker, Site};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -38,6 +41,8 @@ pub struct Context {
     pub(super) network_policies: network_policies::PolicyCache,
     pub(crate) resize_rejections: ResizeRejections,
     pub(crate) last_writes: LastWrites,
+    /// The garbage collector's latest result for each Orchestrator that it has visited, by UID.
+    pub(crate) undeclared: Mutex<BTreeMap<String, Option<crd::Undeclared>>>,
     recorders: Recorders,
 }
 
@@ -72,6 +77,7 @@ impl Context {
                 network_policies: network_policies::PolicyCache::default(),
                 resize_rejections: ResizeRejections::default(),
                 last_writes: LastWrites::default(),
+                undeclared: Mutex::default(),
                 recorders,
             }),
             cache_tasks,

@@ -10,7 +10,7 @@ use std::{
 
 use crd::{Access, reason};
 use protocol::{
-    ADDRESSEE_METADATA, Channel, MAX_MESSAGE_BYTES,
+    ADDRESSEE_METADATA, Channel, MAX_MESSAGE_BYTES, OPERATOR_METADATA,
     client::LeaderClient,
     dialer::Dialer,
     v1::{self, scan_client::ScanClient},
@@ -227,6 +227,12 @@ impl TenantClient {
         &self.key
     }
 
+    /// Turns this client of an Orchestrator into one for another of the cluster's tenants.
+    pub(crate) fn for_tenant(mut self, tenant: &str) -> Self {
+        tenant.clone_into(&mut self.key.namespace);
+        self
+    }
+
     /// Returns a client for the same tenant and addresses that connects with `dialer`.
     pub(super) fn with_dialer(&self, dialer: Dialer) -> Self {
         let addresses = self.leader.addresses().to_vec();
@@ -415,6 +421,7 @@ impl TenantClient {
             let mut request = tonic::Request::new(request.clone());
             if let Some(addressee) = &self.addressee {
                 request.metadata_mut().insert(ADDRESSEE_METADATA, addressee.clone());
+                request.metadata_mut().insert(OPERATOR_METADATA, AsciiMetadataValue::from_static("true"));
             }
             let response = call(channel, request);
             async move { response.await.map(Response::into_inner) }

@@ -29,8 +29,8 @@ impl PolicyCache {
 #[derive(Debug, Default)]
 pub(super) struct KnownPolicy {
     digest: String,
-    overrides: Vec<v1::RuleOverride>,
-    default_severities: Vec<v1::DefaultSeverity>,
+    pub(super) overrides: Vec<v1::RuleOverride>,
+    pub(super) default_severities: Vec<v1::DefaultSeverity>,
     pub(super) suppressions: Vec<v1::Suppression>,
 }
 

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use auth::managed::is_managed;
-use protocol::v1::{self, TenancyPhase, tenancies_client::TenanciesClient, tokens_client::TokensClient};
+use protocol::v1::{
+    self, TenancyPhase, cluster_client::ClusterClient, tenancies_client::TenanciesClient, tokens_client::TokensClient,
+};
 use tonic::Code;
 
 use super::{Error, TenantClient};
@@ -16,7 +18,12 @@ impl TenantClient {
     pub(crate) async fn writable_tenants(&self) -> Result<BTreeSet<String>, Error> {
         let call = async |channel, request| TenanciesClient::new(channel).list_tenancies(request).await;
         let response = self.send(LIST_TIMEOUT, v1::ListTenanciesRequest::default(), call).await?;
-        let tenants: BTreeSet<_> = response.tenancies.into_iter().filter(is_writable).map(|it| it.tenant).collect();
+        let mut tenants: BTreeSet<_> = response.tenancies.into_iter().filter(is_writable).map(|it| it.tenant).collect();
+        let request = v1::StatusRequest { brief: true, tenant: String::new(), without_digests: true };
+        let call = async |channel, request| ClusterClient::new(channel).status(request).await;
+        for held in self.send(self.timeout(), request, call).await?.held_tenants {
+            tenants.remove(&held);
+        }
         self.policy_cache.retain(&tenants);
         Ok(tenants)
     }

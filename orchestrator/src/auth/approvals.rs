@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use auth::identity::Role;
-use scheduling::{APPROVALS_FORMAT, ApprovalCommand, AuditAction, Author, Command, Event, Stamp, State};
+use auth::{identity::Role, managed::OPERATOR};
+use scheduling::{APPROVALS_FORMAT, ApprovalCommand, AuditAction, Author, Clearance, Command, Event, Stamp, State};
 use tonic::Status;
-use types::{CorpusKey, CorpusSpec};
+use types::{CorpusId, CorpusKey, CorpusSpec};
 
 use super::Caller;
 use crate::{
@@ -96,7 +96,17 @@ impl Approvals {
     /// A standalone cluster without certificates has no analysts, so it can omit authors. A cell always records them:
     /// inferring them later would take the audit log, which stays behind when a tenant moves.
     fn uses_approvals(&self) -> bool {
-        self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
+        self.has_certificates || self.replica.view.read(|state| has_users_approvals(state) || state.site().is_some())
+    }
+
+    /// Records the operator as the author of a corpus that has none. A cluster without certificates records no others.
+    pub(crate) async fn attribute_to_operator(&self, corpus: CorpusId) -> Result<(), Status> {
+        let has_author = self.replica.view.read(|state| state.clearance(corpus).is_some());
+        if !has_author && self.log_versions.is_readable(APPROVALS_FORMAT).await {
+            let corpora = vec![(corpus, Author::Curator { name: OPERATOR.to_owned() })];
+            self.proposer.propose(Command::Approvals(ApprovalCommand::Adopt { corpora }), None).await?;
+        }
+        Ok(())
     }
 
     /// Infers and records the missing authors of corpora.
@@ -134,6 +144,12 @@ impl Approvals {
     pub(crate) async fn migrate(&self) -> Result<(), Status> {
         if self.uses_approvals() { self.adopt_corpora().await } else { Ok(()) }
     }
+}
+
+/// Returns whether the state has approvals or authors other than those of [`Approvals::attribute_to_operator`].
+fn has_users_approvals(state: &State) -> bool {
+    let is_by_analyst = |id| state.clearance(id).is_some_and(|clearance| *clearance != Clearance::Curated);
+    state.approvals().any(|(_, approval)| approval.by != OPERATOR) || state.corpora().any(|(id, _)| is_by_analyst(id))
 }
 
 fn simulate(state: &mut State, command: Command) -> Vec<Event> {

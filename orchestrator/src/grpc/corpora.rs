@@ -50,7 +50,11 @@ impl Change {
     }
 
     /// Adds the corpus, or changes its settings if it exists.
-    pub(super) async fn put(self, request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse, Status> {
+    pub(super) async fn put(
+        self,
+        request: v1::PutCorpusRequest,
+        is_anonymous_operator: bool,
+    ) -> Result<v1::PutCorpusResponse, Status> {
         let (before, url) = (self.current_spec().await?, request.url.clone());
         // The state machine rejects a changed URL.
         let base = match before.clone() {
@@ -58,13 +62,19 @@ impl Change {
             None => CorpusSpec::new(url),
         };
         let spec = self.resolve(request.into_patch(before.as_ref())?, base, before.as_ref()).await?;
-        let action = self.audit_action("Scan/PutCorpus");
+        let mut action = self.audit_action("Scan/PutCorpus");
+        if is_anonymous_operator {
+            action.caller = auth::managed::OPERATOR.to_owned();
+        }
         let command =
             self.node.approvals.put_corpus_command(&self.caller, &action, self.key.clone(), spec.clone()).await?;
         if before.is_none() {
             Box::pin(location::pin(&self.node, &self.key)).await?;
         }
         let (id, created) = self.commit(command, action, before.as_ref(), &spec).await?;
+        if is_anonymous_operator {
+            Box::pin(self.node.approvals.attribute_to_operator(id)).await?;
+        }
         Ok(v1::PutCorpusResponse {
             id: id.0,
             created,

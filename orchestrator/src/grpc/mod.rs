@@ -3,6 +3,7 @@
 
 mod alerts;
 mod approvals;
+mod author;
 mod batch;
 pub(crate) mod bootstrap;
 mod candidates;

@@ -42,7 +42,7 @@ impl rules_server::Rules for Service {
         ) = admit(request)?;
         let request =
             v1::PutRulesetRequest { key, artifact, corpora, priority, allow_engine_change, allow_conventions_change };
-        scan::Service(Arc::clone(&self.0)).put(&caller, request, Some(base_version)).await
+        scan::Service(Arc::clone(&self.0)).put(&caller, caller.user_name(), request, Some(base_version)).await
     }
 
     async fn estimate_reads(

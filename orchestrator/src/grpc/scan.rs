@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
-    catch_up::Behind, corpora::Change, earlier, findings, findings_list, gate, redact::Redactor, replaced_findings,
-    rules_role, ruleset, segments, views,
+    author, catch_up::Behind, corpora::Change, earlier, findings, findings_list, gate, redact::Redactor,
+    replaced_findings, rules_role, ruleset, segments, views,
 };
 use crate::{
     artifacts, audit,
@@ -62,10 +62,11 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::PutCorpusRequest>,
     ) -> Result<Response<v1::PutCorpusResponse>, Status> {
+        let is_operator = author::is_anonymous_operator(&request)?;
         let (caller, request) = admit(request)?;
         let key = CorpusKey::try_from(request.key.clone().ok_or_else(ConvertError::missing("key"))?)?;
         check_url(&self.0, &request.url)?;
-        Change::run(&self.0, caller, key, |change| Box::pin(change.put(request))).await.map(Response::new)
+        Change::run(&self.0, caller, key, |change| Box::pin(change.put(request, is_operator))).await.map(Response::new)
     }
 
     async fn update_corpus(
@@ -127,8 +128,9 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::PutRulesetRequest>,
     ) -> Result<Response<v1::PutRulesetResponse>, Status> {
+        let author = author::name(&request)?;
         let (caller, request) = admit(request)?;
-        self.put(&caller, request, None).await
+        self.put(&caller, author, request, None).await
     }
 
     async fn list_rulesets(
@@ -357,6 +359,7 @@ impl Service {
     pub(super) async fn put(
         &self,
         caller: &Caller,
+        author: String,
         request: v1::PutRulesetRequest,
         base_version: Option<u32>,
     ) -> Result<Response<v1::PutRulesetResponse>, Status> {
@@ -392,7 +395,7 @@ impl Service {
         let units = artifact.unit_digests();
         let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };
         let action = caller.audit_action(call).about(&key.tenant, &key.name).with_digest(digest);
-        let by = self.0.log_versions.is_readable(AUTHORS_FORMAT).await.then(|| caller.user_name());
+        let by = self.0.log_versions.is_readable(AUTHORS_FORMAT).await.then_some(author);
         // Pushes run concurrently, but none may be in flight between a save's check and its commit.
         let _guards = match base_version {
             Some(base_version) => {

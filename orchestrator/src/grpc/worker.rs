@@ -68,7 +68,7 @@ impl worker_server::Worker for Service {
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
-            let warnings = node.dataset_warnings.register(tenant);
+            let warnings = node.dataset_warnings.register(name.clone(), tenant);
             let mut stopped = pin!(stop.cancelled()); // created once, because all streams contend on the same token
             loop {
                 let message = tokio::select! {

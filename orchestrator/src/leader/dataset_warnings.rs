@@ -1,5 +1,5 @@
 //! Collects workers' warnings about datasets, and the versions that they see. Each warning is displayed with the
-//! corpora that use the dataset.
+//! corpora that use the dataset. The reports also show whether any worker can look up all of a corpus's datasets.
 //!
 //! Warnings are kept only in the leader's memory. The leader drops a worker's warnings when its stream ends, and the
 //! worker resends them on each new stream.
@@ -18,8 +18,12 @@ const MAX_CHARS: usize = 500;
 /// Maximum number of dataset versions kept per worker, and the length above which a digest replaces one.
 const MAX_VERSIONS: usize = 1_024;
 const MAX_VERSION_BYTES: usize = 128;
+/// Maximum number of workers named for a missing dataset.
+const MAX_NAMED_WORKERS: usize = 3;
 const UNKNOWN_DATASET: &str = "no worker has an address for this dataset, so its lookups are unavailable; add it to \
                                the workers, or remove it from the corpus";
+const SPLIT_DATASETS: &str = "no worker has this dataset together with the corpus's others, so some lookups are \
+                              unavailable; add it to the workers that lack it";
 
 #[derive(Default)]
 pub(crate) struct DatasetWarnings(Mutex<Streams>);
@@ -32,9 +36,12 @@ struct Streams {
 
 /// The datasets and warnings reported by one worker.
 struct WorkerReport {
+    worker: String,
     /// The only tenant that the worker serves, if it is restricted to one.
     tenant: Option<Tenant>,
     datasets: BTreeSet<String>,
+    /// The part of `datasets` that the worker still waits for.
+    starting: BTreeSet<String>,
     warnings: Vec<v1::DatasetNote>,
     /// Each served version, after the name of its dataset.
     versions: Vec<(Name, String)>,
@@ -44,35 +51,55 @@ impl WorkerReport {
     fn serves(&self, tenant: &Tenant) -> bool {
         self.tenant.as_ref().is_none_or(|own| own == tenant)
     }
+
+    fn has(&self, dataset: &Name) -> bool {
+        self.datasets.contains(dataset.as_str())
+    }
+
+    fn has_all(&self, datasets: &[Name]) -> bool {
+        datasets.iter().all(|dataset| self.has(dataset))
+    }
+
+    fn is_down(&self, dataset: &Name) -> bool {
+        self.warnings.iter().any(|note| note.passing && note.dataset == dataset.as_str())
+    }
+}
+
+impl Streams {
+    fn of(&self, tenant: &Tenant) -> Vec<&WorkerReport> {
+        self.reports.values().filter(|report| report.serves(tenant)).collect()
+    }
 }
 
 /// A handle for updating the dataset warnings of one worker's stream. Dropping the handle removes the warnings.
 pub(crate) struct Registration<'n> {
     warnings: &'n DatasetWarnings,
     stream: u64,
+    worker: String,
     tenant: Option<Tenant>,
 }
 
 impl DatasetWarnings {
-    pub(crate) fn register(&self, tenant: Option<Tenant>) -> Registration<'_> {
+    pub(crate) fn register(&self, worker: String, tenant: Option<Tenant>) -> Registration<'_> {
         let mut streams = self.0.locked();
         streams.last_id += 1;
-        Registration { warnings: self, stream: streams.last_id, tenant }
+        Registration { warnings: self, stream: streams.last_id, worker, tenant }
     }
 
     /// Returns the distinct warnings that the tenant's workers have reported for the given datasets, in the order of
     /// `datasets`.
     pub(crate) fn for_datasets(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::DatasetNote> {
         let streams = self.0.locked();
-        let reports = || streams.reports.values().filter(|it| it.serves(tenant));
+        let reports = streams.of(tenant);
+        let is_complete = reports.iter().any(|report| report.has_all(datasets));
         let mut all = Vec::new();
         for dataset in datasets {
-            let has_dataset = |report: &WorkerReport| report.datasets.contains(dataset.as_str());
-            if reports().next().is_some() && !reports().any(has_dataset) {
-                let note = UNKNOWN_DATASET.to_owned();
+            if !is_complete && reports.iter().any(|report| !report.has(dataset)) {
+                let is_known = reports.iter().any(|report| report.has(dataset));
+                let note = if is_known { SPLIT_DATASETS } else { UNKNOWN_DATASET }.to_owned();
                 all.push(v1::DatasetNote { dataset: dataset.to_string(), note, passing: false });
             }
-            let warnings = reports().flat_map(|report| &report.warnings);
+            let warnings = reports.iter().flat_map(|report| &report.warnings);
             for note in warnings.filter(|note| note.dataset == dataset.as_str()) {
                 if !all.contains(note) {
                     all.push(note.clone());
@@ -80,6 +107,39 @@ impl DatasetWarnings {
             }
         }
         all
+    }
+
+    /// Returns the `datasets` that some of the tenant's workers lack, unless one worker has them all. The planner gives
+    /// all scans to such a worker.
+    pub(crate) fn missing(&self, tenant: &Tenant, datasets: &[Name]) -> Vec<v1::MissingDataset> {
+        let streams = self.0.locked();
+        let reports = streams.of(tenant);
+        if reports.iter().any(|report| report.has_all(datasets)) {
+            return Vec::new();
+        }
+        let mut missing = Vec::new();
+        for dataset in datasets {
+            let lacking = reports.iter().filter(|report| !report.has(dataset));
+            let names: BTreeSet<_> = lacking.map(|report| &report.worker).collect();
+            if !names.is_empty() {
+                let workers = names.into_iter().take(MAX_NAMED_WORKERS).cloned().collect();
+                missing.push(v1::MissingDataset { dataset: dataset.to_string(), workers });
+            }
+        }
+        missing
+    }
+
+    /// Returns whether a scan that starts now should reach all `datasets`: a worker is ready to use them all, and no
+    /// such worker reports an outage.
+    pub(crate) fn are_served(&self, tenant: &Tenant, datasets: &[Name]) -> bool {
+        if datasets.is_empty() {
+            return true;
+        }
+        let streams = self.0.locked();
+        let mut scanning = streams.of(tenant);
+        scanning
+            .retain(|report| datasets.iter().all(|name| report.has(name) && !report.starting.contains(name.as_str())));
+        !scanning.is_empty() && !scanning.iter().any(|report| datasets.iter().any(|name| report.is_down(name)))
     }
 
     /// Returns a text that identifies the set of a dataset's versions that the tenant's workers see, or `None` if they
@@ -109,8 +169,10 @@ impl Registration<'_> {
         let versions = surveyed.served.iter().flat_map(|it| it.versions.iter().map(move |version| (it, version)));
         let versions = versions.take(MAX_VERSIONS).filter(|(_, version)| !version.is_empty());
         let report = WorkerReport {
+            worker: self.worker.clone(),
             tenant: self.tenant.clone(),
             datasets: surveyed.datasets.iter().cloned().collect(),
+            starting: surveyed.states.iter().flat_map(|states| &states.starting).cloned().collect(),
             warnings,
             versions: versions
                 .filter_map(|(it, version)| Some((it.dataset.parse::<Name>().ok()?, shorten(version))))
@@ -155,7 +217,7 @@ mod tests {
     #[test]
     fn returns_distinct_warnings_for_requested_datasets() {
         let warnings = DatasetWarnings::default();
-        let (first, second) = (warnings.register(None), warnings.register(None));
+        let (first, second) = (warnings.register(String::new(), None), warnings.register(String::new(), None));
         assert_eq!(warnings_for(&warnings, &["a"]), [""; 0], "no worker has reported yet");
         first.replace(&surveyed(&["a", "b"], &[("a", "odd keys"), ("b", "away")]));
         second.replace(&surveyed(&["a"], &[("a", "odd keys")]));
@@ -164,10 +226,48 @@ mod tests {
     }
 
     #[test]
+    fn datasets_are_missing_until_one_worker_has_them_all() {
+        let (warnings, names) = (DatasetWarnings::default(), ["a", "b"].map(|name| Name::new(name).unwrap()));
+        let missing = || -> Vec<String> {
+            let missing = warnings.missing(&Tenant::default(), &names);
+            missing.iter().map(|missing| format!("{} {}", missing.dataset, missing.workers.join(" "))).collect()
+        };
+        let (first, second) = (warnings.register("one".to_owned(), None), warnings.register("two".to_owned(), None));
+        assert_eq!(missing(), [""; 0]);
+        first.replace(&surveyed(&["a"], &[]));
+        assert_eq!(missing(), ["b one"]);
+        second.replace(&surveyed(&["b"], &[]));
+        assert_eq!(missing(), ["a two", "b one"]);
+        assert_eq!(warnings_for(&warnings, &["a", "b"])[0], format!("a: {SPLIT_DATASETS}"));
+        second.replace(&surveyed(&["a", "b"], &[]));
+        assert_eq!((missing().len(), warnings_for(&warnings, &["a", "b"]).len()), (0, 0));
+    }
+
+    #[test]
+    fn dataset_is_served_unless_it_is_missing_starting_or_down() {
+        let warnings = DatasetWarnings::default();
+        let is_served = || warnings.are_served(&Tenant::default(), &[Name::new("a").unwrap()]);
+        let (old, new) = (warnings.register(String::new(), None), warnings.register(String::new(), None));
+        old.replace(&surveyed(&[], &[]));
+        assert!(!is_served());
+        let states = Some(v1::DatasetStates { ready: Vec::new(), starting: vec!["a".to_owned()] });
+        new.replace(&v1::SurveyedDatasets { states, ..surveyed(&["a"], &[]) });
+        assert!(!is_served());
+        let mut report = surveyed(&["a"], &[("a", "odd keys")]);
+        new.replace(&report);
+        assert!(is_served());
+        report.notes[0].passing = true;
+        new.replace(&report);
+        assert!(!is_served());
+    }
+
+    #[test]
     fn dedicated_worker_warns_only_its_tenant() {
         let warnings = DatasetWarnings::default();
-        let (own, other) =
-            (warnings.register(Some(Tenant::default())), warnings.register(Some("red".parse().unwrap())));
+        let (own, other) = (
+            warnings.register(String::new(), Some(Tenant::default())),
+            warnings.register(String::new(), Some("red".parse().unwrap())),
+        );
         own.replace(&surveyed(&["a"], &[("a", "ours")]));
         other.replace(&surveyed(&["a"], &[("a", "theirs")]));
         assert_eq!(warnings_for(&warnings, &["a"]), ["a: ours"]);
@@ -179,7 +279,7 @@ mod tests {
         let version = |dataset: &str| warnings.version(&Tenant::default(), &dataset.parse().unwrap());
         let worker = |tenant: Option<&str>, version: &str| {
             let served = vec![v1::ServedDataset { dataset: "a".to_owned(), versions: vec![version.to_owned()] }];
-            let stream = warnings.register(tenant.map(|tenant| tenant.parse().unwrap()));
+            let stream = warnings.register(String::new(), tenant.map(|tenant| tenant.parse().unwrap()));
             stream.replace(&v1::SurveyedDatasets { served, ..Default::default() });
             stream
         };
@@ -195,7 +295,7 @@ mod tests {
     #[test]
     fn warnings_are_removed_with_their_stream() {
         let warnings = DatasetWarnings::default();
-        let stream = warnings.register(None);
+        let stream = warnings.register(String::new(), None);
         stream.replace(&surveyed(&["a"], &[("a", "odd keys")]));
         stream.replace(&surveyed(&["a"], &[]));
         assert_eq!(warnings_for(&warnings, &["a"]), [""; 0]);

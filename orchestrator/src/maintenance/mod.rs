@@ -6,6 +6,7 @@ mod added_hashes;
 pub(crate) mod backup;
 pub(crate) mod consistency_check;
 pub(crate) mod effects;
+pub(crate) mod failed_lookups;
 pub(crate) mod hash_index;
 pub(crate) mod pins;
 pub(crate) mod prefilter_misses;

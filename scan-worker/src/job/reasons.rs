@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::v1;
+use protocol::{LOOKUP_FAILED, v1};
 use types::{Exception, FileOrdinal};
 
 use super::merge::SegmentContext;
 use crate::origin::Origin;
-
-pub(super) const LOOKUP_FAILED: &str = "a dataset that the rules need was unavailable; see `dragnet corpus show`";
 
 /// Groups the unreadable files by their error: a failed dataset lookup, or a bucket's read error. Read errors in a
 /// directory are not recorded.

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, bail};
 use authoring::{
     comparison::{self as losses, Comparison, ComparisonVerdict},
     push::encode,
-    rollback::{current_version, earlier_version, is_from_operator},
+    rollback::{current_version, earlier_version},
 };
 use client::{Cluster, names::has_name, text::error_chain};
 use protocol::v1;
@@ -124,7 +124,7 @@ async fn describe_manager(cluster: &Cluster, name: &Name, ruleset: &v1::Ruleset)
         )));
     }
     // The operator retires the ruleset of a deleted resource.
-    let is_managed = is_from_operator(ruleset) && ruleset.state() != v1::RulesetState::Retired;
+    let is_managed = ruleset.is_from_operator() && ruleset.state() != v1::RulesetState::Retired;
     Ok(is_managed.then(|| {
         format!(
             "ruleset {name} belongs to a YaraRuleset, and the operator would replace the restored rules within \

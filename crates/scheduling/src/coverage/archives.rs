@@ -93,7 +93,7 @@ impl Coverage {
 
     /// Returns the segments that have any exception listed in `kinds`. Exceptions for incompletely scanned archives are
     /// ignored.
-    pub(crate) fn segments_with(&self, kinds: &[Exception]) -> impl Iterator<Item = SegmentOrdinal> {
+    pub fn segments_with(&self, kinds: &[Exception]) -> impl Iterator<Item = SegmentOrdinal> {
         let segments = self.segments_with_unscanned();
         segments.filter(|segment| self.plain_exceptions_of(*segment).any(|(_, exception)| kinds.contains(&exception)))
     }

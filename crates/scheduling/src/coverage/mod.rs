@@ -330,7 +330,7 @@ impl Coverage {
     }
 
     /// Returns whether a live segment is [pending](Self::pending) for `version`.
-    pub(crate) fn is_pending(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
+    pub fn is_pending(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
         self.marked_for_rescan.contains(segment.0)
             || !self.done.get(&version).is_some_and(|done| done.contains(segment.0))
     }

@@ -37,11 +37,6 @@ impl State {
         self.approvals.locations.iter()
     }
 
-    /// Returns whether the state records an approval or the author of a corpus.
-    pub fn has_approvals(&self) -> bool {
-        !self.approvals.is_empty()
-    }
-
     /// Returns a corpus's clearance, which determines whether workers may read its files. Returns `None` if the
     /// corpus's author is not recorded.
     pub fn clearance(&self, corpus: CorpusId) -> Option<&Clearance> {

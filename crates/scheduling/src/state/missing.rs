@@ -55,7 +55,7 @@ impl State {
     }
 
     /// Returns the active hunts in a corpus, each with the current version of its ruleset.
-    pub(crate) fn active_hunts(&self, id: CorpusId) -> impl Iterator<Item = (RulesetId, RulesetVersion, &Coverage)> {
+    pub fn active_hunts(&self, id: CorpusId) -> impl Iterator<Item = (RulesetId, RulesetVersion, &Coverage)> {
         self.coverage_of(id).filter_map(move |(ruleset_id, coverage)| {
             let (ruleset, corpus) = (self.ruleset(ruleset_id)?, self.corpus(id)?);
             self.hunts_in(ruleset, corpus).then(|| (ruleset_id, ruleset.current().number, coverage))

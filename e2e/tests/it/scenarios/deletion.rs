@@ -87,5 +87,6 @@ metadata: {{name: files}}
 spec: {{url: 's3://dragnet/{files_namespace}/files', datasets: [facts]}}
 "
     );
-    [orchestrator(namespace, 1, ""), workers(1), dataset, corpus, ruleset("marks", RULES)].join("---\n")
+    let pool = format!("{}  datasets: [facts]\n", workers(1));
+    [orchestrator(namespace, 1, ""), pool, dataset, corpus, ruleset("marks", RULES)].join("---\n")
 }

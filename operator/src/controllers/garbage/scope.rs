@@ -40,6 +40,12 @@ impl Scope<'_> {
             && self.own_sites().all(|site| site.spec.tenant(self.tenant).is_none())
     }
 
+    /// Returns whether a resource could declare objects for this tenant. That is not so for a tenant that was restored
+    /// from another namespace, unless the Orchestrator is a cell.
+    pub(super) fn can_be_declared(&self) -> bool {
+        self.tenant == self.namespace || self.own_sites().next().is_some()
+    }
+
     /// Returns the binding of one of the tenant's resources. `resolve` returns the name of the Orchestrator that the
     /// resource's controller would use.
     pub(super) fn binding<K: Resource>(

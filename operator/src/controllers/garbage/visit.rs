@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, fmt::Debug, time::Duration};
 
 use crd::{Credential, Orchestrator, SuppressionList};
 use futures::future::join_all;
+use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Api, Resource, ResourceExt as _, api::ListParams};
 use serde::de::DeserializeOwned;
@@ -15,6 +16,8 @@ use tracing::{debug, info, warn};
 
 use super::{
     Collector,
+    history::{History, TenantHistory},
+    objects::reference_of,
     scope::{Binding, Scope},
 };
 use crate::{
@@ -33,7 +36,7 @@ use crate::{
 const MAX_CONCURRENT_TENANTS: usize = 8;
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
-enum Failure {
+pub(super) enum Failure {
     /// The cluster could not be read, so it may have no managed items at all.
     Read(tenant_watch::Error),
     /// Managed items could not be checked or removed.
@@ -51,26 +54,35 @@ pub(super) struct Visit<'a> {
 
 impl Visit<'_> {
     /// Visits all tenants, and returns whether every step succeeded.
-    pub(super) async fn run(&self) -> bool {
-        let tenants: Vec<String> = match self.client.writable_tenants().await {
-            Ok(tenants) => tenants.into_iter().collect(),
+    pub(super) async fn run(&self, history: &mut History) -> bool {
+        let tenants = match self.client.writable_tenants().await {
+            Ok(tenants) => tenants,
             Err(error) => {
                 self.report(Failure::Read(error)).await;
                 return false;
             }
         };
+        history.retain(|tenant, _| tenants.contains(tenant));
+        for tenant in tenants {
+            history.entry(tenant).or_default();
+        }
+        let mut tenants = Vec::from_iter(history);
         let mut is_complete = true;
-        for batch in tenants.chunks(MAX_CONCURRENT_TENANTS) {
-            let visits: Vec<_> = batch.iter().map(|tenant| self.collect_tenant(tenant)).collect();
+        for batch in tenants.chunks_mut(MAX_CONCURRENT_TENANTS) {
+            let mut visits = Vec::new();
+            for (tenant, history) in batch {
+                visits.push(self.collect_tenant(tenant, history));
+            }
             is_complete &= !join_all(visits).await.contains(&false);
         }
         is_complete
     }
 
-    async fn collect_tenant(&self, tenant: &str) -> bool {
+    async fn collect_tenant(&self, tenant: &str, history: &mut TenantHistory) -> bool {
         let tokens = Box::pin(self.collect_tokens(tenant)).await;
-        let suppressions = Box::pin(self.collect_suppressions(tenant)).await;
-        let Err(failure) = tokens.and(suppressions) else { return true };
+        let suppressions = Box::pin(self.collect_suppressions(tenant, history)).await;
+        let objects = Box::pin(self.collect_objects(tenant, history)).await;
+        let Err(failure) = tokens.and(suppressions).and(objects) else { return true };
         self.report(failure).await;
         false
     }
@@ -99,14 +111,19 @@ impl Visit<'_> {
         result
     }
 
-    async fn collect_suppressions(&self, tenant: &str) -> Result<(), Failure> {
+    async fn collect_suppressions(&self, tenant: &str, history: &mut TenantHistory) -> Result<(), Failure> {
         let _guard = self.collector.lock_suppressions(&self.key.0, tenant).await;
         let stored = self.client.suppressions(tenant).await.map_err(Failure::Read)?;
-        if stored.by_id.values().all(|it| plan::owner(it).is_none()) {
-            return Ok(());
+        let mut lists = Vec::new();
+        if stored.by_id.values().any(|suppression| plan::owner(suppression).is_some()) {
+            lists = self.list::<SuppressionList>(tenant).await?;
         }
-        let lists = self.list::<SuppressionList>(tenant).await?;
-        let lists: Vec<_> = self.applicable(tenant, lists, suppressions::reference).into_iter().map(declared).collect();
+        let existing: BTreeSet<_> = lists.iter().map(Watched::name_any).collect();
+        let created_at = self.orchestrator.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
+        let awaited = history.awaited_lists(&stored, &existing, created_at, Timestamp::now());
+        let mut lists: Vec<_> =
+            self.applicable(tenant, lists, suppressions::reference).into_iter().map(declared).collect();
+        lists.extend(awaited.into_iter().map(|name| Declared { name, entries: None, may_adopt: false }));
         for change in plan::collect(&lists, &stored) {
             let result = match change {
                 Cleanup::Delete(id) => self.client.delete_suppression(tenant, id).await,
@@ -122,7 +139,7 @@ impl Visit<'_> {
     }
 
     /// Lists the tenant's resources. A namespace that the operator no longer serves has none.
-    async fn list<K>(&self, tenant: &str) -> Result<Vec<Watched<K>>, Failure>
+    pub(super) async fn list<K>(&self, tenant: &str) -> Result<Vec<Watched<K>>, Failure>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
     {
@@ -158,18 +175,26 @@ impl Visit<'_> {
         reference: for<'r> fn(&'r K, &'r str) -> Reference<'r>,
     ) -> Vec<(Watched<K>, Binding)> {
         let scope = self.scope(tenant);
-        let resolve = |it: &Reference<'_>| {
-            let resolved = self.ctx.orchestrators.resolve_or_previous(tenant, it.orchestrator, it.previous);
-            resolved.ok().map(|orchestrator| orchestrator.name_any())
-        };
         let applicable = resources.into_iter().filter_map(|resource| {
-            let binding = scope.binding(&resource, reference, resolve);
+            let binding = self.binding(&scope, &resource, reference);
             (binding != Binding::Unbound).then_some((resource, binding))
         });
         applicable.collect()
     }
 
-    fn scope<'a>(&'a self, tenant: &'a str) -> Scope<'a> {
+    pub(super) fn binding<K: Resource>(
+        &self,
+        scope: &Scope<'_>,
+        resource: &Watched<K>,
+        reference: for<'r> fn(&'r K, &'r str) -> Reference<'r>,
+    ) -> Binding {
+        scope.binding(resource, reference, |it| {
+            let resolved = self.ctx.orchestrators.resolve_or_previous(scope.tenant, it.orchestrator, it.previous);
+            resolved.ok().map(|orchestrator| orchestrator.name_any())
+        })
+    }
+
+    pub(super) fn scope<'a>(&'a self, tenant: &'a str) -> Scope<'a> {
         let (namespace, orchestrator) = self.key;
         Scope { tenant, namespace, orchestrator, sites: self.ctx.sites.in_namespace(namespace) }
     }
@@ -185,7 +210,7 @@ impl Visit<'_> {
             Failure::Read(error) => warn!(%orchestrator, %error, "garbage collection failed; retrying"),
             Failure::Cleanup(error) => {
                 warn!(%orchestrator, %error, "garbage collection failed; retrying");
-                let note = format!("undeclared tokens or suppressions may remain; retrying: {error}");
+                let note = format!("undeclared objects may remain; retrying: {error}");
                 Box::pin(self.ctx.warning(self.orchestrator, "CleanupFailed", note)).await;
             }
         }
@@ -197,15 +222,7 @@ fn ends_with_uid(name: &str) -> bool {
     name.split(':').nth(2).is_some_and(|uid| uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]))
 }
 
-fn credential_reference<'a>(credential: &'a Credential, namespace: &'a str) -> Reference<'a> {
-    Reference {
-        namespace,
-        orchestrator: credential.spec.orchestrator_ref.as_ref(),
-        site: credential.spec.site_ref.as_ref(),
-        previous: credential.status.as_ref().and_then(|status| status.orchestrator.as_deref()),
-        is_leaving_site: false,
-    }
-}
+reference_of!(credential_reference, Credential);
 
 fn declared((list, binding): (Watched<SuppressionList>, Binding)) -> Declared {
     let name = list.name_any();

@@ -267,3 +267,49 @@ async fn one_client_reaches_the_suppressions_of_every_tenant() {
         assert!(client.suppressions("red").await.unwrap().by_id.is_empty());
     }
 }
+
+#[tokio::test]
+async fn inventory_has_the_operators_objects_and_none_of_users() {
+    use crd::UndeclaredKind::{Corpus, Destination, Feed, Overrides, Ruleset};
+    use protocol::v1::{approvals_client::ApprovalsClient, scan_client::ScanClient};
+
+    let orchestrator = Orchestrator::start();
+    let client = TenantClient::new(tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&client, &orchestrator).await;
+    let artifact = |rule: &str| {
+        let source = RulesetSource { namespace: "web".to_owned(), text: format!("rule {rule} {{ condition: true }}") };
+        serde_json::to_vec(&rules::split(vec![source])).unwrap()
+    };
+    for name in ["web", "retired", "taken-over"] {
+        client.put_ruleset(name, artifact("a"), Vec::new(), crd::PriorityClass::Sweep).await.unwrap();
+    }
+    client.set_ruleset_state("retired", v1::RulesetState::Retired).await.unwrap();
+    client.set_managed_overrides("retired", vec![disabled("a")]).await.unwrap();
+    client.set_overrides("web", vec![disabled("by_user")], false).await.unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}/x", server.local_addr().unwrap());
+    let settings = Some(v1::DestinationSettings { format: v1::AlertFormat::Slack.into(), ..Default::default() });
+    let request = v1::PutDestinationRequest { settings, url: Some(v1::Secret::new(&url)), ..Default::default() };
+    client.put_destination("chat", request).await.unwrap();
+    let settings = Some(v1::FeedSettings { source: Some(v1::feed_settings::Source::Url(url)), ..Default::default() });
+    let request = v1::PutFeedRequest { settings, request_approval: true, ..Default::default() };
+    client.put_feed("public", request).await.unwrap();
+
+    let channel = protocol::client::channel(&orchestrator.address).unwrap();
+    let mut user = ScanClient::new(channel.clone());
+    user.put_corpus(v1::PutCorpusRequest { key: Some(super::key("by-user")), ..orchestrator.corpus() }).await.unwrap();
+    for name in ["by-user", "taken-over"] {
+        let key = Some(super::key(name));
+        user.put_ruleset(v1::PutRulesetRequest { key, artifact: artifact("b"), ..Default::default() }).await.unwrap();
+    }
+
+    let inventory = client.inventory("team").await.unwrap();
+    let objects: Vec<_> = inventory.objects.iter().map(|(kind, name)| (*kind, name.as_str())).collect();
+    let expected =
+        [(Destination, "chat"), (Feed, "public"), (Corpus, "incoming"), (Ruleset, "web"), (Overrides, "retired")];
+    assert_eq!(objects, expected);
+    assert_eq!(Vec::from_iter(inventory.live_rulesets), ["by-user", "public", "taken-over", "web"]);
+    // The user's corpus must not depend on the approval of the operator's, which has the same location.
+    let approvals = ApprovalsClient::new(channel).list_approvals(v1::ListApprovalsRequest::default()).await.unwrap();
+    assert!(approvals.into_inner().approvals.iter().all(|approval| approval.used_by.is_empty()));
+}

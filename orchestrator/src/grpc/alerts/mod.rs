@@ -29,6 +29,7 @@ impl alerts_server::Alerts for Service {
         &self,
         request: Request<v1::PutDestinationRequest>,
     ) -> Result<Response<v1::PutDestinationResponse>, Status> {
+        let by = super::author::name(&request)?;
         let (caller, request) = admit(request)?;
         let (key, mode): (DestinationKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
         let (approve, resume) = (approves(&caller, request.request_approval), request.resume);
@@ -59,7 +60,7 @@ impl alerts_server::Alerts for Service {
             tags::check(&self.0, &key, &spec, (approve || keeps_approval) && binding.refusal.is_none()).await?;
         }
         if changed {
-            let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
+            let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by, approve };
             self.propose(&caller, "Alerts/PutDestination", command).await?;
         }
         let (destination, created) = (Some(self.current(&key)?), stored.is_none());

@@ -33,6 +33,7 @@ pub(super) fn destination(
         header_names: destination.spec.header_names.clone(),
         approval: destination.approval.as_ref().filter(|_| refusal.is_none()).map(approval),
         approved_location: location,
+        from_operator: destination.updated_by == auth::managed::OPERATOR,
         receipt: Some(receipt),
         status: Some(delivery_status(destination, status, refusal, with_details)),
     }

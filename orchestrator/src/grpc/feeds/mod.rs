@@ -24,6 +24,7 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 #[tonic::async_trait]
 impl feeds_server::Feeds for Service {
     async fn put_feed(&self, request: Request<v1::PutFeedRequest>) -> Result<Response<v1::PutFeedResponse>, Status> {
+        let by = super::author::name(&request)?;
         let (caller, mut request) = admit(request)?;
         let (key, mode): (RulesetKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
         let approve = approves(&caller, request.request_approval);
@@ -64,7 +65,7 @@ impl feeds_server::Feeds for Service {
             )));
         }
         if changed {
-            let command = FeedCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
+            let command = FeedCommand::Put { key: key.clone(), spec: Box::new(spec), by, approve };
             self.propose(&caller, "Feeds/PutFeed", command).await?;
         }
         Ok(Response::new(v1::PutFeedResponse { feed: Some(self.current(&key)?), created: stored.is_none(), changed }))

@@ -18,6 +18,7 @@ pub(super) fn feed(cluster: &State, key: &RulesetKey, feed: &Feed, status: PollS
         token_header: Some(feed.spec.token_header.clone().unwrap_or_default()),
         default_severity: default.map_or(v1::Severity::Unspecified, |default| default.severity.into()).into(),
         has_credentials: feed.spec.sealed.is_some(),
+        from_operator: feed.updated_by == auth::managed::OPERATOR,
         approval: feed.approval.as_ref().map(approval),
         applied: feed.applied.as_ref().map(|applied| v1::AppliedRevision {
             revision: applied.revision.clone(),

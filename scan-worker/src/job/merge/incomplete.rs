@@ -4,15 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use findings::{Finding, LookupResult, RuleFailureRecord};
-use protocol::v1;
+use protocol::{LOOKUP_FAILED, v1};
 use scanner::wire::RuleFailure;
 use types::{ArchiveProblem, ArchiveReport, Digest, Exception, FileOrdinal, RuleFailures, SegmentArchives};
 
 use super::SegmentContext;
-use crate::{
-    job::reasons::{LOOKUP_FAILED, unreadable_reasons},
-    pool::AnalyzedRules,
-};
+use crate::{job::reasons::unreadable_reasons, pool::AnalyzedRules};
 
 /// The rule name in the record of a failed lookup. One record stands for all rules that use datasets.
 pub(in crate::job) const DATASET_RULES: &str = "*";

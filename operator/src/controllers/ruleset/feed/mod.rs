@@ -108,11 +108,13 @@ impl Synced {
         resolved: &Resolved,
     ) -> Result<Step, Problem> {
         let failed = |error| Problem::of_call(&error, &resolved.target, "feeds");
-        if !is_allowed && self.status.as_ref().is_some_and(|status| status.allowed) {
+        let mut existing = resolved.client.feed(&key.1).await.map_err(failed)?;
+        if !is_allowed && plan::was_allowed(self.status.as_ref(), existing.as_ref()) {
             // The only way to withdraw an approval is to delete the feed and create it again.
             self.delete(key, resolved).await?;
+            existing = None;
         }
-        self.observe(resolved.client.feed(&key.1).await.map_err(failed)?, is_allowed);
+        self.observe(existing, is_allowed);
         let ruleset = resolved.client.ruleset(&key.1).await.map_err(failed)?;
         Ok(plan(intent, self.feed.as_ref(), ruleset.as_ref()))
     }

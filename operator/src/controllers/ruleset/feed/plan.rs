@@ -24,6 +24,16 @@ pub(super) fn plan(intent: Intent, feed: Option<&v1::Feed>, ruleset: Option<&v1:
     }
 }
 
+/// Returns whether the allow list approved the feed earlier. A recreated YaraRuleset has no `status` to record that, so
+/// the approval's author decides.
+pub(super) fn was_allowed(status: Option<&crd::FeedStatus>, existing: Option<&v1::Feed>) -> bool {
+    let approval = existing.and_then(|feed| feed.approval.as_ref());
+    match status {
+        Some(status) => status.allowed,
+        None => approval.is_some_and(|approval| approval.user == auth::managed::OPERATOR),
+    }
+}
+
 /// Returns whether `existing` is approved and has the same source, CA certificates and token header as `request`.
 pub(super) fn is_approved_as(existing: &v1::Feed, request: &v1::PutFeedRequest) -> bool {
     let both = existing.settings.as_ref().zip(request.settings.as_ref());

@@ -203,9 +203,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another AlertDestination for another Orchestrator'
-                  rule: self == oldSelf
               paused:
                 default: false
                 description: Pauses delivery. Alerts stay pending until it resumes.
@@ -470,6 +467,11 @@ spec:
                 - message
                 - request
                 type: object
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
@@ -479,7 +481,7 @@ spec:
         - message: metadata.name must have at most 63 characters
           rule: self.metadata.name.size() <= 63
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this destination: create another AlertDestination for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
         - message: 'siteRef cannot change once a Site or an Orchestrator manages this destination: create another AlertDestination'
           rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true

@@ -221,6 +221,38 @@ spec:
                     - size
                     type: object
                 type: object
+              commonMetadata:
+                description: |-
+                  Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+                  change causes a rolling update.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                    - message: a label's value may have letters and digits, with -, _ and . between them; use an annotation for other text
+                      rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                type: object
               image:
                 description: 'Container image of the servers and build pods. Default: the operator''s image.'
                 maxLength: 512
@@ -267,6 +299,12 @@ spec:
                       type: string
                     description: Annotations to add to each pod. They cannot override Dragnet's own.
                     type: object
+                  containerSecurityContext:
+                    description: |-
+                      Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                      capabilities, no privilege escalation, and a read-only root file system.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   env:
                     description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                     items:
@@ -318,6 +356,12 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  securityContext:
+                    description: |-
+                      Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                      `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   serviceAccountName:
                     description: |-
                       Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -531,8 +575,6 @@ spec:
                 x-kubernetes-validations:
                 - message: shards must be between 1 and 64
                   rule: self >= 1 && self <= 64
-                - message: 'shards cannot change: existing versions have this number of shards; create another BatchDataset'
-                  rule: self == oldSelf
               source:
                 description: Input files to build versions from. Omit it if versions are built elsewhere.
                 nullable: true
@@ -770,8 +812,6 @@ spec:
                   rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
                 - message: endpoint, region and credentialsSecret are for s3://; for gs:// and az://, pods authenticate as the ServiceAccount in spec.pods.serviceAccountName
                   rule: self.url.startsWith('s3://') || !(has(self.endpoint) || has(self.region) || has(self.credentialsSecret))
-                - message: 'versions.url cannot change: create another BatchDataset for a different location'
-                  rule: self.url == oldSelf.url
               volume:
                 default:
                   policy:
@@ -814,18 +854,12 @@ spec:
                     - message: size must be a quantity above zero, such as 10Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                   storageClassName:
-                    description: 'Storage class of the volume. It cannot be changed later. Default: the cluster''s default class.'
+                    description: 'Storage class of the volume. It can be corrected until a volume is bound. Default: the cluster''s default class.'
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
-                    x-kubernetes-validations:
-                    - message: storageClassName cannot change after volumes are created
-                      rule: self == oldSelf
                 type: object
-                x-kubernetes-validations:
-                - message: storageClassName cannot change after volumes are created
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName)
             required:
             - versions
             type: object
@@ -894,6 +928,9 @@ spec:
                     type: string
                   job:
                     description: Name of the Job.
+                    type: string
+                  location:
+                    description: Value of `spec.versions.url` when the build started.
                     type: string
                   phase:
                     description: '`Running`, `Succeeded` or `Failed`.'
@@ -1152,12 +1189,27 @@ spec:
                 description: Capacity of the largest volume.
                 maxLength: 32
                 type: string
+              volumeClass:
+                description: Storage class of the bound volumes.
+                nullable: true
+                type: string
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
         title: BatchDataset
         type: object
         x-kubernetes-validations:
+        - message: 'spec.versions.url cannot change once a version is built or served: create another BatchDataset for a different location'
+          rule: '!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || self.spec.versions.url == oldSelf.spec.versions.url'
+        - message: 'spec.shards cannot change once a version is built or served: it has this number of shards; create another BatchDataset'
+          rule: '!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || !has(self.spec.shards) || self.spec.shards == oldSelf.spec.shards'
+        - message: spec.volume.storageClassName cannot change after volumes are created, except to status.volumeClass; for another class, create a new resource and migrate to it
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || (has(self.spec.volume.storageClassName) ? (has(oldSelf.spec.volume.storageClassName) && self.spec.volume.storageClassName == oldSelf.spec.volume.storageClassName) || (has(oldSelf.status.volumeClass) && self.spec.volume.storageClassName == oldSelf.status.volumeClass) : !has(oldSelf.spec.volume.storageClassName))'
         - message: 'metadata.name must have at most 39 characters: pod and Job names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'

@@ -57,6 +57,11 @@ pub struct Args {
     #[arg(long, value_name = "URL", group = "start")]
     restore: Option<String>,
 
+    /// Tenant that this cluster is deployed for, which backups record. If a backup with another home tenant is
+    /// restored, all tenants but this one are on hold until `dragnet cluster confirm`. The operator passes the namespace
+    #[arg(long, env = "DRAGNET_HOME_TENANT", value_name = "NAME", default_value = "", hide_default_value = true)]
+    home_tenant: String,
+
     /// Accept only local connections from the current user and root. If this directory's mode grants group access, also
     /// accept members of its group [default: disabled]
     #[arg(long, alias = "accounts-of", value_name = "DIR")]
@@ -146,6 +151,12 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_VERIFY_TAGS_PER_S", value_name = "N", default_value_t = 2)]
     verify_tags_per_s: u32,
 
+    /// Seconds between the leader's heartbeats in the object storage, from 1 to 30. The operator restores a cluster
+    /// automatically only after it has missed 8 of them
+    #[arg(long, env = "DRAGNET_STORAGE_HEARTBEAT_S", value_name = "SECONDS", default_value_t = 30)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=30))]
+    storage_heartbeat_s: u64,
+
     /// Time between consistency checks. They run at low priority on a follower, or on the leader of a single-node
     /// cluster. 0 disables them
     #[arg(long, env = "DRAGNET_CHECK_INTERVAL", value_name = "DURATION", default_value = "15m")]
@@ -225,6 +236,8 @@ pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
     pub(crate) advertise: String,
     pub(crate) start: Start,
+    /// The tenant that the cluster is deployed for: its Kubernetes namespace. Empty if there is none.
+    pub(crate) home_tenant: String,
     /// Directory whose group determines which local users may connect. `None` disables local-user authentication.
     pub(crate) local_auth: Option<PathBuf>,
     pub(crate) access: Access,
@@ -254,6 +267,8 @@ pub(crate) struct Config {
     pub(crate) verify_objects_per_s: Option<u32>,
     /// Objects per second whose tags each destination verifies in the background, or 0.
     pub(crate) verify_tags_per_s: u32,
+    /// Time between the leader's heartbeats in the object storage.
+    pub(crate) storage_heartbeat: Duration,
     /// Time between scheduled consistency checks. `None` disables them.
     pub(crate) check_interval: Option<Duration>,
     /// Retention period. `None` disables automatic garbage collection.
@@ -297,6 +312,7 @@ impl Config {
             join,
             await_bootstrap,
             restore,
+            home_tenant,
             local_auth,
             access,
             identity,
@@ -316,6 +332,7 @@ impl Config {
             ruleset_wait,
             verify_objects_per_s,
             verify_tags_per_s,
+            storage_heartbeat_s,
             check_interval,
             retention,
             snapshot_log_mib,
@@ -362,6 +379,7 @@ impl Config {
             listen,
             advertise,
             start,
+            home_tenant,
             local_auth,
             access,
             credentials: identity.filter(|_| access != Access::Open),
@@ -380,6 +398,7 @@ impl Config {
             ruleset_wait,
             verify_objects_per_s,
             verify_tags_per_s,
+            storage_heartbeat: Duration::from_secs(storage_heartbeat_s),
             check_interval: (!check_interval.is_zero()).then(|| check_interval.max(MIN_INTERVAL)),
             retention: Some(retention).filter(|period| !period.is_zero()),
             snapshot_log_bytes: snapshot_log_mib.max(1) << 20,

@@ -46,8 +46,32 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
             return Err(ApiError::new(ErrorCode::UnsupportedMediaType, "set Content-Type to application/json"));
         }
         let limit = request.extensions().get().map_or(DEFAULT_JSON_BYTES, |JsonLimit(bytes)| *bytes);
-        let bytes = LimitedBody::new(request.into_body(), limit)?.read_to_end().await?;
+        let mut bytes = LimitedBody::new(request.into_body(), limit)?.read_to_end().await?;
+        blank_zero_fractions(&mut bytes);
         parse_json(&bytes).map(Self)
+    }
+}
+
+/// Overwrites the fraction of each whole number in `json` with spaces, so that `7.0` is read as `7`.
+///
+/// JSON Schema counts such a number as an integer, but serde does not. Positions in error messages stay the same.
+fn blank_zero_fractions(json: &mut [u8]) {
+    let mut in_string = false;
+    let mut index = 0;
+    while index < json.len() {
+        match json[index] {
+            b'"' => in_string = !in_string,
+            b'\\' if in_string => index += 1,
+            b'.' if !in_string && json[..index].last().is_some_and(u8::is_ascii_digit) => {
+                let zeros = json[index + 1..].iter().take_while(|&&byte| byte == b'0').count();
+                let end = index + 1 + zeros;
+                if zeros > 0 && !matches!(json.get(end), Some(b'1'..=b'9' | b'e' | b'E')) {
+                    json[index..end].fill(b' ');
+                }
+            }
+            _ => {}
+        }
+        index += 1;
     }
 }
 
@@ -150,4 +174,23 @@ impl LimitedBody {
 
 fn too_large(limit: u64) -> ApiError {
     ApiError::too_large(format!("the request body exceeds the limit of {limit} bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_numbers_lose_their_fraction() {
+        for (json, expected) in [
+            (r#"{"a":7.0,"b":[-12.000]}"#, r#"{"a":7  ,"b":[-12    ]}"#),
+            (r#"{"a":7.01,"b":7.0e2,"c":7.}"#, r#"{"a":7.01,"b":7.0e2,"c":7.}"#),
+            (r#"{"1.0":"\"2.0\\","b":3.0}"#, r#"{"1.0":"\"2.0\\","b":3  }"#),
+            (r#".0 "\"#, r#".0 "\"#),
+        ] {
+            let mut bytes = json.as_bytes().to_vec();
+            blank_zero_fractions(&mut bytes);
+            assert_eq!(String::from_utf8(bytes).unwrap(), expected);
+        }
+    }
 }

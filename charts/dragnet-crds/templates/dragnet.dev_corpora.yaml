@@ -233,9 +233,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another Corpus for another Orchestrator'
-                  rule: self == oldSelf
               paused:
                 default: false
                 description: Suspends reconciliation. Listings and scans continue.
@@ -271,14 +268,12 @@ spec:
               url:
                 description: |-
                   Location of the files: `s3://bucket/prefix`, `gs://bucket/prefix` or
-                  `az://container@account.blob.core.windows.net/prefix`.
+                  `az://container@account.blob.core.windows.net/prefix`. It can be corrected until a file is found.
                 maxLength: 1024
                 type: string
                 x-kubernetes-validations:
                 - message: url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work
                   rule: self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]|gs://[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]|az://[a-z0-9][a-z0-9-]{1,61}[a-z0-9]@[a-z0-9]{3,24}[.]blob[.]core[.]windows[.]net)(/[^?#]*)?$')
-                - message: 'url cannot change: existing results refer to the files at this URL; create another Corpus'
-                  rule: self == oldSelf
             required:
             - url
             type: object
@@ -395,16 +390,23 @@ spec:
                   listing, and files filtered out by `spec.include` and `spec.exclude`.
                 format: int64
                 type: integer
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
         title: Corpus
         type: object
         x-kubernetes-validations:
+        - message: 'spec.url cannot change once files were found: existing results refer to the files at this URL; create another Corpus'
+          rule: self.spec.url == oldSelf.spec.url || !has(oldSelf.status) || !((has(oldSelf.status.files) && oldSelf.status.files > 0) || (has(oldSelf.status.gone) && oldSelf.status.gone > 0))
         - message: metadata.name must have at most 63 characters
           rule: self.metadata.name.size() <= 63
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
         - message: 'siteRef cannot change once a Site or an Orchestrator manages this corpus: create another Corpus'
           rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true

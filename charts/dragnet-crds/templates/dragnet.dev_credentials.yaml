@@ -51,6 +51,36 @@ spec:
           spec:
             description: A token or client certificate for the namespace's tenant.
             properties:
+              commonMetadata:
+                description: Labels and annotations for the Secret.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                    - message: a label's value may have letters and digits, with -, _ and . between them; use an annotation for other text
+                      rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                type: object
               lifetime:
                 default: 2160h
                 description: Time for which each token or certificate is valid.
@@ -74,9 +104,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another Credential for another Orchestrator'
-                  rule: self == oldSelf
               overlap:
                 description: |-
                   Time for which the previous token or certificate stays valid after a rotation. Rotation starts this long before
@@ -99,9 +126,6 @@ spec:
                 - verdict
                 - rules
                 type: string
-                x-kubernetes-validations:
-                - message: 'role cannot change: create another Credential'
-                  rule: self == oldSelf
               siteRef:
                 description: Site that manages this credential, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true
@@ -213,16 +237,23 @@ spec:
                 description: ID of the current token, as `dragnet token list` shows it.
                 nullable: true
                 type: string
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
         title: Credential
         type: object
         x-kubernetes-validations:
+        - message: 'spec.role cannot change once a token or certificate is issued: create another Credential'
+          rule: self.spec.role == oldSelf.spec.role || !has(oldSelf.status) || !has(oldSelf.status.tokenId)
         - message: metadata.name must have at most 40 characters
           rule: self.metadata.name.size() <= 40
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this credential: create another Credential for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
         - message: 'siteRef cannot change once a Site or an Orchestrator manages this credential: create another Credential'
           rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true

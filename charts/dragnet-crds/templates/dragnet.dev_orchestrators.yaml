@@ -192,11 +192,24 @@ spec:
                 - url
                 type: object
               bootstrap:
-                description: 'Initial state of the cluster. Default: empty.'
+                description: |-
+                  Initial state of the cluster if it has no volumes. It has no effect once the cluster exists, and can be changed
+                  or removed at any time. Default: start empty, unless a previous cluster of this Orchestrator has left data.
                 nullable: true
                 properties:
+                  policy:
+                    description: |-
+                      Action if a previous cluster with this namespace and name has left data at `storage.url` or `backup.url`. `Wait`
+                      reports that data and does not start. `RestoreOrEmpty` restores the newest backup once that cluster has stopped,
+                      and starts empty if it never took one. `Empty` starts empty without looking. Default: `Wait`.
+                    enum:
+                    - Wait
+                    - RestoreOrEmpty
+                    - Empty
+                    nullable: true
+                    type: string
                   recovery:
-                    description: Restores a backup as a new cluster.
+                    description: Restores a chosen backup instead of following `policy`, even if its cluster is still running.
                     nullable: true
                     properties:
                       clusterId:
@@ -222,6 +235,52 @@ spec:
                     - url
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: bootstrap.policy Empty contradicts bootstrap.recovery; remove one of them
+                  rule: '!has(self.recovery) || !has(self.policy) || self.policy != ''Empty'''
+              commonMetadata:
+                description: |-
+                  Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+                  change causes a rolling update.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                    - message: a label's value may have letters and digits, with -, _ and . between them; use an annotation for other text
+                      rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                type: object
+              confirmedTenants:
+                description: |-
+                  Tenants that may run although they were restored from another namespace. Until it is listed here, such a tenant
+                  is read-only, and sends and scans nothing. Removing a name does not stop the tenant again. Leave this empty in a
+                  restore drill.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
               externalAutoscaler:
                 description: |-
                   Whether another autoscaler, such as KEDA, starts workers when the metric `dragnet_orchestrator_worker_demand` is
@@ -265,6 +324,12 @@ spec:
                       type: string
                     description: Annotations to add to each pod. They cannot override Dragnet's own.
                     type: object
+                  containerSecurityContext:
+                    description: |-
+                      Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                      capabilities, no privilege escalation, and a read-only root file system.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   env:
                     description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                     items:
@@ -316,6 +381,12 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  securityContext:
+                    description: |-
+                      Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                      `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   serviceAccountName:
                     description: |-
                       Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -549,7 +620,7 @@ spec:
                       rule: self >= 1 && self <= 65536
                 type: object
               storage:
-                description: Object storage for rulesets, manifests and findings.
+                description: Object storage for rulesets, manifests and findings. Its `url` can be corrected until the cluster has used it.
                 properties:
                   allowHttp:
                     description: Allows an unencrypted `http://` endpoint.
@@ -614,8 +685,6 @@ spec:
                   rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
                 - message: endpoint, region and credentialsSecret are for s3://; for gs:// and az://, pods authenticate as the ServiceAccount in spec.pods.serviceAccountName
                   rule: self.url.startsWith('s3://') || !(has(self.endpoint) || has(self.region) || has(self.credentialsSecret))
-                - message: 'storage.url cannot change: the cluster would lose access to its stored data'
-                  rule: self.url == oldSelf.url
               volume:
                 default:
                   policy:
@@ -658,18 +727,12 @@ spec:
                     - message: size must be a quantity above zero, such as 10Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                   storageClassName:
-                    description: 'Storage class of the volume. It cannot be changed later. Default: the cluster''s default class.'
+                    description: 'Storage class of the volume. It can be corrected until a volume is bound. Default: the cluster''s default class.'
                     maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
-                    x-kubernetes-validations:
-                    - message: storageClassName cannot change after volumes are created
-                      rule: self == oldSelf
                 type: object
-                x-kubernetes-validations:
-                - message: storageClassName cannot change after volumes are created
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName)
               web:
                 description: 'A server for this cluster''s web UI and HTTP API. `{}` enables it with the defaults. Default: none.'
                 nullable: true
@@ -861,6 +924,12 @@ spec:
                           type: string
                         description: Annotations to add to each pod. They cannot override Dragnet's own.
                         type: object
+                      containerSecurityContext:
+                        description: |-
+                          Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                          capabilities, no privilege escalation, and a read-only root file system.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       env:
                         description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                         items:
@@ -912,6 +981,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      securityContext:
+                        description: |-
+                          Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                          `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       serviceAccountName:
                         description: |-
                           Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -1250,8 +1325,8 @@ spec:
             - storage
             type: object
             x-kubernetes-validations:
-            - message: bootstrap cannot change after creation; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from
-              rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)
+            - message: bootstrap.policy RestoreOrEmpty needs spec.backup, where it looks for the newest backup
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.policy) || self.bootstrap.policy != ''RestoreOrEmpty'' || has(self.backup)'
           status:
             default:
               observedGeneration: -1
@@ -1492,6 +1567,25 @@ spec:
                 description: Time of the last `kubectl rollout restart` of the StatefulSet.
                 nullable: true
                 type: string
+              restore:
+                description: The backup from which the cluster was restored, or is being restored.
+                nullable: true
+                properties:
+                  backup:
+                    description: URL of the backup.
+                    type: string
+                  newerBackups:
+                    default: 0
+                    description: Number of newer backups that the restore passed over.
+                    format: int32
+                    type: integer
+                  newestBackup:
+                    description: URL of the newest of those.
+                    nullable: true
+                    type: string
+                required:
+                - backup
+                type: object
               roll:
                 description: Rolling update that is in progress or queued.
                 nullable: true
@@ -1531,20 +1625,76 @@ spec:
                     description: Present if the CRD has the fields of revision 2.
                     type: boolean
                 type: object
+              storageUnused:
+                description: Whether no member has been able to access `spec.storage` yet. While this is true, `spec.storage.url` can change.
+                type: boolean
               term:
                 description: Raft term.
                 format: int64
                 nullable: true
                 type: integer
+              undeclared:
+                description: Objects in the cluster that the operator created and that no resource declares. Absent if there are none.
+                nullable: true
+                properties:
+                  count:
+                    description: Number of undeclared objects.
+                    format: int64
+                    type: integer
+                  objects:
+                    description: The first 64 of them, sorted by tenant, kind and name.
+                    items:
+                      properties:
+                        kind:
+                          description: Kind of the object.
+                          enum:
+                          - Destination
+                          - Feed
+                          - Corpus
+                          - Ruleset
+                          - Overrides
+                          - Suppressions
+                          type: string
+                        name:
+                          description: Name of the missing resource.
+                          type: string
+                        tenant:
+                          description: Tenant of the object, which is the namespace of its missing resource.
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      - tenant
+                      type: object
+                    maxItems: 64
+                    type: array
+                  since:
+                    description: Time since which the cluster has had undeclared objects.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - objects
+                - since
+                type: object
               volumeCapacity:
                 description: Capacity of the largest volume.
                 maxLength: 32
+                type: string
+              volumeClass:
+                description: Storage class of the bound volumes.
+                nullable: true
                 type: string
               voters:
                 default: 0
                 description: Number of voting members.
                 format: int32
                 type: integer
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
               webUrl:
                 description: |-
                   Default base URL for the web UI links in alerts. It comes from `web.publicUrl` or `web.ingress` of this resource
@@ -1557,6 +1707,10 @@ spec:
         title: Orchestrator
         type: object
         x-kubernetes-validations:
+        - message: 'spec.storage.url cannot change once the cluster has used it: the cluster would lose access to its stored data'
+          rule: self.spec.storage.url == oldSelf.spec.storage.url || !has(oldSelf.status) || (has(oldSelf.status.storageUnused) && oldSelf.status.storageUnused) || !((has(oldSelf.status.founded) && oldSelf.status.founded) || has(oldSelf.status.recovery))
+        - message: spec.volume.storageClassName cannot change after volumes are created, except to status.volumeClass; for another class, create a new resource and migrate to it
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || (has(self.spec.volume.storageClassName) ? (has(oldSelf.spec.volume.storageClassName) && self.spec.volume.storageClassName == oldSelf.spec.volume.storageClassName) || (has(oldSelf.status.volumeClass) && self.spec.volume.storageClassName == oldSelf.status.volumeClass) : !has(oldSelf.spec.volume.storageClassName))'
         - message: 'metadata.name must have at most 39 characters: pod and volume names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'

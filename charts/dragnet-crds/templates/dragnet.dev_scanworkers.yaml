@@ -136,6 +136,38 @@ spec:
                 x-kubernetes-validations:
                 - message: autoscaling.minReplicas must not be above autoscaling.maxReplicas
                   rule: self.minReplicas <= self.maxReplicas
+              commonMetadata:
+                description: |-
+                  Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+                  change causes a rolling update.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                    - message: a label's value may have letters and digits, with -, _ and . between them; use an annotation for other text
+                      rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                type: object
               cores:
                 default: 1
                 description: Number of scanner processes, and of CPUs, per pod.
@@ -248,9 +280,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another ScanWorker for another Orchestrator'
-                  rule: self == oldSelf
               paused:
                 default: false
                 description: Suspends reconciliation. Pods keep running.
@@ -268,6 +297,12 @@ spec:
                       type: string
                     description: Annotations to add to each pod. They cannot override Dragnet's own.
                     type: object
+                  containerSecurityContext:
+                    description: |-
+                      Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                      capabilities, no privilege escalation, and a read-only root file system.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   env:
                     description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                     items:
@@ -319,6 +354,12 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  securityContext:
+                    description: |-
+                      Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                      `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   serviceAccountName:
                     description: |-
                       Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -660,6 +701,11 @@ spec:
                 description: Number of sessions that the pods have with the Orchestrator.
                 format: int32
                 type: integer
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
@@ -671,7 +717,7 @@ spec:
         - message: metadata.name must begin with a letter and have only a-z, 0-9 and dashes
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which this pool takes jobs from: create another ScanWorker for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
     served: true
     storage: true
     subresources:

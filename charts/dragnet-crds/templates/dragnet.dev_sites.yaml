@@ -110,6 +110,38 @@ spec:
                 x-kubernetes-validations:
                 - message: cells must list at least one cell that is not a spare
                   rule: self.exists(c, !has(c.spare) || !c.spare)
+              commonMetadata:
+                description: |-
+                  Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+                  change causes a rolling update.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels to add, at most 32.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a key must be a name of at most 63 characters with an optional prefix, such as team or example.com/team
+                      rule: self.all(key, key.matches('^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                    - message: 'remove the reserved keys: those under dragnet.dev/, app.kubernetes.io/name, component, instance, managed-by and part-of, and those that Kubernetes sets on workloads, such as pod-template-hash'
+                      rule: self.all(key, !key.matches('^(app[.]kubernetes[.]io/name|app[.]kubernetes[.]io/component|app[.]kubernetes[.]io/instance|app[.]kubernetes[.]io/managed-by|app[.]kubernetes[.]io/part-of|kubectl[.]kubernetes[.]io/restartedAt|controller-revision-hash|controller-uid|job-name|pod-template-hash)$|^(dragnet[.]dev/|apps[.]kubernetes[.]io/|batch[.]kubernetes[.]io/|deployment[.]kubernetes[.]io/|statefulset[.]kubernetes[.]io/)'))
+                    - message: a label's value may have letters and digits, with -, _ and . between them; use an annotation for other text
+                      rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                type: object
               controller:
                 default:
                   pods: {}
@@ -130,6 +162,12 @@ spec:
                           type: string
                         description: Annotations to add to each pod. They cannot override Dragnet's own.
                         type: object
+                      containerSecurityContext:
+                        description: |-
+                          Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                          capabilities, no privilege escalation, and a read-only root file system.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       env:
                         description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                         items:
@@ -181,6 +219,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      securityContext:
+                        description: |-
+                          Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                          `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       serviceAccountName:
                         description: |-
                           Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -358,6 +402,12 @@ spec:
                           type: string
                         description: Annotations to add to each pod. They cannot override Dragnet's own.
                         type: object
+                      containerSecurityContext:
+                        description: |-
+                          Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                          capabilities, no privilege escalation, and a read-only root file system.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       env:
                         description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                         items:
@@ -409,6 +459,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      securityContext:
+                        description: |-
+                          Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                          `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       serviceAccountName:
                         description: |-
                           Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -607,8 +663,6 @@ spec:
                   rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
                 - message: endpoint, region and credentialsSecret are for s3://; for gs:// and az://, pods authenticate as the ServiceAccount in spec.pods.serviceAccountName
                   rule: self.url.startsWith('s3://') || !(has(self.endpoint) || has(self.region) || has(self.credentialsSecret))
-                - message: 'storage.url cannot change: the site would lose the placement of its tenants'
-                  rule: self.url == oldSelf.url
               tenants:
                 description: |-
                   Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each namespace is
@@ -843,6 +897,12 @@ spec:
                           type: string
                         description: Annotations to add to each pod. They cannot override Dragnet's own.
                         type: object
+                      containerSecurityContext:
+                        description: |-
+                          Security context of each container, as in a pod spec. Each field replaces Dragnet's default for it: no
+                          capabilities, no privilege escalation, and a read-only root file system.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       env:
                         description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
                         items:
@@ -894,6 +954,12 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      securityContext:
+                        description: |-
+                          Security context of the pods, as in a pod spec. Each field replaces Dragnet's default for it: user, group and
+                          `fsGroup` 65532, `runAsNonRoot`, and the seccomp profile `RuntimeDefault`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       serviceAccountName:
                         description: |-
                           Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
@@ -1391,12 +1457,19 @@ spec:
                   - name
                   type: object
                 type: array
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
         title: Site
         type: object
         x-kubernetes-validations:
+        - message: 'spec.storage.url cannot change once a cell has joined: the site would lose the placement of its tenants'
+          rule: self.spec.storage.url == oldSelf.spec.storage.url || !has(oldSelf.status) || !((has(oldSelf.status.placedTenants) && oldSelf.status.placedTenants > 0) || (has(oldSelf.status.cells) && oldSelf.status.cells.exists(cell, has(cell.kind))))
         - message: 'metadata.name must have at most 39 characters: pod and volume names are derived from it'
           rule: self.metadata.name.size() <= 39
         - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'

@@ -116,9 +116,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another SuppressionList for another Orchestrator'
-                  rule: self == oldSelf
               siteRef:
                 description: Site that manages this list, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true
@@ -225,6 +222,11 @@ spec:
                 description: Site that manages this list, as `NAMESPACE/NAME`.
                 nullable: true
                 type: string
+              warnings:
+                description: Settings and annotations that are ignored, each with its remedy.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
@@ -234,7 +236,7 @@ spec:
         - message: metadata.name must have at most 40 characters
           rule: self.metadata.name.size() <= 40
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this list: create another SuppressionList for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
         - message: 'siteRef cannot change once a Site or an Orchestrator manages this list: create another SuppressionList'
           rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true

@@ -256,9 +256,6 @@ spec:
                 required:
                 - name
                 type: object
-                x-kubernetes-validations:
-                - message: 'orchestratorRef cannot change: create another YaraRuleset for another Orchestrator'
-                  rule: self == oldSelf
               overrides:
                 description: |-
                   Rules to disable or to give another severity. They can be changed only here, and replace users' overrides of the
@@ -688,7 +685,7 @@ spec:
                     type: boolean
                   blockedRevision:
                     description: |-
-                      Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Degraded`
+                      Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Ready`
                       gives the reason.
                     nullable: true
                     type: string
@@ -795,7 +792,7 @@ spec:
                 type: string
               unacknowledgedVersions:
                 description: |-
-                  Versions that lost open findings which nobody has acknowledged with `dragnet rules acknowledge`. At most the
+                  Versions whose lost open findings are not yet acknowledged with `dragnet rules acknowledge`. At most the
                   newest 100 are listed. They affect no condition.
                 items:
                   format: int64
@@ -816,7 +813,9 @@ spec:
                 nullable: true
                 type: integer
               warnings:
-                description: Compiler warnings with line and column, skipped lines of hash lists, and overrides that select no rule.
+                description: |-
+                  Compiler warnings with line and column, and ignored input: keys of ConfigMaps, lines of hash lists, overrides
+                  that select no rule, and annotations.
                 items:
                   type: string
                 maxItems: 100
@@ -834,7 +833,7 @@ spec:
         - message: metadata.name must have at most 63 characters
           rule: self.metadata.name.size() <= 63
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another YaraRuleset for another Orchestrator'
-          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+          rule: '!has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name || (has(oldSelf.spec.orchestratorRef) && oldSelf.spec.orchestratorRef.name == self.spec.orchestratorRef.name)'
         - message: 'siteRef cannot change once a Site or an Orchestrator manages this ruleset: create another YaraRuleset'
           rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true

@@ -13,7 +13,9 @@ DragnetAlertsFailed: |
      reason in the receiver's log.
   2. If an object was lost, continue with DragnetObjectsDamaged.
   3. If the logs have neither, the outbox overflowed during a long outage. Continue with
-     DragnetAlertsUndelivered.
+     DragnetAlertsUndelivered. If the destination has `--triage` and was never down, too many
+     results waited to be compared. A replay does not close or reopen their tickets, so compare
+     the open tickets with `dragnet findings`.
   4. Once the cause is fixed, `dragnet alerts replay` sends all current findings again, with the same IDs.
 DragnetAlertsUndelivered: |
   What to look at
@@ -485,8 +487,9 @@ DragnetQuorumLost: |
 
   kubectl -n {{ $labels.namespace }} exec {{ $labels.name }}-orchestrator-ORDINAL -- /dragnet cluster backup --member 127.0.0.1:7601 --to s3://bucket/rescued
 
-  **If there is no backup and all volumes are lost**, delete the Orchestrator and its volumes, recreate it, and apply the
-  Corpora and YaraRulesets again. Old findings remain in object storage, but no receipt refers to them.
+  **If there is no backup and all volumes are lost**, delete the Orchestrator and its volumes, recreate it with
+  `bootstrap: {policy: Empty}`, and apply the Corpora and YaraRulesets again. Remove that line afterwards. Old findings
+  remain in object storage, but no receipt refers to them.
 DragnetReconcileErrors: |
   What to look at
 
@@ -518,12 +521,16 @@ DragnetResourceDegraded: |
   - `NoFiles`: a Corpus is empty. Correct `spec.url`, `spec.include` or `spec.exclude`, or add files.
   - `InsufficientMemory`: raise the ScanWorker's memory limit, or lower `spec.cores` or `spec.scannerMemory`.
   - `ReferenceNotFound` on an AlertDestination: correct the name in `spec.filter`, or create that ruleset or corpus.
+  - `JobFailing` or `StorageDamaged`: run `kubectl dragnet status --jobs` or `kubectl dragnet cluster storage`.
+  - `NoWorkers`: create a ScanWorker, or find out why its pods do not connect.
 
   These reasons mean that the spec is not in effect:
 
+  - `PredecessorFound` or `PredecessorRunning`: a new Orchestrator found the data of an earlier one, and waits for you to
+    choose how it starts.
   - `RequestRefused`: correct the setting that the cluster's message names.
   - `OrchestratorTooOld`: upgrade the Orchestrator, or remove the setting.
-  - `SecretForbidden` on a Credential: add its name to the chart's `rbac.credentials`.
+  - `SecretForbidden` on a Credential: an admin of its namespace runs the two commands in the message.
 
   If the message does not tell you enough, please report that as a bug, with the message and the resource's YAML.
 DragnetRuleLeftOut: |

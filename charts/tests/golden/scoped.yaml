@@ -1600,6 +1600,73 @@ metadata:
     app.kubernetes.io/part-of: dragnet
     app.kubernetes.io/version: 0.7.0
     helm.sh/chart: dragnet-0.7.0
+  name: dragnet-operator-analyst
+rules:
+- apiGroups:
+  - dragnet.dev
+  resources:
+  - orchestrators
+  - scanworkers
+  - batchdatasets
+  - sites
+  - corpora
+  - yararulesets
+  - alertdestinations
+  - credentials
+  - suppressionlists
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - dragnet.dev
+  resources:
+  - yararulesets
+  verbs:
+  - create
+  - update
+  - patch
+  - delete
+- apiGroups:
+  - ''
+  resources:
+  - services
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+- apiGroups:
+  - ''
+  resources:
+  - pods/portforward
+  verbs:
+  - get
+  - create
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-analyst
+  resources:
+  - secrets
+  verbs:
+  - get
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: dragnet-0.7.0
   name: dragnet-operator-site-connect
 rules:
 - apiGroups:

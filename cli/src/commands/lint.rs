@@ -12,13 +12,19 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use types::{Engine, RulesetSource};
 
-use super::Context;
+use super::{
+    Context,
+    lint_warnings::{self, ConfigMaps},
+};
 use crate::{render::plural, report::AlreadyReported};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Reports what the API server would reject: unknown fields, invalid values, and rules that do not compile. Objects of \
 other API groups are ignored. It needs no cluster, so it can run in CI.
+
+Also warns about input that has no effect, such as a misspelt key in `pods`, or a key of a ConfigMap that no rule source \
+reads. Warnings do not change the exit code.
 
 Examples:
   dragnet lint examples/quickstart/
@@ -29,41 +35,70 @@ pub struct Args {
     files: Vec<PathBuf>,
 }
 
+/// An object in one of the inputs.
+struct Manifest {
+    file: String,
+    object: Value,
+}
+
 pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
-    let (mut checked, mut invalid) = (0_u64, 0_u64);
-    for (name, text) in read_inputs(&args.files)? {
-        for document in yaml_serde::Deserializer::from_str(&text) {
-            let mut document = Value::deserialize(document).with_context(|| format!("{name} is not valid YAML"))?;
-            document.sort_all_objects();
-            // `kubectl get` wraps several objects in a `List`.
-            let objects = match document["items"].as_array() {
-                Some(items) if document["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => items.as_slice(),
-                _ => std::slice::from_ref(&document),
-            };
-            for object in objects {
-                let Some(validation_errors) = validate(object)? else { continue };
-                checked += 1;
-                invalid += u64::from(!validation_errors.is_empty());
-                let object_name = object["metadata"]["name"].as_str().unwrap_or("without a name");
-                let kind = object["kind"].as_str().unwrap_or_default();
-                for error in validation_errors {
-                    if ctx.out.is_json() {
-                        ctx.out.value(&json!({ "file": name, "kind": kind, "name": object_name, "mistake": error }))?;
-                    } else {
-                        ctx.out.line(format!("{name}: {kind} {object_name}: {error}"))?;
-                    }
-                }
-            }
+    let manifests = read_manifests(&args.files)?;
+    let objects: Vec<&Value> = manifests.iter().map(|manifest| &manifest.object).collect();
+    let config_maps = ConfigMaps::new(&objects);
+    let (mut checked, mut invalid, mut warned) = (0_u64, 0_u64, 0_u64);
+    for manifest in &manifests {
+        let Some(errors) = validate(&manifest.object)? else { continue };
+        checked += 1;
+        invalid += u64::from(!errors.is_empty());
+        for error in &errors {
+            print(ctx, manifest, Severity::Error, error)?;
+        }
+        let mut warnings = lint_warnings::find(&manifest.object, &config_maps);
+        warnings.extend(specs::datasets::manifest_warning(&manifest.object, &objects));
+        for warning in &warnings {
+            warned += 1;
+            print(ctx, manifest, Severity::Warning, warning)?;
         }
     }
     if !ctx.out.is_json() {
+        let warnings = if warned == 0 { String::new() } else { format!(", {}", plural(warned, "warning")) };
         ctx.out.line(match (checked, invalid) {
             (0, _) => "no Dragnet resources found; to check YARA rules, use `dragnet rules check`".to_owned(),
-            (_, 0) => format!("checked {}, no errors", plural(checked, "resource")),
-            _ => format!("checked {}, {invalid} with errors", plural(checked, "resource")),
+            (_, 0) => format!("checked {}, no errors{warnings}", plural(checked, "resource")),
+            _ => format!("checked {}, {invalid} with errors{warnings}", plural(checked, "resource")),
         })?;
     }
     if invalid == 0 { Ok(()) } else { Err(AlreadyReported.into()) }
+}
+
+fn print(ctx: &mut Context, manifest: &Manifest, severity: Severity, message: &str) -> Result<()> {
+    let Manifest { file, object } = manifest;
+    let name = object["metadata"]["name"].as_str().unwrap_or("without a name");
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let (key, label) = if severity == Severity::Error { ("mistake", "") } else { ("warning", "warning: ") };
+    if ctx.out.is_json() {
+        ctx.out.value(&json!({ "file": file, "kind": kind, "name": name, key: message }))?;
+    } else {
+        ctx.out.line(format!("{file}: {kind} {name}: {label}{message}"))?;
+    }
+    Ok(())
+}
+
+fn read_manifests(files: &[PathBuf]) -> Result<Vec<Manifest>> {
+    let mut manifests = Vec::new();
+    for (file, text) in read_inputs(files)? {
+        for document in yaml_serde::Deserializer::from_str(&text) {
+            let mut document = Value::deserialize(document).with_context(|| format!("{file} is not valid YAML"))?;
+            document.sort_all_objects();
+            // `kubectl get` wraps several objects in a `List`.
+            let objects = match document["items"].as_array() {
+                Some(items) if document["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => items.clone(),
+                _ => vec![document],
+            };
+            manifests.extend(objects.into_iter().map(|object| Manifest { file: file.clone(), object }));
+        }
+    }
+    Ok(manifests)
 }
 
 /// Returns an object's validation errors, or `None` if it is not a Dragnet resource.

@@ -34,9 +34,9 @@ pub struct Attention {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct AttentionItem {
     pub kind: AttentionKind,
-    /// The name of the job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most.
+    /// The name of the tenant, job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most.
     pub name: String,
-    /// The corpus of a gate, of a failed listing, of held rules or of unscanned files.
+    /// The corpus of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files.
     #[schema(required)]
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
@@ -54,8 +54,10 @@ pub struct AttentionItem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AttentionKind {
+    HeldTenant,
     FailingJob,
     GateHolding,
+    MissingDataset,
     FailingDestination,
     LostFindings,
     HeldFeed,
@@ -100,14 +102,23 @@ impl Cluster {
             items.extend(feeds.iter().flatten().flat_map(of_feed));
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
             items.extend(corpora.iter().flatten().filter_map(of_gate));
+            items.extend(corpora.iter().flatten().flat_map(of_datasets));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
             items.extend(losses.iter().flatten().map(of_losses));
             items.extend(of_hunts(hunts.unwrap_or_default()));
             items.extend(status.iter().flat_map(BackgroundJob::list).filter_map(|job| job.problem()));
+            items.extend(status.iter().flat_map(|status| &status.held_tenants).map(|tenant| of_held_tenant(tenant)));
             items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
             Ok(Attention { items, errors })
         })
     }
+}
+
+fn of_held_tenant(tenant: &str) -> AttentionItem {
+    let message = format!(
+        "tenant {tenant} was restored from another namespace, and sends and scans nothing until an admin confirms it"
+    );
+    AttentionItem::new(AttentionKind::HeldTenant, tenant, message)
 }
 
 fn of_destination(destination: &Destination) -> Option<AttentionItem> {
@@ -180,6 +191,20 @@ fn of_gate(corpus: &v1::Corpus) -> Option<AttentionItem> {
         let message = format!("corpus {name} is holding files: {}", problems.join("; "));
         AttentionItem { corpus: Some(name.to_owned()), ..AttentionItem::new(AttentionKind::GateHolding, name, message) }
     })
+}
+
+fn of_datasets(corpus: &v1::Corpus) -> Vec<AttentionItem> {
+    let name = key_name(corpus.key.as_ref());
+    let item = |v1::MissingDataset { dataset, workers }: &v1::MissingDataset| {
+        let message = format!(
+            "corpus {name} is scanned without dataset {dataset}, so findings may be false; add the dataset to \
+             spec.datasets of the ScanWorker, or to --kv, for {}",
+            workers.join(", ")
+        );
+        let item = AttentionItem::new(AttentionKind::MissingDataset, name, message);
+        AttentionItem { corpus: Some(name.to_owned()), ..item }
+    };
+    corpus.missing_datasets.iter().map(item).collect()
 }
 
 fn of_held_rules(hunt: &v1::Hunt) -> Option<AttentionItem> {

@@ -9,8 +9,8 @@ use std::fmt;
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use ConditionType::{
-    BackupHealthy, CellsHealthy, Complete, Degraded, Fresh, Listed, Paused, Progressing, QuorumHealthy, Ready,
-    RulesValid, ScalingActive, Secured, SourceBuilt, StorageHealthy, WebReady,
+    BackupHealthy, CellsHealthy, Complete, Degraded, Fresh, Interrupted, Listed, Paused, Progressing, QuorumHealthy,
+    Ready, RulesValid, ScalingActive, Secured, SourceBuilt, StorageHealthy, WebReady,
 };
 
 /// A kind of Dragnet custom resource.
@@ -58,6 +58,7 @@ pub enum ConditionType {
     Listed,
     RulesValid,
     Complete,
+    Interrupted,
 }
 
 impl ConditionType {
@@ -79,6 +80,7 @@ impl ConditionType {
             Listed => "Listed",
             RulesValid => "RulesValid",
             Complete => "Complete",
+            Interrupted => "Interrupted",
         }
     }
 
@@ -86,11 +88,10 @@ impl ConditionType {
     pub fn meaning(self) -> &'static str {
         match self {
             Ready => {
-                "the resource works, possibly with its previous spec; Progressing shows whether the last change is \
-                 in effect"
+                "the resource can do its job; if it is also Degraded, the reason and message are those of Degraded"
             }
             Progressing => "the operator is applying a change or waiting for it to take effect",
-            Degraded => "something needs attention; the message gives the problem and the remedy",
+            Degraded => "the configuration or a dependency has a fault; the message gives the field and the remedy",
             Paused => "reconciliation is suspended by spec.paused; the status is still updated",
             QuorumHealthy => "a majority of members responds, agrees on a leader and has caught up",
             BackupHealthy => "the newest backup is not older than twice the backup interval",
@@ -104,6 +105,7 @@ impl ConditionType {
             Listed => "at least one listing of the corpus completed, and the last listing did not fail",
             RulesValid => "all rules compile",
             Complete => "every file of every corpus has a result or a recorded exception for this version",
+            Interrupted => "present only while work is held up; the grace period of Ready starts at lastTransitionTime",
         }
     }
 }
@@ -209,6 +211,12 @@ pub mod reason {
     pub const BOOTSTRAPPING: &str = "Bootstrapping";
     /// A cluster is being restored from a backup.
     pub const RECOVERING: &str = "Recovering";
+    /// A previous cluster of this Orchestrator has left data. `spec.bootstrap` must say whether to restore it.
+    pub const PREDECESSOR_FOUND: &str = "PredecessorFound";
+    /// A previous cluster of this Orchestrator has a recent heartbeat, so the new one does not start yet.
+    pub const PREDECESSOR_RUNNING: &str = "PredecessorRunning";
+    /// The cluster was restored from a backup that was not the newest.
+    pub const NEWER_BACKUPS_SKIPPED: &str = "NewerBackupsSkipped";
     /// The requested recovery cannot be carried out.
     pub const RECOVERY_FAILED: &str = "RecoveryFailed";
     /// Too few members remain for a quorum. Recovery must be requested explicitly.
@@ -298,6 +306,28 @@ pub mod reason {
     pub const DELIVERY_FAILING: &str = "DeliveryFailing";
     /// The receiver responded with 410 Gone, so delivery is paused. Alerts stay pending.
     pub const RECEIVER_GONE: &str = "ReceiverGone";
+    /// A tenant was restored from another namespace, and is not in `spec.confirmedTenants`.
+    pub const TENANT_ON_HOLD: &str = "TenantOnHold";
+    /// A ScanWorker that can scan a corpus lacks one of the corpus's datasets.
+    pub const DATASET_NOT_ON_WORKERS: &str = "DatasetNotOnWorkers";
+    /// The cluster has objects that the operator created and no resource declares. `status.undeclared` lists them.
+    pub const UNDECLARED: &str = "Undeclared";
+    /// A misspelt field or a rule file is ignored. `status.warnings` lists everything that is ignored.
+    pub const IGNORED_INPUT: &str = "IgnoredInput";
+    /// Work is pending, but no worker is connected.
+    pub const NO_WORKERS: &str = "NoWorkers";
+    /// Every connected worker runs a release that lacks a feature which the pending scans need.
+    pub const WORKERS_TOO_OLD: &str = "WorkersTooOld";
+    /// Workers cannot reach a dataset of the corpus.
+    pub const DATASET_UNAVAILABLE: &str = "DatasetUnavailable";
+    /// The queue or directory in a corpus's `spec.events` cannot be watched. Listings still find new files.
+    pub const EVENTS_FAILING: &str = "EventsFailing";
+    /// A member's background job has been failing for 30 seconds or more.
+    pub const JOB_FAILING: &str = "JobFailing";
+    /// Objects in the storage are missing or corrupt, and are not repaired yet.
+    pub const STORAGE_DAMAGED: &str = "StorageDamaged";
+    /// The leader has not finished its first check of the object storage.
+    pub const CHECKING_STORAGE: &str = "CheckingStorage";
     /// The first revision of a feed is being fetched.
     pub const FETCHING: &str = "Fetching";
     /// The last poll of a feed failed. The poll is retried.

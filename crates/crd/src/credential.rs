@@ -22,6 +22,7 @@ use crate::{OrchestratorRef, SiteRef, Span, schemas};
     doc = "A token or client certificate for the namespace's tenant. The operator writes it to the Secret \
          `dragnet-credential-NAME`, rotates it, and revokes it after this resource is deleted.",
     cel,
+    validation = Rule::new("self.spec.role == oldSelf.spec.role || !has(oldSelf.status) || !has(oldSelf.status.tokenId)").message("spec.role cannot change once a token or certificate is issued: create another Credential"),
     validation = Rule::new("self.metadata.name.size() <= 40").message("metadata.name must have at most 40 characters"),
     validation = Rule::new(schemas::KEEPS_ORCHESTRATOR).message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this credential: create another \
          Credential for another Orchestrator"),
@@ -33,14 +34,12 @@ use crate::{OrchestratorRef, SiteRef, Span, schemas};
 pub struct CredentialSpec {
     /// Orchestrator that manages this credential. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another Credential for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Site that manages this credential, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
     /// Permissions of the credential. `ingest` is a token that sends change events, `verdict` is a token that requests
     /// verdicts, and `rules` is a client certificate that reads rules and policy.
-    #[x_kube(validation = ("self == oldSelf", "role cannot change: create another Credential"))]
     pub role: CredentialRole,
     /// Time for which each token or certificate is valid.
     #[serde(default = "default_lifetime")]
@@ -51,6 +50,9 @@ pub struct CredentialSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Span::range(Some("1s"), None, "overlap must be at least 1s"))]
     pub overlap: Option<Span>,
+    /// Labels and annotations for the Secret.
+    #[serde(default, skip_serializing_if = "crate::CommonMetadata::is_empty")]
+    pub common_metadata: crate::CommonMetadata,
 }
 
 // This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.
@@ -97,6 +99,9 @@ pub struct CredentialStatus {
     /// Time at which the current token expires, in RFC 3339 format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,

@@ -22,6 +22,7 @@ mod conditions;
 mod corpus;
 mod credential;
 mod feed;
+pub mod free_form;
 mod generate;
 pub mod manifest;
 mod orchestrator;
@@ -33,6 +34,7 @@ mod schemas;
 mod shared;
 mod site;
 mod suppression_list;
+mod undeclared;
 mod version_changes;
 mod web;
 mod yara_ruleset;
@@ -51,22 +53,23 @@ pub use corpus::{Archives, ContentIndex, Corpus, CorpusEvents, CorpusSpec, Corpu
 pub use credential::{Credential, CredentialRole, CredentialSpec, CredentialStatus};
 pub use feed::{Feed, FeedStatus, GitSource};
 pub use generate::{crds, yaml};
-pub use k8s_openapi::ByteString;
+pub use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
 pub use orchestrator::{
-    Access, AccessStatus, Backup, BackupStatus, Bootstrap, ClassBacklog, MemberRole, MemberStatus, Orchestrator,
-    OrchestratorSpec, OrchestratorStatus, Recovery, RecoveryStatus, RollStatus, Snapshots,
+    Access, AccessStatus, Backup, BackupStatus, Bootstrap, BootstrapPolicy, ClassBacklog, MemberRole, MemberStatus,
+    Orchestrator, OrchestratorSpec, OrchestratorStatus, Recovery, RecoveryStatus, RestoreStatus, RollStatus, Snapshots,
 };
 pub use proxy::Proxy;
 pub use rule_override::RuleOverride;
 pub use scan_worker::{Autoscaling, DarkRead, Engine, ScanWorker, ScanWorkerSpec, ScanWorkerStatus, StorageProfiles};
 pub use shared::{
-    LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, RetainPolicy, SiteRef, Span, SpanError,
-    StorageLocation, Volume, VolumePolicy, bytes_of,
+    CommonMetadata, LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, RetainPolicy, SiteRef, Span,
+    SpanError, StorageLocation, Volume, VolumePolicy, bytes_of,
 };
 pub use site::{
     MoveStatus, Site, SiteCell, SiteCellStatus, SiteComponent, SiteSpec, SiteStatus, SiteTenant, SiteTenantStatus,
 };
 pub use suppression_list::{SuppressionEntry, SuppressionList, SuppressionListSpec, SuppressionListStatus};
+pub use undeclared::{Undeclared, UndeclaredKind, UndeclaredObject};
 pub use version_changes::VersionChanges;
 pub use web::{GroupGrant, Oidc, UploadQuota, UserRole, Web, WebIngress};
 pub use yara_ruleset::{

@@ -24,13 +24,15 @@ use crate::{ObjectCredentials, PodOverrides, Proxy, Resources, Span, StorageLoca
     derive = "PartialEq",
     doc = "A Raft cluster of 1, 3 or 5 orchestrators, each with its own volume.",
     cel,
+    validation = Rule::new("self.spec.storage.url == oldSelf.spec.storage.url || !has(oldSelf.status) || (has(oldSelf.status.storageUnused) && oldSelf.status.storageUnused) || !((has(oldSelf.status.founded) && oldSelf.status.founded) || has(oldSelf.status.recovery))").message("spec.storage.url cannot change once the cluster has used it: the cluster would lose access to its stored data"),
+    validation = Rule::new(schemas::KEEPS_STORAGE_CLASS).message(schemas::STORAGE_CLASS_IS_FIXED),
     validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and volume names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it"),
     validation = Rule::new("!isQuantity(self.spec.volume.size) || !isQuantity(oldSelf.spec.volume.size) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.spec.volume.size)) >= 0 || !has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.status.volumeCapacity)) >= 0").message("spec.volume.size: a volume cannot shrink below status.volumeCapacity; for smaller volumes, create a new \
          resource and migrate to it")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)", "bootstrap cannot change after creation; to restore a cluster that lost its quorum, use the annotation dragnet.dev/recover-from"))]
+#[x_kube(validation = ("!has(self.bootstrap) || !has(self.bootstrap.policy) || self.bootstrap.policy != 'RestoreOrEmpty' || has(self.backup)", "bootstrap.policy RestoreOrEmpty needs spec.backup, where it looks for the newest backup"))]
 pub struct OrchestratorSpec {
     /// Number of members: 1, 3 or 5. Use 1 only for evaluation, because replacing the member causes downtime.
     #[serde(default = "default_replicas")]
@@ -40,8 +42,7 @@ pub struct OrchestratorSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// Object storage for rulesets, manifests and findings.
-    #[x_kube(validation = ("self.url == oldSelf.url", "storage.url cannot change: the cluster would lose access to its stored data"))]
+    /// Object storage for rulesets, manifests and findings. Its `url` can be corrected until the cluster has used it.
     pub storage: StorageLocation,
     /// Persistent volume on which each member stores its identity, log and snapshots.
     #[serde(default)]
@@ -55,9 +56,16 @@ pub struct OrchestratorSpec {
     /// Scheduled backups to object storage. Default: no backups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
-    /// Initial state of the cluster. Default: empty.
+    /// Initial state of the cluster if it has no volumes. It has no effect once the cluster exists, and can be changed
+    /// or removed at any time. Default: start empty, unless a previous cluster of this Orchestrator has left data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
+    /// Tenants that may run although they were restored from another namespace. Until it is listed here, such a tenant
+    /// is read-only, and sends and scans nothing. Removing a name does not stop the tenant again. Leave this empty in a
+    /// restore drill.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
+    pub confirmed_tenants: Vec<String>,
     /// Time without a heartbeat after which a worker's session expires and its jobs are reassigned. Default: 10s.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Span::range(Some("2s"), Some("10m"), "sessionTtl must be between 2s and 10m"))]
@@ -103,6 +111,10 @@ pub struct OrchestratorSpec {
     /// Additional settings for the pods.
     #[serde(default)]
     pub pods: PodOverrides,
+    /// Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+    /// change causes a rolling update.
+    #[serde(default, skip_serializing_if = "crate::CommonMetadata::is_empty")]
+    pub common_metadata: crate::CommonMetadata,
     /// Suspends reconciliation. Pods keep running, and backups continue.
     #[serde(default)]
     pub paused: bool,
@@ -193,10 +205,28 @@ pub struct Backup {
 /// Initial state of the cluster.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.recovery) || !has(self.policy) || self.policy != 'Empty'", "bootstrap.policy Empty contradicts bootstrap.recovery; remove one of them"))]
 pub struct Bootstrap {
-    /// Restores a backup as a new cluster.
+    /// Action if a previous cluster with this namespace and name has left data at `storage.url` or `backup.url`. `Wait`
+    /// reports that data and does not start. `RestoreOrEmpty` restores the newest backup once that cluster has stopped,
+    /// and starts empty if it never took one. `Empty` starts empty without looking. Default: `Wait`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<BootstrapPolicy>,
+    /// Restores a chosen backup instead of following `policy`, even if its cluster is still running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
+}
+
+// Like `Access`, this type has no doc comment.
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BootstrapPolicy {
+    /// Start empty only if there is no data of a previous cluster.
+    #[default]
+    Wait,
+    /// Restore the newest backup of a previous cluster, or start empty if there never was one.
+    RestoreOrEmpty,
+    /// Always start empty.
+    Empty,
 }
 
 /// Restores a backup as a new cluster.
@@ -242,6 +272,9 @@ pub struct OrchestratorStatus {
     /// field is cleared when the `dragnet.dev/recover-from` annotation is removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered_from: Option<String>,
+    /// The backup from which the cluster was restored, or is being restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
     /// Name of the leader's pod.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
@@ -289,9 +322,21 @@ pub struct OrchestratorStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schemas::quantity")]
     pub volume_capacity: Option<Quantity>,
+    /// Storage class of the bound volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume_class: Option<String>,
+    /// Whether no member has been able to access `spec.storage` yet. While this is true, `spec.storage.url` can change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub storage_unused: bool,
+    /// Objects in the cluster that the operator created and that no resource declares. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undeclared: Option<crate::Undeclared>,
     /// State of the scheduled backups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,
@@ -322,6 +367,19 @@ pub struct RecoveryStatus {
     pub backup: String,
     /// ID of the cluster that was lost.
     pub lost_cluster_id: String,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreStatus {
+    /// URL of the backup.
+    pub backup: String,
+    /// Number of newer backups that the restore passed over.
+    #[serde(default)]
+    pub newer_backups: i32,
+    /// URL of the newest of those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub newest_backup: Option<String>,
 }
 
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

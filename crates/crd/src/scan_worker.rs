@@ -44,7 +44,6 @@ const WORKER_MEMORY: u128 = 512 << 20;
 pub struct ScanWorkerSpec {
     /// Orchestrator to take jobs from. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another ScanWorker for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Container image of the workers. Default: the operator's image.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,6 +103,10 @@ pub struct ScanWorkerSpec {
     /// Additional settings for the pods.
     #[serde(default)]
     pub pods: PodOverrides,
+    /// Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+    /// change causes a rolling update.
+    #[serde(default, skip_serializing_if = "crate::CommonMetadata::is_empty")]
+    pub common_metadata: crate::CommonMetadata,
     /// Suspends reconciliation. Pods keep running.
     #[serde(default)]
     pub paused: bool,
@@ -226,6 +229,9 @@ pub struct ScanWorkerStatus {
     /// Number of pods needed for the backlog, limited by `minReplicas` and `maxReplicas`. Absent without `autoscaling`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recommended_replicas: Option<i32>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,

@@ -19,6 +19,7 @@ use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};
     derive = "PartialEq",
     doc = "Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.",
     cel,
+    validation = Rule::new("self.spec.storage.url == oldSelf.spec.storage.url || !has(oldSelf.status) || !((has(oldSelf.status.placedTenants) && oldSelf.status.placedTenants > 0) || (has(oldSelf.status.cells) && oldSelf.status.cells.exists(cell, has(cell.kind))))").message("spec.storage.url cannot change once a cell has joined: the site would lose the placement of its tenants"),
     validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and volume names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it")
 )]
@@ -27,7 +28,6 @@ use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};
 pub struct SiteSpec {
     /// Object storage in which the site records each tenant's cell and the progress of moves between cells. This
     /// location must be outside the storage of every cell.
-    #[x_kube(validation = ("self.url == oldSelf.url", "storage.url cannot change: the site would lose the placement of its tenants"))]
     pub storage: StorageLocation,
     /// The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
     /// ScanWorkers. An Orchestrator cannot leave a site that it has joined.
@@ -71,6 +71,10 @@ pub struct SiteSpec {
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
     pub allowed_queues: Vec<String>,
+    /// Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+    /// change causes a rolling update.
+    #[serde(default, skip_serializing_if = "crate::CommonMetadata::is_empty")]
+    pub common_metadata: crate::CommonMetadata,
     /// Suspends reconciliation. Pods keep running, and tenant moves between cells continue.
     #[serde(default)]
     pub paused: bool,
@@ -180,6 +184,9 @@ pub struct SiteStatus {
     /// created. Ignored if the Helm chart or the spec selects an architecture, or if the spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
+    /// Settings and annotations that are ignored, each with its remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,

@@ -37,7 +37,6 @@ use crate::{Feed, FeedStatus, OrchestratorRef, RuleOverride, Severity, SiteRef, 
 pub struct YaraRulesetSpec {
     /// Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another YaraRuleset for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
     /// Site that manages this ruleset, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -234,7 +233,7 @@ pub struct YaraRulesetStatus {
     /// Rules and findings that the active version changed. Absent if the cluster did not record them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<VersionChanges>,
-    /// Versions that lost open findings which nobody has acknowledged with `dragnet rules acknowledge`. At most the
+    /// Versions whose lost open findings are not yet acknowledged with `dragnet rules acknowledge`. At most the
     /// newest 100 are listed. They affect no condition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
@@ -245,7 +244,8 @@ pub struct YaraRulesetStatus {
     /// Summary state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<RulesetState>,
-    /// Compiler warnings with line and column, skipped lines of hash lists, and overrides that select no rule.
+    /// Compiler warnings with line and column, and ignored input: keys of ConfigMaps, lines of hash lists, overrides
+    /// that select no rule, and annotations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub warnings: Vec<String>,

@@ -3,10 +3,15 @@
 //! The admission webhook and `dragnet lint` use [`check`] to reject what an orchestrator would always refuse. It calls
 //! the orchestrator's own validators, with placeholders for the values in Secrets. The result does not depend on the
 //! time, a cluster or other objects. [`crd::manifest`] checks the schema, and callers compile the rules.
+//!
+//! [`ignored`] finds the input that is valid but has no effect.
 
 pub mod corpus;
+pub mod datasets;
 pub mod destination;
+pub mod ignored;
 pub mod ruleset;
+pub mod sources;
 mod suppressions;
 #[cfg(test)]
 mod tests;

@@ -50,10 +50,38 @@ fn lint_validates_manifests() {
     assert!(code == Some(1) && text.contains("Corpus in: spec") && text.contains("url must be"), "{text}");
     let (code, text) = lint(&good.replace("/in}", "/in, gatingRulesets: [a], archives: {enabled: false}}"));
     assert!(code == Some(1) && text.contains("Corpus in: spec.gatingRulesets: "), "{text}");
+    let pool = "apiVersion: dragnet.dev/v1alpha1\nkind: ScanWorker\nmetadata: {name: pool}\nspec: {}\n";
+    let (code, text) = lint(&format!("{}---\n{pool}", good.replace("/in}", "/in, datasets: [known]}")));
+    assert!(code == Some(0) && text.contains("set `datasets: [known]` in the spec of ScanWorker pool"), "{text}");
     let rules = "apiVersion: dragnet.dev/v1alpha1\nkind: YaraRuleset\nmetadata: {name: r}\n\
                  spec: {sources: [{name: a.yar, inline: 'rule a { condition: nonsense }'}]}\n";
     let (code, text) = lint(rules);
     assert!(code == Some(1) && text.contains("spec.sources: a.yar:1:21: "), "{text}");
+}
+
+#[test]
+fn lint_warns_about_ignored_input_and_succeeds() {
+    let manifests = "\
+{apiVersion: dragnet.dev/v1alpha1, kind: ScanWorker, metadata: {name: w}, spec: {pods: {affinity: {nodeAfinity: {}}}}}
+---
+{apiVersion: dragnet.dev/v1alpha1, kind: YaraRuleset, metadata: {name: r}, spec: {
+  sources: [{name: all, configMap: {name: rules}}], variables: [{name: level, value: '1'}]}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: rules, namespace: team}, data: {
+  a.yar: 'rule a { condition: true }', b.rules: '', C.YAR: ''}}
+";
+    let mut lint = dragnet(&["lint", "-"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    lint.stdin.take().unwrap().write_all(manifests.as_bytes()).unwrap();
+    let output = lint.wait_with_output().unwrap();
+    let expected = "\
+-: ScanWorker w: warning: spec.pods.affinity.nodeAfinity is ignored: there is no such field; check its spelling and \
+indentation
+-: YaraRuleset r: warning: spec.sources[0].configMap: ConfigMap rules has ignored keys: C.YAR, b.rules; end a key in \
+lowercase .yar or .yara, or name it in the configMap.key of another source
+-: YaraRuleset r: warning: spec.variables: no rule uses level
+checked 2 resources, no errors, 3 warnings
+";
+    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(0), expected));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use testcluster::fixtures::{credentials, restricted_namespace};
+use testcluster::fixtures::{S3_NAMESPACE, credentials, restricted_namespace};
 use testcluster::{Deadline, Installation, Kubectl, SYSTEM_NAMESPACE, eventually, has_condition};
 
 use crate::setup::print_diagnostics;
@@ -53,15 +53,20 @@ enum Cleanup {
 impl<'w> TestContext<'w> {
     pub(crate) fn open(installation: &'w Installation, test_name: &str, timeout: Duration) -> Result<Self> {
         let deadline = Deadline::after(timeout * TIMEOUT_FACTOR);
-        let namespace: String = test_name.replace('_', "-").chars().take(40).collect();
-        let namespace = namespace.trim_end_matches('-').to_owned();
+        let name: String = test_name.replace('_', "-").chars().take(40).collect();
+        let name = name.trim_end_matches('-');
+        // The namespace is also the test's prefix in the bucket. An Orchestrator would not start on the data of an
+        // earlier run, so a repeated test gets another namespace.
+        let earlier_runs = count_run(installation, name)?;
+        let namespace_of = |run: u64| if run == 0 { name.to_owned() } else { format!("{name}-r{run}") };
+        let namespace = namespace_of(earlier_runs);
         let ctx = Self {
             installation,
             namespace: namespace.clone(),
             deadline,
             cleanups: vec![Cleanup::DeleteNamespace(namespace)],
         };
-        ctx.delete_namespace(&ctx.namespace)?;
+        ctx.delete_namespace(&namespace_of(earlier_runs.saturating_sub(1)))?;
         ctx.installation.kubectl().apply(&restricted_namespace(&ctx.namespace))?;
         ctx.kubectl().apply(&credentials())?;
         Ok(ctx)
@@ -133,8 +138,14 @@ impl<'w> TestContext<'w> {
         })
     }
 
+    /// Waits until a resource is ready, and not merely in the grace period of an outage or a stall.
     pub(crate) fn wait_until_ready(&self, kind: &str, name: &str, seconds: u64) -> Result<Value> {
-        self.wait_for_condition(kind, name, "Ready", "True", seconds)
+        self.wait_for(&format!("{kind} {name} is ready"), seconds, || {
+            let object = self.kubectl().get(kind, name)?;
+            let is_ready = has_condition(&object, "Ready", "True") && !has_condition(&object, "Interrupted", "True");
+            ensure!(is_ready, "its conditions are {}", object["status"]["conditions"]);
+            Ok(Some(object))
+        })
     }
 
     /// Runs `dragnet` in an orchestrator pod as the test's tenant, and returns the JSON lines it prints. Retries if
@@ -245,6 +256,19 @@ impl<'w> TestContext<'w> {
         }
         first
     }
+}
+
+/// Counts a run of the test `name`, and returns the number of earlier ones. The count lasts as long as the bucket.
+fn count_run(installation: &Installation, name: &str) -> Result<u64> {
+    let kubectl = installation.kubectl().in_namespace(S3_NAMESPACE);
+    let earlier = match kubectl.try_get("configmap", name)? {
+        Some(counter) => text(&counter, "/data/runs").parse()?,
+        None => 0_u64,
+    };
+    let runs = earlier + 1;
+    kubectl
+        .apply(&format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{runs: '{runs}'}}\n"))?;
+    Ok(earlier)
 }
 
 /// Returns the string at a JSON pointer, or an empty string.

@@ -12,6 +12,7 @@ mod client;
 mod effects;
 mod eta;
 pub(crate) mod finalizer;
+mod inventory;
 mod outbound;
 mod overrides;
 mod resolve;
@@ -21,6 +22,7 @@ mod target;
 mod tenancies;
 mod tokens;
 mod watcher;
+mod workers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,6 +35,7 @@ use tokio::sync::mpsc;
 
 pub(crate) use client::{Endpoints, Error, HuntStatus, TenantClient, TenantKey};
 pub(crate) use eta::format_eta;
+pub(crate) use inventory::Inventory;
 pub(crate) use resolve::{Reference, Resolved, resolve, unwatched_client};
 pub(crate) use site_users::SiteUsers;
 pub(crate) use suppressions::StoredSuppressions;

@@ -4,10 +4,13 @@
 mod affinity;
 mod api;
 mod clock_skew;
+mod common_metadata;
 mod conflicts;
 mod crd_rollback;
 mod credentials;
 mod member;
+mod mistakes;
+mod namespace_admin;
 mod ports;
 mod process;
 mod resources;

@@ -24,6 +24,9 @@ pub(crate) struct Header {
     pub(crate) cluster_id: String,
     /// The member that wrote the backup.
     pub(crate) node_id: u64,
+    /// That member's advertised address. Empty before release 0.7.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) address: String,
     /// Index of the last log entry in the state.
     pub(crate) index: u64,
     pub(crate) term: u64,
@@ -33,6 +36,9 @@ pub(crate) struct Header {
     /// Whether the member's release records revocations in the storage. False before release 0.4.
     #[serde(default)]
     pub(crate) records_revocations: bool,
+    /// The member's `--home-tenant`, which may be empty. `None` before release 0.7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) home_tenant: Option<String>,
 }
 
 impl Header {
@@ -53,6 +59,12 @@ pub(crate) fn pack(header: &Header, state: &State) -> io::Result<Bytes> {
     let digest = Digest::of(&bytes);
     bytes.extend_from_slice(digest.as_bytes());
     Ok(bytes.into())
+}
+
+/// Decodes the header from the start of a backup, without verifying the checksum.
+pub(super) fn peek_header(start: &[u8]) -> Option<Header> {
+    let (length, rest) = start.strip_prefix(MAGIC)?.split_first_chunk::<4>()?;
+    serde_json::from_slice(rest.get(..u32::from_be_bytes(*length) as usize)?).ok()
 }
 
 /// Verifies and decodes a backup. The error is a human-readable description of the defect.
@@ -83,12 +95,14 @@ mod tests {
             format: FORMAT,
             cluster_id: "blue".to_owned(),
             node_id: 1,
+            address: "a:7601".to_owned(),
             index: 7,
             term: 3,
             taken_at: "2026-11-22T20:15:00Z".to_owned(),
             program_version: "0.1.0".to_owned(),
             storage_url: "file:///objects".to_owned(),
             records_revocations: true,
+            home_tenant: Some("red".to_owned()),
         }
     }
 

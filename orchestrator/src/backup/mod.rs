@@ -9,8 +9,10 @@
 //! cluster's own object storage are not copied: they are immutable, and the state references them.
 
 pub(crate) mod file;
+mod hold;
 mod location;
 mod restore;
+pub(crate) mod search;
 
 pub(crate) use location::{Backup, BackupLocation};
 pub(crate) use restore::{RestoreOptions, first_index_since_restore, restore};

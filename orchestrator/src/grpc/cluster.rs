@@ -6,7 +6,7 @@ use protocol::{
     ConvertError,
     v1::{self, cluster_server},
 };
-use scheduling::{Command, Event, Share};
+use scheduling::{CellCommand, Command, Event, Share};
 use tonic::{Request, Response, Status};
 use types::Tenant;
 
@@ -185,7 +185,31 @@ impl cluster_server::Cluster for Service {
         &self,
         request: Request<v1::ListBackupsRequest>,
     ) -> Result<Response<v1::ListBackupsResponse>, Status> {
-        waiting::list_backups(&request.into_inner().url, self.0.backups.default_url.as_deref()).await
+        let v1::ListBackupsRequest { url, cluster_prefix } = request.into_inner();
+        if cluster_prefix.is_some() {
+            return Err(Status::failed_precondition("only a node without a cluster searches for other clusters"));
+        }
+        waiting::list_backups(&url, self.0.backups.default_url.as_deref()).await
+    }
+
+    async fn confirm_tenant(
+        &self,
+        request: Request<v1::ConfirmTenantRequest>,
+    ) -> Result<Response<v1::ConfirmTenantResponse>, Status> {
+        let (caller, v1::ConfirmTenantRequest { name }) = admit(request)?;
+        let tenant = name.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.0.replica.ensure_leader().await?;
+        let was_held = self.0.replica.view.read(|state| state.is_held(&tenant));
+        if was_held {
+            let action = caller.audit_action("Cluster/ConfirmTenant").about_cluster(format!("tenant {tenant}"));
+            let action = action.with_change("ended the hold after a restore");
+            let command = Command::Cell(CellCommand::SetHeld { tenant, is_held: false });
+            self.0.proposer.propose(command, Some(action)).await?;
+        } else if !self.0.replica.view.read(|state| state.tenants().contains(&tenant)) {
+            let message = format!("there is no tenant {tenant}; `dragnet status` lists the tenants that are on hold");
+            return Err(Status::not_found(message));
+        }
+        Ok(Response::new(v1::ConfirmTenantResponse { was_held }))
     }
 
     async fn set_share(&self, request: Request<v1::SetShareRequest>) -> Result<Response<v1::SetShareResponse>, Status> {

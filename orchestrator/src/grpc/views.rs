@@ -79,6 +79,7 @@ pub(crate) async fn status(
         has_stranded_workers: node.observations.has_stranded_workers(),
         autoscaled: node.on_demand.is_autoscaled(),
         jobs: node.job_health(tenant.as_ref()),
+        held_tenants: state.held_tenants().map(ToString::to_string).collect(),
         ..v1::StatusResponse::default()
     };
     if !brief {
@@ -180,6 +181,7 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
         dataset_notes: node.dataset_warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
+        missing_datasets: node.dataset_warnings.missing(&corpus.key.tenant, &corpus.spec.datasets),
         archives: corpus.spec.archives.map(Into::into),
         features: Some((&corpus.spec).into()),
         discovery: Some(discovery(node, state, id, corpus)),

@@ -22,7 +22,7 @@ use crate::{
         file::{self, Header},
     },
     cluster::Replica,
-    config::BackupSchedule,
+    config::{BackupSchedule, Config},
     jobs::{Failure, Pass},
     low_priority::spawn_low_priority,
     metrics::Metrics,
@@ -64,6 +64,7 @@ pub(crate) struct BackupRunner {
     metrics: Arc<Metrics>,
     /// Location for requests that specify no URL.
     pub(crate) default_url: Option<String>,
+    home_tenant: String,
     running: tokio::sync::Mutex<()>,
     last: Mutex<Option<LastBackup>>,
     /// Whether the next scheduled backup is due regardless of its interval.
@@ -76,14 +77,15 @@ impl BackupRunner {
         storage: Arc<Storage>,
         audit: Arc<AuditLog>,
         metrics: Arc<Metrics>,
-        default_url: Option<String>,
+        config: &Config,
     ) -> Self {
         Self {
             replica,
             storage,
             audit,
             metrics,
-            default_url,
+            default_url: config.backup_default_url.clone(),
+            home_tenant: config.home_tenant.clone(),
             running: tokio::sync::Mutex::default(),
             last: Mutex::default(),
             is_urgent: AtomicBool::new(false),
@@ -154,12 +156,14 @@ impl BackupRunner {
                     format: Header::format(),
                     cluster_id: self.replica.identity.cluster_id.clone(),
                     node_id: self.replica.identity.node_id,
+                    address: self.replica.advertise.clone(),
                     index,
                     term,
                     taken_at: taken_at.to_string(),
                     program_version: telemetry::build_info().to_owned(),
                     storage_url: self.storage.store.url().to_owned(),
                     records_revocations: true,
+                    home_tenant: Some(self.home_tenant.clone()),
                 };
                 let packed = spawn_low_priority(move || file::pack(&header, &state)).await;
                 let packed = packed.map_err(|source| Error::Pack { source })?;

@@ -9,7 +9,7 @@ use crate::{
     config::Config,
     jobs::{Failure, Job, Pass, Scope, Spec},
     leader::watches::tenants_needing_workers,
-    maintenance::{effects, hash_index, reports, retention, scrub, shared_segments, too_large},
+    maintenance::{effects, failed_lookups, hash_index, reports, retention, scrub, shared_segments, too_large},
     node::Node,
     records, storage,
     verdicts::datasets,
@@ -113,8 +113,9 @@ impl List<'_> {
 
     fn add_storage_jobs(&mut self, config: &Config) {
         self.add(members("storage_probe", SECOND), |node, (), pass| Box::pin(storage::probe(&node.storage, pass)));
-        let spec = leader("storage_heartbeat", 10 * SECOND);
-        self.add(spec, |node, (), pass| Box::pin(retention::heartbeat(&node.storage, pass)));
+        let interval = config.storage_heartbeat;
+        let spec = leader("storage_heartbeat", interval.min(10 * SECOND));
+        self.add(spec, move |node, (), pass| Box::pin(retention::heartbeat(&node.storage, interval, pass)));
         let rate = config.verify_objects_per_s;
         self.add_with_reset(
             Spec { stuck_after: 10 * MINUTE, ..leader("scrub", scrub::TICK) },
@@ -154,6 +155,9 @@ impl List<'_> {
             // A failure's timer starts at the next step, so a short delay needs several.
             let spec = leader("file_retries", (delay / 4).clamp(SECOND / 10, MINUTE));
             self.add(spec, move |node, timers, _| Box::pin(node.rescans.retry_failed_files(delay, timers)));
+            self.add(leader("dataset_retries", SECOND), |node, retries: &mut failed_lookups::Retries, _| {
+                Box::pin(retries.step(&node.replica, &node.dataset_warnings, &node.rescans))
+            });
         }
         self.add(leader("query_expiry", MINUTE), |node, (), pass| {
             Box::pin(crate::maintenance::queries::expire(&node.replica, &node.proposer, &node.storage.store, pass))

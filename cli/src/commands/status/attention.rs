@@ -46,6 +46,7 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 /// Returns the command that shows the details of a problem.
 fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) -> String {
     match kind {
+        AttentionKind::HeldTenant => "cluster confirm --help".to_owned(),
         AttentionKind::FailingJob => "status --jobs".to_owned(),
         AttentionKind::FailingDestination | AttentionKind::DestinationApproval | AttentionKind::DestinationWarning => {
             format!("alerts show {name}")
@@ -61,7 +62,9 @@ fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) ->
             format!("rules show {name}{version}")
         }
         AttentionKind::HeldRules => format!("rules estimate {name}"),
-        AttentionKind::GateHolding | AttentionKind::FailedListing => format!("corpus show {name}"),
+        AttentionKind::GateHolding | AttentionKind::MissingDataset | AttentionKind::FailedListing => {
+            format!("corpus show {name}")
+        }
         AttentionKind::UnscannedFiles => {
             let corpus = corpus.as_ref().map_or(String::new(), |corpus| format!(" --corpus {corpus}"));
             format!("receipt {name}{corpus} --exceptions")

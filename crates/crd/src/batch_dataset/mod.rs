@@ -25,6 +25,9 @@ pub use status::{BadVersion, Baseline, BatchDatasetStatus, BuildStatus, Phase, R
     derive = "PartialEq",
     doc = "A dataset: immutable versions of key-value data in object storage, served over the Redis protocol.",
     cel,
+    validation = Rule::new("!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || self.spec.versions.url == oldSelf.spec.versions.url").message("spec.versions.url cannot change once a version is built or served: create another BatchDataset for a different location"),
+    validation = Rule::new("!has(oldSelf.status) || !(has(oldSelf.status.servingVersion) || (has(oldSelf.status.build) && has(oldSelf.status.build.version))) || !has(self.spec.shards) || self.spec.shards == oldSelf.spec.shards").message("spec.shards cannot change once a version is built or served: it has this number of shards; create another BatchDataset"),
+    validation = Rule::new(crate::schemas::KEEPS_STORAGE_CLASS).message(crate::schemas::STORAGE_CLASS_IS_FIXED),
     validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and Job names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it"),
     validation = Rule::new("!isQuantity(self.spec.volume.size) || !isQuantity(oldSelf.spec.volume.size) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.spec.volume.size)) >= 0 || !has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.status.volumeCapacity)) >= 0").message("spec.volume.size: a volume cannot shrink below status.volumeCapacity; for smaller volumes, create a new \
@@ -43,7 +46,6 @@ pub struct BatchDatasetSpec {
     pub image: Option<String>,
     /// Object storage location of the dataset's versions. The operator builds versions from the input in `source`.
     /// Alternatively, build them yourself with `dragnet dataset build`.
-    #[x_kube(validation = ("self.url == oldSelf.url", "versions.url cannot change: create another BatchDataset for a different location"))]
     pub versions: StorageLocation,
     /// Orchestrator in this namespace whose `storage` provides the endpoint, region and credentials of `versions` and
     /// `source.storage`. It applies to each of the two that sets only `url`, with the same scheme as the Orchestrator's.
@@ -69,7 +71,6 @@ pub struct BatchDatasetSpec {
     /// pods that serve each shard.
     #[serde(default = "one")]
     #[x_kube(validation = ("self >= 1 && self <= 64", "shards must be between 1 and 64"))]
-    #[x_kube(validation = ("self == oldSelf", "shards cannot change: existing versions have this number of shards; create another BatchDataset"))]
     pub shards: i32,
     /// Number of pods per shard.
     #[serde(default = "two")]
@@ -101,6 +102,10 @@ pub struct BatchDatasetSpec {
     /// Additional settings for the server pods.
     #[serde(default)]
     pub pods: PodOverrides,
+    /// Labels and annotations for every object that the operator creates for this resource. Pods get them too, so a
+    /// change causes a rolling update.
+    #[serde(default, skip_serializing_if = "crate::CommonMetadata::is_empty")]
+    pub common_metadata: crate::CommonMetadata,
     /// Suspends reconciliation. The servers keep running.
     #[serde(default)]
     pub paused: bool,

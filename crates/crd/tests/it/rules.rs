@@ -99,9 +99,37 @@ fn assert_rejects<K: CustomResourceExt>(base: &Value, change: &Value, words: &st
     assert!(messages.iter().any(|message| message.contains(words)), "{change}: {messages:?} lacks {words:?}");
 }
 
-fn assert_rejects_change<K: CustomResourceExt>(base: &Value, change: &Value, words: &str) {
-    let messages = rejections::<K>("x", &merged(base, change), Some(base));
+/// Asserts that `change` is accepted with the status `unused`, and rejected with the status `used`.
+fn assert_fixed_once_used<K: CustomResourceExt>(base: &Value, change: &Value, [unused, used]: [Value; 2], words: &str) {
+    let update = |spec: &Value, status: Option<&Value>| rejections_with_status::<K>("x", spec, Some(base), status);
+    let changed = merged(base, change);
+    assert_eq!(update(&changed, None), [""; 0], "{change}");
+    assert_eq!(update(&changed, Some(&unused)), [""; 0], "{change} with {unused}");
+    assert_eq!(update(base, Some(&used)), [""; 0], "{used}");
+    let messages = update(&changed, Some(&used));
     assert!(messages.iter().any(|message| message.contains(words)), "{change}: {messages:?} lacks {words:?}");
+}
+
+/// Asserts that a reference to Orchestrator `a` can change until that Orchestrator manages the resource.
+fn assert_reference_is_fixed_once_used<K: CustomResourceExt>(bare: &Value) {
+    let reference = |name: &str| json!({ "orchestratorRef": { "name": name } });
+    let statuses = [json!({ "observedGeneration": 1 }), json!({ "orchestrator": "a" })];
+    assert_fixed_once_used::<K>(
+        &merged(bare, &reference("a")),
+        &reference("b"),
+        statuses,
+        "orchestratorRef cannot change",
+    );
+}
+
+/// Asserts that the storage class `fast` can change until a volume is bound.
+fn assert_class_is_fixed_once_bound<K: CustomResourceExt>(base: &Value) {
+    let (slow, default) = (json!({ "size": "10Gi", "storageClassName": "slow" }), json!({ "size": "10Gi" }));
+    let bound = |class: &str| json!({ "volumeCapacity": "10Gi", "volumeClass": class });
+    for (volume, unused) in [(slow, bound("slow")), (default, json!({ "observedGeneration": 1 }))] {
+        let (change, words) = (json!({ "volume": volume }), "cannot change after volumes are created");
+        assert_fixed_once_used::<K>(base, &change, [unused, bound("fast")], words);
+    }
 }
 
 fn orchestrator() -> Value {
@@ -159,6 +187,8 @@ fn invalid_orchestrator_is_rejected() {
         json!({ "backup": { "url": "s3://bucket/b", "interval": "6h", "keep": 7, "logMib": 0 } }),
         "backup.logMib must be between 1 and 65536",
     );
+    rejects(json!({ "bootstrap": { "policy": "RestoreOrEmpty" } }), "needs spec.backup");
+    rejects(json!({ "bootstrap": { "policy": "Empty", "recovery": { "url": "s3://bucket/b" } } }), "contradicts");
     rejects(json!({ "bootstrap": { "recovery": { "url": "x" } } }), "bootstrap.recovery.url must be");
     rejects(json!({ "bootstrap": { "recovery": { "url": "file:///x" } } }), "bootstrap.recovery.url must be");
     rejects(
@@ -169,7 +199,6 @@ fn invalid_orchestrator_is_rejected() {
 
 #[test]
 fn an_orchestrator_may_change_within_limits() {
-    let rejects = |change: Value, words: &str| assert_rejects_change::<Orchestrator>(&orchestrator(), &change, words);
     let volume = |size: &str, class: &str| json!({ "volume": { "size": size, "storageClassName": class } });
     let smaller = merged(&orchestrator(), &volume("5Gi", "fast"));
     assert_eq!(rejections::<Orchestrator>("x", &smaller, Some(&orchestrator())), [""; 0], "there is no volume yet");
@@ -181,10 +210,20 @@ fn an_orchestrator_may_change_within_limits() {
     };
     assert_eq!(back("20Gi"), "", "no volume has reached the larger size");
     assert!(back("9Gi").contains("status.volumeCapacity"));
-    rejects(volume("10Gi", "slow"), "cannot change after volumes are created");
-    rejects(json!({ "volume": { "size": "10Gi" } }), "cannot change after volumes are created");
-    rejects(json!({ "storage": { "url": "s3://other/x" } }), "storage.url cannot change");
-    rejects(json!({ "bootstrap": { "recovery": { "url": "s3://bucket/b" } } }), "cannot change after creation");
+    assert_class_is_fixed_once_bound::<Orchestrator>(&orchestrator());
+    let recovery = json!({ "from": "latest", "backup": "s3://bucket/b", "lostClusterId": "lost" });
+    for statuses in [
+        [json!({ "founded": true, "storageUnused": true }), json!({ "founded": true })],
+        [json!({ "founded": false }), json!({ "founded": false, "recovery": recovery })],
+    ] {
+        let change = json!({ "storage": { "url": "s3://other/x" } });
+        assert_fixed_once_used::<Orchestrator>(&orchestrator(), &change, statuses, "storage.url cannot change");
+    }
+    let restored = merged(&orchestrator(), &json!({ "bootstrap": { "recovery": { "url": "s3://bucket/b" } } }));
+    let empty = merged(&orchestrator(), &json!({ "bootstrap": { "policy": "Empty" } }));
+    for (new, old) in [(&restored, &orchestrator()), (&orchestrator(), &restored), (&empty, &restored)] {
+        assert_eq!(rejections::<Orchestrator>("x", new, Some(old)), [""; 0], "bootstrap may change");
+    }
     let change = merged(&orchestrator(), &volume("20Gi", "fast"));
     assert_eq!(rejections::<Orchestrator>("x", &change, Some(&orchestrator())), [""; 0]);
     let change = merged(&orchestrator(), &json!({ "replicas": 5 }));
@@ -229,9 +268,7 @@ fn invalid_scan_worker_is_rejected() {
     );
     rejects(json!({ "autoscaling": { "minReplicas": 0, "maxReplicas": 2, "stabilization": "48h" } }), "at most 24h");
     rejects(json!({ "storage": { "endpoint": "http://minio:9000" } }), "allowHttp: true");
-    let named = |name: &str| merged(&base, &json!({ "orchestratorRef": { "name": name } }));
-    let messages = rejections::<ScanWorker>("x", &named("b"), Some(&named("a")));
-    assert!(messages.iter().any(|message| message.contains("orchestratorRef cannot change")), "{messages:?}");
+    assert_reference_is_fixed_once_used::<ScanWorker>(&base);
 }
 
 #[test]
@@ -253,7 +290,8 @@ fn invalid_site_is_rejected() {
     rejects(json!({ "storage": { "url": "s3://bucket/x", "endpoint": "http://minio:9000" } }), "allowHttp: true");
     rejects(json!({ "storage": { "url": "s3://bucket/x", "endpoint": "minio:9000" } }), "endpoint must be");
     rejects(json!({ "storage": { "url": "gs://bucket/x", "region": "eu" } }), "are for s3://");
-    assert_rejects_change::<Site>(&base, &json!({ "storage": { "url": "s3://bucket/y" } }), "cannot change");
+    let statuses = [json!({ "cells": [{ "name": "a" }] }), json!({ "cells": [{ "name": "a", "kind": "shared" }] })];
+    assert_fixed_once_used::<Site>(&base, &json!({ "storage": { "url": "s3://bucket/y" } }), statuses, "cannot change");
     assert_ne!(rejections::<Site>("7site", &base, None), [""; 0]);
     assert_ne!(rejections::<Site>(&format!("site-{}", "x".repeat(40)), &base, None), [""; 0]);
 }
@@ -406,7 +444,15 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
             assert_rejects::<Corpus>(&merged(&corpus, &highest), &change, &words);
         }
     }
-    assert_rejects_change::<Corpus>(&corpus, &json!({ "url": "s3://bucket/others" }), "url cannot change");
+    for used in [json!({ "files": 1 }), json!({ "files": 0, "gone": 1 })] {
+        let statuses = [json!({ "orchestrator": "a", "files": 0, "gone": 0 }), used];
+        assert_fixed_once_used::<Corpus>(
+            &corpus,
+            &json!({ "url": "s3://bucket/others" }),
+            statuses,
+            "url cannot change",
+        );
+    }
     let rules = json!({ "sources": [{ "name": "a.yar", "inline": "rule a { condition: true }" }] });
     assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [] }), "at least one entry");
     assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [{ "name": "a.yar" }] }), "one of inline and configMap");
@@ -522,19 +568,18 @@ fn prefix_is_set_in_one_place_and_fixed_once_served() {
 }
 
 #[test]
-fn immutable_fields_cannot_change() {
+fn fields_are_fixed_once_they_have_had_an_effect() {
     let dataset = json!({ "versions": { "url": "s3://bucket/d" }, "shards": 2 });
-    assert_rejects_change::<BatchDataset>(
-        &dataset,
-        &json!({ "versions": { "url": "s3://bucket/e" } }),
-        "versions.url cannot",
-    );
-    assert_rejects_change::<BatchDataset>(&dataset, &json!({ "shards": 3 }), "shards cannot change");
-    let reference = |name: &str| json!({ "orchestratorRef": { "name": name } });
-    let corpus = merged(&json!({ "url": "s3://bucket/files" }), &reference("a"));
-    assert_rejects_change::<Corpus>(&corpus, &reference("b"), "orchestratorRef cannot change");
-    let rules = merged(&json!({ "sources": [{ "name": "a.yar", "inline": "x" }] }), &reference("a"));
-    assert_rejects_change::<YaraRuleset>(&rules, &reference("b"), "orchestratorRef cannot change");
+    let running = json!({ "job": "j", "input": "i", "phase": "Running" });
+    let built = merged(&running, &json!({ "version": "000001-aaaaaaaa" }));
+    for (change, used, words) in [
+        (json!({ "versions": { "url": "s3://bucket/e" } }), json!({ "build": built }), "versions.url cannot change"),
+        (json!({ "shards": 3 }), json!({ "servingVersion": "000001-aaaaaaaa" }), "shards cannot change"),
+    ] {
+        assert_fixed_once_used::<BatchDataset>(&dataset, &change, [json!({ "build": running }), used], words);
+    }
+    assert_reference_is_fixed_once_used::<Corpus>(&json!({ "url": "s3://bucket/files" }));
+    assert_reference_is_fixed_once_used::<YaraRuleset>(&json!({ "sources": [{ "name": "a.yar", "inline": "x" }] }));
 }
 
 #[test]
@@ -598,7 +643,7 @@ fn invalid_alert_destination_is_rejected() {
     assert_rejects::<AlertDestination>(&with_header, &header("X-Api-Key:"), "without a colon or spaces");
     assert_ne!(rejections::<AlertDestination>(&"d".repeat(64), &webhook, None), [""; 0]);
     let named = |name: &str| merged(&webhook, &json!({ "orchestratorRef": { "name": name } }));
-    assert_rejects_change::<AlertDestination>(&named("a"), &named("b"), "orchestratorRef cannot change");
+    assert_reference_is_fixed_once_used::<AlertDestination>(&webhook);
     let status = json!({ "orchestrator": "a" });
     assert_ne!(rejections_with_status::<AlertDestination>("x", &named("b"), Some(&webhook), Some(&status)), [""; 0]);
 }
@@ -704,7 +749,7 @@ fn shared_fields_are_validated_in_every_kind() {
     let (smaller, has) = (merged(&dataset, &volume("5Gi", "fast")), json!({ "volumeCapacity": "10Gi" }));
     let message = rejections_with_status::<BatchDataset>("x", &smaller, Some(&dataset), Some(&has)).join(" ");
     assert!(message.contains("cannot shrink"), "{message}");
-    assert_rejects_change::<BatchDataset>(&dataset, &volume("10Gi", "slow"), "cannot change after volumes are created");
+    assert_class_is_fixed_once_bound::<BatchDataset>(&merged(&dataset, &volume("10Gi", "fast")));
 
     assert_rejects::<ScanWorker>(&worker, &json!({ "storage": { "endpoint": "minio:9000" } }), "endpoint must be");
     assert_rejects::<ScanWorker>(&worker, &json!({ "fileTimeout": "soon" }), "must be a duration");
@@ -727,7 +772,7 @@ fn assert_checks_name_and_references<K: CustomResourceExt>(base: &Value) {
     let (site, other) = (json!({ "siteRef": { "name": "s" } }), json!({ "orchestratorRef": { "name": "b" } }));
     let referring = merged(base, &json!({ "orchestratorRef": { "name": "a" } }));
     assert_rejects::<K>(&referring, &site, "not both");
-    assert_rejects_change::<K>(&referring, &other, "orchestratorRef cannot change");
+    assert_reference_is_fixed_once_used::<K>(base);
     let status = json!({ "orchestrator": "a" });
     let change_to = |spec: &Value| rejections_with_status::<K>("x", spec, Some(base), Some(&status)).join(" ");
     assert_eq!(change_to(&referring), "");
@@ -736,11 +781,34 @@ fn assert_checks_name_and_references<K: CustomResourceExt>(base: &Value) {
 }
 
 #[test]
+fn malformed_and_reserved_metadata_is_rejected() {
+    fn check<K: CustomResourceExt>(bare: &Value) {
+        let labels = json!({ "team": "", "example.com/Cost_center": "a.1", "app.kubernetes.io/version": "1" });
+        let valid =
+            json!({ "commonMetadata": { "labels": labels, "annotations": { "dragnet.dev.example/a": "any text" } } });
+        for (metadata, words) in [
+            (json!({ "labels": { "my team": "red" } }), "a key must be a name"),
+            (json!({ "labels": { "team": "red team" } }), "a label's value"),
+            (json!({ "labels": { "app.kubernetes.io/instance": "other" } }), "reserved keys"),
+            (json!({ "annotations": { "dragnet.dev/template": "x" } }), "reserved keys"),
+        ] {
+            assert_rejects::<K>(&merged(bare, &valid), &json!({ "commonMetadata": metadata }), words);
+        }
+    }
+    check::<Orchestrator>(&orchestrator());
+    check::<ScanWorker>(&json!({ "replicas": 1, "cores": 1 }));
+    check::<BatchDataset>(&json!({ "versions": { "url": "s3://bucket/d" }, "volume": { "size": "10Gi" } }));
+    check::<Site>(&json!({ "storage": { "url": "s3://bucket/site" }, "cells": [{ "name": "a" }] }));
+    check::<Credential>(&json!({ "role": "ingest", "lifetime": "2h" }));
+}
+
+#[test]
 fn invalid_credential_is_rejected() {
     let credential = json!({ "role": "ingest", "lifetime": "2d", "overlap": "24h" });
     assert_checks_name_and_references::<Credential>(&credential);
     assert_eq!(rejections::<Credential>("brief", &json!({ "role": "ingest", "lifetime": "1h" }), None), [""; 0]);
-    assert_rejects_change::<Credential>(&credential, &json!({ "role": "verdict" }), "role cannot change");
+    let statuses = [json!({ "orchestrator": "a" }), json!({ "orchestrator": "a", "tokenId": "1" })];
+    assert_fixed_once_used::<Credential>(&credential, &json!({ "role": "verdict" }), statuses, "role cannot change");
     for (change, words) in [
         (json!({ "overlap": "1d1s" }), "at most half of lifetime"),
         (json!({ "overlap": "0s" }), "at least 1s"),
@@ -788,7 +856,7 @@ fn all_cases() -> Vec<Case> {
     invalid_settings_of_scheduled_builds_are_rejected();
     rocksdb_source_has_a_column_family_instead_of_columns();
     prefix_is_set_in_one_place_and_fixed_once_served();
-    immutable_fields_cannot_change();
+    fields_are_fixed_once_they_have_had_an_effect();
     only_the_current_orchestrator_can_be_referenced_later();
     site_reference_is_exclusive_and_fixed_once_used();
     invalid_alert_destination_is_rejected();
@@ -797,6 +865,7 @@ fn all_cases() -> Vec<Case> {
     events_and_index_are_validated();
     shared_fields_are_validated_in_every_kind();
     invalid_credential_is_rejected();
+    malformed_and_reserved_metadata_is_rejected();
     invalid_suppression_list_is_rejected();
     CASES.take()
 }

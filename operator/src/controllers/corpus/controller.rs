@@ -15,14 +15,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::{
+    dependencies,
     plan::{State, StatusInputs, check_location, status},
-    settings::{check_queue, check_supported, is_same, request},
+    settings::{check_queue, check_supported, is_same, is_url_corrected, request},
 };
 use crate::{
     controllers::outbound::is_temporary,
     runtime::{
         self, Context, Error, Outcome,
         conditions::{self, ConditionUpdate},
+        health,
     },
     tenant_watch::{
         self, Reference, Resolved, SiteKey, SiteUsers, TenantClient, TenantClients,
@@ -35,6 +37,8 @@ use crate::{
 const FINALIZER: &str = "dragnet.dev/give-up";
 /// Requeue delay while waiting for the first status of a corpus.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
+/// Requeue delay of a healthy corpus. Nothing else triggers a reconcile when a listing becomes overdue.
+const IDLE_REQUEUE_DELAY: Duration = Duration::from_secs(60);
 /// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 
@@ -103,8 +107,9 @@ async fn reconcile(
         state,
         missing_datasets: &missing,
     };
-    let mut is_waiting = !missing.is_empty();
-    let (mut status, updates) = match &resolved {
+    // Changes to BatchDatasets and ScanWorkers trigger no reconcile.
+    let mut is_waiting = !corpus.spec.datasets.is_empty();
+    let (mut status, mut updates) = match &resolved {
         Err(unresolved) => {
             is_waiting = true;
             let (status, mut updates) = status(&inputs(None, State::Unreachable));
@@ -133,6 +138,13 @@ async fn reconcile(
             if let Err(Failure::Retryable { reason, message }) = &synced {
                 refine_reason(&mut updates, reason, message);
             }
+            if let Ok(Some(stored)) = &synced {
+                let lacks_workers =
+                    dependencies::awaits_worker(stored, Timestamp::now()) && Box::pin(client.lacks_workers()).await;
+                updates.extend(dependencies::condition_updates(stored, lacks_workers));
+            }
+            let stored = synced.as_ref().ok().and_then(Option::as_ref);
+            updates.extend(super::datasets::conditions(&corpus.spec, stored, client.key(), ctx));
             (status, updates)
         }
     };
@@ -151,13 +163,14 @@ async fn reconcile(
         let crd::CorpusStatus { observed_generation, orchestrator, site, .. } = status;
         status = crd::CorpusStatus { observed_generation, orchestrator, site, ..before.clone() };
     }
+    status.warnings = runtime::ignored::report(corpus, &mut updates);
     status.conditions =
         conditions::merge(Kind::Corpus, &before.conditions, &updates, corpus.metadata.generation, Timestamp::now());
     runtime::status::write(ctx, Kind::Corpus, corpus, corpus.status.as_ref(), &status).await?;
     Ok(match (is_waiting, is_unreachable) {
         (_, true) => Outcome::After(PENDING_REQUEUE_DELAY),
         (true, false) => Outcome::After(MISSING_REQUEUE_DELAY),
-        (false, false) => Outcome::Resync,
+        (false, false) => Outcome::After(health::poll_interval(&status.conditions).unwrap_or(IDLE_REQUEUE_DELAY)),
     })
 }
 
@@ -199,7 +212,8 @@ async fn sync(
     let wanted = specs::corpus::patch(&corpus.spec).map_err(Failure::Rejected)?;
     let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
     let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
-    let existing = match cached {
+    // Another URL can lead to a deletion, which must not rely on the cache.
+    let mut existing = match cached.filter(|cached| cached.url == corpus.spec.url) {
         // The cache may not have a corpus that was just sent, or may not be filled yet.
         None => client.corpora().await.map_err(failed)?.remove(&key.1),
         cached => cached,
@@ -208,6 +222,11 @@ async fn sync(
     // The copy can be outdated or missing although it was sent, if the cluster was recreated or restored.
     if corpus.spec.paused || (was_sent && existing.is_some() && !is_changed) {
         return Ok(existing);
+    }
+    if existing.as_ref().is_some_and(|existing| is_url_corrected(corpus, existing)) {
+        client.delete_corpus(&key.1).await.map_err(failed)?;
+        ctx.event(corpus, "Changed", "no file was found at the previous spec.url, so the corpus is recreated").await;
+        existing = None;
     }
     let mut request = request(&corpus.spec.url, &wanted, existing.is_none());
     request.key = Some(v1::Key { tenant: key.0.clone(), name: key.1.clone() });

@@ -6,6 +6,8 @@
 //! ```
 
 mod controller;
+mod datasets;
+mod dependencies;
 mod plan;
 mod settings;
 

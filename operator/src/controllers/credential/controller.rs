@@ -74,7 +74,9 @@ async fn reconcile(resource: &Credential, ctx: &Context, shared: &Shared) -> Res
     let synced = Box::pin(sync(resource, ctx, &shared.clients, &mut history, &mut status)).await;
     shared.histories.locked().insert(key, history);
 
-    let (generation, updates) = (resource.metadata.generation, condition_updates(synced.as_ref().err()));
+    let generation = resource.metadata.generation;
+    let mut updates = Vec::from(condition_updates(synced.as_ref().err()));
+    status.warnings = runtime::ignored::report(resource, &mut updates);
     status.conditions = conditions::merge(Kind::Credential, &status.conditions, &updates, generation, Timestamp::now());
     status.observed_generation = generation;
     runtime::status::write(ctx, Kind::Credential, resource, resource.status.as_ref(), &status).await?;
@@ -95,7 +97,9 @@ async fn sync(
     history: &mut History,
     status: &mut CredentialStatus,
 ) -> Result<Duration, Problem> {
-    let secret = StoredSecret::read(&ctx.client, &ctx.metrics, resource).await?;
+    let mut secret = StoredSecret::read(&ctx.client, &ctx.metrics, resource).await?;
+    // A rejected label is reported last, because it must not stop a rotation or a revocation.
+    let labelled = Box::pin(secret.update_metadata()).await;
     let (namespace, previous) = (resource.namespace().unwrap_or_default(), status.orchestrator.clone());
     let reference = Reference {
         namespace: &namespace,
@@ -122,7 +126,9 @@ async fn sync(
         let message = format!("{target} accepts no certificates; connect without one, or change its spec.access");
         Problem::new(reason::ACCESS_OPEN, message)
     });
-    Box::pin(Syncer { resource, client: &client, issuer: &issuer, blocker, secret, history, status }.run()).await
+    let syncer = Syncer { resource, client: &client, issuer: &issuer, blocker, secret, history, status };
+    let delay = Box::pin(syncer.run()).await?;
+    labelled.map(|()| delay)
 }
 
 async fn issuer(ctx: &Context, role: CredentialRole, key: &TenantKey) -> Result<Issuer, Error> {
@@ -159,4 +165,22 @@ fn condition_updates(problem: Option<&Problem>) -> [ConditionUpdate; 4] {
 
 fn is_transient(problem: &Problem) -> bool {
     is_temporary(problem.reason) || problem.reason == reason::ROTATION_PENDING
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+        let problem = match situation {
+            "working" => None,
+            "wrong orchestrator" => Some(Problem::new(reason::REFERENCE_NOT_FOUND, "spec.orchestratorRef.name: typo")),
+            "no leader" => Some(Problem::new(reason::ORCHESTRATOR_UNREACHABLE, "Orchestrator main does not respond")),
+            other => panic!("unknown situation {other}"),
+        };
+        let updates = condition_updates(problem.as_ref());
+        conditions::merge(Kind::Credential, before, &updates, crate::testing::health::GENERATION, now)
+    }
+
+    crate::testing::health::health_tests!(Credential, conditions_in);
 }

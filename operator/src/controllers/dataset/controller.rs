@@ -42,7 +42,7 @@ use crate::{
         apply::apply,
         conditions::{self, ConditionUpdate},
         labels::{Component, selector},
-        network_policies, pods,
+        metadata, network_policies, pods, storage_class,
         upgrade_limit::{self, UpgradeLimiter},
         volumes,
     },
@@ -137,7 +137,7 @@ async fn reconcile(
     }
     let result = sync(dataset, &inherited, &before, ctx, &mut cached, &state.upgrade_limiter, client).await;
     state.insert(&key, cached);
-    let (mut status, updates, outcome) = match result {
+    let (mut status, mut updates, outcome) = match result {
         Ok((status, updates, outcome)) => (status, updates, Ok(outcome)),
         Err(error) if error.is_conflict() => return Err(error),
         Err(error) => {
@@ -149,6 +149,8 @@ async fn reconcile(
         }
     };
     let generation = dataset.metadata.generation;
+    status.volume_class = storage_class::in_use(ctx, dataset, Component::KvServer);
+    status.warnings = runtime::ignored::report(dataset, &mut updates);
     status.conditions =
         conditions::merge(Kind::BatchDataset, &before.conditions, &updates, generation, Timestamp::now());
     runtime::status::write(ctx, Kind::BatchDataset, dataset, stored.as_ref(), &status).await?;
@@ -281,6 +283,7 @@ fn missing_server(ctx: &Context, (namespace, name): &(String, String), pods: &[A
 
 /// Issues the certificates and passwords with which servers and scan workers authenticate.
 async fn issue_credentials(dataset: &BatchDataset, key: &(String, String), ctx: &Context) -> Result<(), Error> {
+    ctx.pki.ensure_metadata(dataset).await;
     ctx.pki.ensure_metrics(&ctx.settings, dataset).await?;
     let Some(access) = &dataset.spec.access else { return Ok(()) };
     if access.users_secret.is_some() {
@@ -337,6 +340,13 @@ async fn apply_servers(
     if existing.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
         return Ok(ServerChanges { in_progress: Some(RESIZING), ..ServerChanges::default() });
     }
+    if let Some(set) = &existing {
+        if storage_class::correct(ctx, dataset, Component::KvServer, &dataset.spec.volume, set).await? {
+            let in_progress = Some((reason::ROLLING, "the StatefulSet is recreated with the new storage class"));
+            return Ok(ServerChanges { in_progress, ..ServerChanges::default() });
+        }
+        super::idle_servers::replace_outdated(ctx, dataset, set).await?;
+    }
     let size = &dataset.spec.volume.size;
     let server_selector = selector(Component::KvServer, &name);
     volumes::protect(ctx, &namespace, &server_selector).await?;
@@ -359,6 +369,10 @@ async fn apply_servers(
         }
     }
     apply(ctx, &wanted).await?;
+    if !staged {
+        metadata::claims::unblock(ctx, dataset, &wanted.name_any()).await?;
+    }
+    update_metadata(dataset, ctx).await?;
     // Compare the templates too, because the cache may still hold the StatefulSet from before this update.
     let is_current = |set: &Arc<StatefulSet>| {
         is_settled(set) && upgrade_limit::is_same_template(set.annotations(), wanted.annotations())
@@ -378,6 +392,14 @@ async fn apply_servers(
     }
     let in_progress = in_progress.or_else(|| rejection.is_none().then_some(RESIZING));
     Ok(ServerChanges { staged, resize_error: rejection, capacity, in_progress })
+}
+
+/// Updates the labels and annotations of the PVCs and Jobs, which are not applied again.
+async fn update_metadata(dataset: &BatchDataset, ctx: &Context) -> Result<(), Error> {
+    metadata::claims::update(ctx, dataset, Component::KvServer).await?;
+    let builds = selector(Component::DatasetBuild, &dataset.name_any());
+    let jobs = ctx.children.jobs.with_labels(&dataset.namespace().unwrap_or_default(), &builds);
+    metadata::Additions::new(&dataset.spec.common_metadata).update_cached(ctx, dataset, &jobs).await
 }
 
 /// Returns whether all pods are ready and use the current template.

@@ -1,6 +1,6 @@
 //! Executes a plan. Each step makes one change and is safe to repeat. Most steps publish a Kubernetes Event.
 
-use crd::{Orchestrator, OrchestratorStatus, RecoveryStatus};
+use crd::{Orchestrator, OrchestratorStatus, RecoveryStatus, RestoreStatus};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{PersistentVolumeClaim, Pod as KubePod},
@@ -16,15 +16,18 @@ use super::{
     observe::host,
     observed::{Observed, RECOVER_FROM},
     plan::{Plan, SetPlan, Step},
+    predecessor,
+    search::{self, Found, Search},
 };
 use crate::{
     fail_point,
     runtime::{
         Context, Error, apply,
         labels::{self, Component},
+        metadata::claims,
         network_policies,
         orchestrators::member_address,
-        upgrade_limit, volumes,
+        storage_class, upgrade_limit, volumes,
     },
 };
 
@@ -40,6 +43,12 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
     apply::apply(ctx, &peers).await?;
     apply::apply(ctx, &clients).await?;
     apply::apply(ctx, &budget).await?;
+    if matches!(plan.set, SetPlan::Apply { .. })
+        && let Some(set) = stateful_set(ctx, orchestrator)
+        && storage_class::correct(ctx, orchestrator, Component::Orchestrator, &orchestrator.spec.volume, &set).await?
+    {
+        return Ok(());
+    }
     match &plan.set {
         SetPlan::Leave => {}
         SetPlan::Apply { replicas, recovery } => {
@@ -52,6 +61,7 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
             apply::apply(ctx, &set).await?;
             let before = observed.set.as_ref().map(|set| set.replicas);
             report_scaling(ctx, orchestrator, before, *replicas).await;
+            claims::unblock(ctx, orchestrator, &set.name_any()).await?;
         }
         SetPlan::Scale { replicas } => {
             if let Some(existing) = stateful_set(ctx, orchestrator) {
@@ -76,7 +86,7 @@ pub(crate) async fn objects(ctx: &Context, observed: &Observed, plan: &Plan) -> 
         first = first.and(volumes::resize(ctx, orchestrator, &claim, &orchestrator.spec.volume.size).await);
         fail_point::hit(fail_point::AFTER_CLAIM_RESIZE);
     }
-    first
+    first.and(claims::update(ctx, orchestrator, Component::Orchestrator).await)
 }
 
 async fn report_scaling(ctx: &Context, orchestrator: &Orchestrator, before: Option<i32>, replicas: i32) {
@@ -150,12 +160,16 @@ pub(crate) async fn step(
         }
         Step::RecordCluster { cluster_id, adopted } => {
             let message = format!("cluster {cluster_id} exists");
-            if *adopted && orchestrator.spec.bootstrap.is_some() {
+            if *adopted && orchestrator.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.recovery.is_some()) {
                 let message =
                     format!("{message}: it was adopted from retained volumes, so spec.bootstrap.recovery was ignored");
                 ctx.warning(orchestrator, "BootstrapIgnored", message).await;
             } else {
                 ctx.event(orchestrator, "Founded", message).await;
+            }
+            let restore = if *adopted { None } else { status.restore };
+            if let Some(message) = restore.as_ref().and_then(predecessor::skipped_message) {
+                ctx.warning(orchestrator, crd::reason::NEWER_BACKUPS_SKIPPED, message).await;
             }
             let recovered_from = status.recovery.map(|recovery| recovery.from).or(status.recovered_from);
             let next = OrchestratorStatus {
@@ -164,12 +178,20 @@ pub(crate) async fn step(
                 adopted: *adopted,
                 recovery: None,
                 recovered_from,
+                restore,
                 ..status
             };
             return Ok((Some(next), true));
         }
-        Step::Bootstrap { ordinal, cluster_id } => {
+        Step::Bootstrap { ordinal, cluster_id, warning } => {
+            if status.restore.is_some() {
+                // A restore failed, and the spec has changed since.
+                return Ok((Some(OrchestratorStatus { restore: None, ..status }), true));
+            }
             ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
+            if let Some(warning) = warning {
+                ctx.warning(orchestrator, "StartingEmpty", warning.clone()).await;
+            }
             member_client(*ordinal)?.bootstrap(cluster_id).await?;
             fail_point::hit(fail_point::AFTER_BOOTSTRAP);
             ctx.event(orchestrator, "Founding", format!("{} bootstrapped cluster {cluster_id}", pod_name(ordinal)))
@@ -178,7 +200,13 @@ pub(crate) async fn step(
         Step::Restore { ordinal, url, source_cluster, cluster_id } => {
             ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
             let mut first = member_client(*ordinal)?;
-            let url = restore(&mut first, orchestrator, url, source_cluster.as_deref(), cluster_id).await?;
+            let restore = Box::pin(choose_backup(&mut first, orchestrator, url, source_cluster.as_deref())).await?;
+            // Record the choice first, because the restore may outlast this request and this process.
+            if status.restore.as_ref() != Some(&restore) {
+                return Ok((Some(OrchestratorStatus { restore: Some(restore), ..status }), true));
+            }
+            let url = restore.backup;
+            first.restore(&url, cluster_id).await.map_err(|error| with_remedy(orchestrator, error))?;
             fail_point::hit(fail_point::AFTER_RESTORE);
             ctx.event(orchestrator, "Restored", format!("restored cluster {cluster_id} from the backup at {url}"))
                 .await;
@@ -295,30 +323,36 @@ async fn find_backup(
     Err(remedy(last.message()))
 }
 
-/// Asks a member to restore the backup at `url`. `first` is the client for that member. Returns the backup's full URL.
-async fn restore(
-    first: &mut MemberClient,
+/// Resolves `url` to one backup, and finds the newer backups that restoring it passes over.
+async fn choose_backup(
+    member: &mut MemberClient,
     orchestrator: &Orchestrator,
     url: &str,
     source_cluster: Option<&str>,
-    cluster_id: &str,
-) -> Result<String, Error> {
-    let is_recovery = orchestrator.status.as_ref().is_some_and(|status| status.recovery.is_some());
-    let remedy = |what: String| {
-        let other = if is_recovery {
-            format!("Specify another backup in the annotation {RECOVER_FROM}")
-        } else {
-            "spec.bootstrap applies only at creation: delete this Orchestrator and recreate it with correct settings"
-                .to_owned()
-        };
-        Error::Other(format!("{what}. {other}, or correct {}", credentials_hint(orchestrator)))
+) -> Result<RestoreStatus, Error> {
+    let stored =
+        member.list_backups(backups::directory(url)).await.map_err(|error| with_remedy(orchestrator, error))?;
+    let backup = backups::select(&stored, url, source_cluster).cloned();
+    let backup = backup.map_err(|message| with_remedy(orchestrator, Error::Other(message)))?;
+    // The newer backups may be at another URL, whose loss must not prevent the restore.
+    let mut found = match search::from_member(member, orchestrator).await {
+        Some(Search::Found(found)) => found,
+        Some(Search::StorageUnreadable(_) | Search::BackupsUnreadable(_)) | None => Found::default(),
     };
-    // Transient errors are retried unchanged.
-    let permanent = |error: Error| if error.is_transient() { error } else { remedy(error.message()) };
-    let stored = first.list_backups(backups::directory(url)).await.map_err(permanent)?;
-    let backup = backups::select(&stored, url, source_cluster).map_err(remedy)?;
-    first.restore(&backup.url, cluster_id).await.map_err(permanent)?;
-    Ok(backup.url.clone())
+    found.backups.extend(stored);
+    Ok(predecessor::describe_restore(orchestrator, &backup, &found))
+}
+
+/// Adds to the error of a restore what the user can do. A transient error is retried unchanged.
+fn with_remedy(orchestrator: &Orchestrator, error: Error) -> Error {
+    if error.is_transient() {
+        return error;
+    }
+    let is_recovery = orchestrator.status.as_ref().is_some_and(|status| status.recovery.is_some());
+    let place =
+        if is_recovery { format!("the annotation {RECOVER_FROM}") } else { "spec.bootstrap.recovery".to_owned() };
+    let hint = credentials_hint(orchestrator);
+    Error::Other(format!("{}. Specify another backup in {place}, or correct {hint}", error.message()))
 }
 
 fn credentials_hint(orchestrator: &Orchestrator) -> &'static str {

@@ -10,8 +10,10 @@ use protocol::{
 use tonic::{Code, Request, Status};
 
 use super::observed::{Member, MemberReport};
-use crate::runtime::{Error, orchestrators::GRPC_PORT};
+use crate::runtime::{Error, health::OUTAGE_GRACE, orchestrators::GRPC_PORT};
 
+/// Name of the background job that checks the object storage.
+const STORAGE_PROBE_JOB: &str = "storage_probe";
 /// Timeout for status requests. A slower member counts as unresponsive.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for changes that need a quorum.
@@ -37,6 +39,10 @@ pub(crate) struct Load {
     pub(crate) working: u64,
     /// Number of tenants that need a worker for on-demand requests or events.
     pub(crate) demand: u64,
+    /// The leader's object storage error. Empty if there is none.
+    pub(crate) storage_error: String,
+    /// The error of a worker that could not use the cluster's object storage. Empty if there is none.
+    pub(crate) worker_storage_error: String,
 }
 
 /// A worker's session, as the leader reports it.
@@ -63,6 +69,9 @@ pub(crate) struct StoredBackup {
     pub(crate) index: u64,
     pub(crate) taken_at_ms: u64,
 }
+
+/// Backups, and the result of a search for clusters.
+pub(super) type Listing = (Vec<StoredBackup>, Option<v1::ClusterSearch>);
 
 impl MemberClient {
     /// Connects to the pod IP `host`. DNS names are avoided because they lag behind pod changes.
@@ -119,6 +128,8 @@ impl MemberClient {
             listings: response.listings_due,
             working: response.leased_segments.saturating_add(response.listings),
             demand: response.worker_demand,
+            storage_error: response.storage_trouble.clone().unwrap_or_default(),
+            worker_storage_error: response.worker_storage_trouble.clone(),
         })
     }
 
@@ -149,6 +160,12 @@ impl MemberClient {
                 _rejected => status,
             });
         check("restore the backup", response)
+    }
+
+    /// Starts a restored tenant that is on hold.
+    pub(super) async fn confirm_tenant(&mut self, tenant: &str) -> Result<(), Error> {
+        let request = with_timeout(CHANGE_TIMEOUT, v1::ConfirmTenantRequest { name: tenant.to_owned() });
+        check(&format!("confirm tenant {tenant}"), self.client.confirm_tenant(request).await)
     }
 
     pub(crate) async fn join(&mut self, addresses: Vec<String>, cluster_id: &str) -> Result<(), Error> {
@@ -184,7 +201,18 @@ impl MemberClient {
 
     /// Lists the backups of all clusters in the directory `url`, newest first.
     pub(crate) async fn list_backups(&mut self, url: &str) -> Result<Vec<StoredBackup>, Error> {
-        let request = v1::ListBackupsRequest { url: url.to_owned() };
+        let request = v1::ListBackupsRequest { url: url.to_owned(), cluster_prefix: None };
+        Ok(self.list(request).await?.0)
+    }
+
+    /// Lists the backups in the directory `url`, if any, and asks an empty member for the clusters whose ID starts with
+    /// `prefix`. An older member returns no result for that search.
+    pub(super) async fn search(&mut self, url: Option<&str>, prefix: &str) -> Result<Listing, Error> {
+        let url = url.unwrap_or_default().to_owned();
+        self.list(v1::ListBackupsRequest { url, cluster_prefix: Some(prefix.to_owned()) }).await
+    }
+
+    async fn list(&mut self, request: v1::ListBackupsRequest) -> Result<Listing, Error> {
         let response = self.client.list_backups(with_timeout(CHANGE_TIMEOUT, request)).await;
         let response = response.map_err(|status| failed("list backups", status))?.into_inner();
         let stored = |backup: v1::BackupInfo| StoredBackup {
@@ -193,7 +221,7 @@ impl MemberClient {
             index: backup.index,
             taken_at_ms: backup.taken_at_ms,
         };
-        Ok(response.backups.into_iter().map(stored).collect())
+        Ok((response.backups.into_iter().map(stored).collect(), response.search))
     }
 }
 
@@ -209,6 +237,14 @@ fn check<T>(operation: &str, response: Result<T, Status>) -> Result<(), Error> {
 
 fn failed(operation: &str, status: Status) -> Error {
     Error::Cluster { operation: operation.to_owned(), source: Box::new(status) }
+}
+
+/// Returns the name and error of the jobs that have been failing for longer than the grace period of an outage.
+fn failing_jobs(response: &v1::StatusResponse) -> Vec<(String, String)> {
+    let is_lasting = |job: &&v1::BackgroundJob| {
+        i128::from(response.cluster_time_ms.saturating_sub(job.failing_since_ms)) >= OUTAGE_GRACE.as_millis()
+    };
+    response.jobs.iter().filter(is_lasting).filter_map(|job| Some((job.name.clone(), job.error.clone()?))).collect()
 }
 
 fn to_member_report(response: v1::StatusResponse) -> MemberReport {
@@ -233,6 +269,9 @@ fn to_member_report(response: v1::StatusResponse) -> MemberReport {
         }
     }
     backlog.sort();
+    let is_checking_storage =
+        response.storage_trouble.is_none() && response.jobs.iter().any(|job| job.name == STORAGE_PROBE_JOB);
+    let failing_jobs = failing_jobs(&response);
     MemberReport {
         node_id: response.node_id,
         cluster_id: response.cluster_id,
@@ -242,7 +281,11 @@ fn to_member_report(response: v1::StatusResponse) -> MemberReport {
         members: response.members.into_iter().map(member).collect(),
         version: response.program_version,
         log_bytes: response.log_appended_bytes,
+        held_tenants: response.held_tenants,
         storage_error: response.storage_trouble,
+        is_checking_storage,
+        failing_jobs,
+        damaged_objects: response.damaged_objects,
         backlog,
     }
 }
@@ -250,6 +293,20 @@ fn to_member_report(response: v1::StatusResponse) -> MemberReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn report_has_lasting_job_failures_and_a_pending_storage_check() {
+        let job = |name: &str, failing_since_ms, error: Option<&str>| v1::BackgroundJob {
+            name: name.to_owned(),
+            failing_since_ms,
+            error: error.map(str::to_owned),
+            ..Default::default()
+        };
+        let jobs = vec![job("old", 70_000, Some("a")), job("new", 70_001, Some("b")), job("storage_probe", 0, None)];
+        let report = to_member_report(v1::StatusResponse { jobs, cluster_time_ms: 100_000, ..Default::default() });
+        assert_eq!((report.failing_jobs, report.is_checking_storage), (vec![("old".to_owned(), "a".to_owned())], true));
+        assert!(!to_member_report(v1::StatusResponse::default()).is_checking_storage, "an old release never reports");
+    }
 
     #[test]
     fn worker_name_maps_to_its_pod() {

@@ -9,14 +9,18 @@
 pub(crate) mod access;
 mod backups;
 mod execute;
+mod held_tenants;
 mod member_client;
 mod objects;
 mod observe;
 mod observed;
 mod plan;
+mod predecessor;
 mod quorum;
 mod rollout_restart;
+mod search;
 mod status;
+mod storage_use;
 #[cfg(test)]
 mod tests;
 mod upgrade_limit;
@@ -45,7 +49,7 @@ use upgrade_limit::UpgradeLimiter;
 
 pub(crate) use member_client::MemberClient;
 pub(crate) use observe::host as member_host;
-pub(crate) use status::round_down;
+pub(crate) use status::{round_down, storage_reason};
 
 /// Poll interval of an idle cluster. Polling members makes no requests to the API server.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -57,8 +61,8 @@ const NEXT_STEP_DELAY: Duration = Duration::from_millis(500);
 /// Minimum interval between backlog requests.
 const BACKLOG_CACHE_TTL: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 
-/// The number of pending segments per priority class, and the time at which the leader reported these numbers.
-type CachedBacklog = (Timestamp, Vec<(String, u64)>);
+/// The leader's full report, which has the backlog and the number of damaged objects, and the time of that report.
+type CachedBacklog = (Timestamp, observed::MemberReport);
 
 /// State cached between reconciles.
 #[derive(Default)]
@@ -117,6 +121,9 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     let sites = ctx.sites.in_namespace(&key.0);
     let sites = sites.iter().filter_map(|site| site.0.as_ref().ok());
     resource.status.get_or_insert_default().web_url = web::link_url(orchestrator, sites);
+    resource.status.get_or_insert_default().undeclared = super::garbage::report::current(ctx, orchestrator);
+    resource.status.get_or_insert_default().volume_class =
+        runtime::storage_class::in_use(ctx, orchestrator, runtime::labels::Component::Orchestrator);
     let stage = access::stage(ctx, orchestrator);
     resource.status.get_or_insert_default().access = Some(stage.access.clone());
     let web = web::Server::of_orchestrator(&resource, stage.certified_workers);
@@ -133,6 +140,11 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     track_missing_pods(state, &key, &mut observed);
     track_quorum(state, &key, &mut observed);
     add_backlog(ctx, state, &dialer, &key, &mut observed).await;
+    Box::pin(held_tenants::confirm(ctx, &dialer, &mut observed)).await;
+    let may_start = !observed.is_bootstrapped() && !orchestrator.spec.paused;
+    if may_start && plan::plan(&observed).step == predecessor::searching() {
+        observed.search = Box::pin(search::run(ctx, &dialer, &observed)).await;
+    }
     state.upgrade_limiter.retain(|(namespace, name)| ctx.orchestrators.exists(namespace, name));
     let mut planned = state.upgrade_limiter.plan(&key, &mut observed, ctx.settings.max_concurrent_upgrades);
     if orchestrator.spec.paused {
@@ -153,8 +165,8 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     if let Some(next) = next {
         observed.resource.status = Some(next);
     }
-    let mut status = status::status(&observed, &planned, backup, failed.as_ref());
-    Box::pin(web.reconcile(ctx, &mut status.conditions)).await;
+    Box::pin(web.reconcile(ctx, &mut observed.resource.status.get_or_insert_default().conditions)).await;
+    let status = status::status(&observed, &planned, backup, failed.as_ref());
     runtime::status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
     if chosen {
         fail_point::hit(fail_point::AFTER_CLUSTER_ID);
@@ -165,7 +177,11 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     match failed.filter(|_| !is_rejected) {
         Some(error) => Err(error),
         None if progressed => Ok(Outcome::After(NEXT_STEP_DELAY)),
-        None if backup_running => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
+        // Each search costs storage requests, and a user may take days to act on its result.
+        None if observed.search.is_some() && matches!(planned.step, Step::Stuck { .. }) => {
+            Ok(Outcome::After(IDLE_POLL_INTERVAL))
+        }
+        None if backup_running || status::is_checking_storage(&observed) => Ok(Outcome::After(ACTIVE_POLL_INTERVAL)),
         None if planned.step == Step::Nothing && planned.roll.is_none() && !grows => {
             Ok(Outcome::After(IDLE_POLL_INTERVAL))
         }
@@ -221,10 +237,9 @@ async fn add_backlog(
 ) {
     let Some((leader_ordinal, _)) = observed.leader() else { return };
     let cached = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
-    let fresh =
-        cached.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_CACHE_TTL).map(|(_, backlog)| backlog);
-    let backlog = match fresh {
-        Some(backlog) => backlog,
+    let fresh = cached.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_CACHE_TTL).map(|(_, full)| full);
+    let full = match fresh {
+        Some(full) => full,
         None => {
             let Some(host) = member_host(ctx, &observed.resource, leader_ordinal) else { return };
             let Ok(mut peer) = MemberClient::new(&host, dialer) else { return };
@@ -232,12 +247,12 @@ async fn add_backlog(
                 return;
             };
             let mut backlogs = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
-            backlogs.insert(key.clone(), (observed.now, response.backlog.clone()));
-            response.backlog
+            backlogs.insert(key.clone(), (observed.now, response.clone()));
+            response
         }
     };
     if let Some(response) = observed.pods.get_mut(&leader_ordinal).and_then(|pod| pod.report.as_mut()) {
-        response.backlog = backlog;
+        (response.backlog, response.damaged_objects) = (full.backlog, full.damaged_objects);
     }
 }
 

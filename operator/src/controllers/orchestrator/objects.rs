@@ -29,10 +29,10 @@ use crate::{
     runtime::{
         Error, affinity, apply,
         labels::{self, Component},
+        metadata::{annotate, claims},
         orchestrators::GRPC_PORT,
-        pods, proxy, service_ports, storage,
+        pods, proxy, service_ports, storage, storage_class,
         upgrade_limit::{self, GENERATION, REQUESTED, TEMPLATE},
-        volumes,
     },
 };
 
@@ -99,9 +99,8 @@ pub(crate) fn supporting_objects(orchestrator: &Orchestrator) -> SupportingObjec
             spec: Some(PodDisruptionBudgetSpec {
                 max_unavailable: Some(IntOrString::Int(1)),
                 selector: Some(LabelSelector { match_labels: Some(selector.clone()), ..LabelSelector::default() }),
-                // Allow evicting unready pods only before bootstrap. No pod is ready then, so the budget would block
-                // draining a node that runs two of them. After bootstrap, an unready pod may be needed for a quorum.
-                unhealthy_pod_eviction_policy: (!is_bootstrapped(orchestrator)).then(|| "AlwaysAllow".to_owned()),
+                // An unready pod may be needed for a quorum. Without one to protect, the budget would only block drains.
+                unhealthy_pod_eviction_policy: (!has_quorum_to_protect(orchestrator)).then(|| "AlwaysAllow".to_owned()),
                 ..PodDisruptionBudgetSpec::default()
             }),
             ..PodDisruptionBudget::default()
@@ -109,8 +108,11 @@ pub(crate) fn supporting_objects(orchestrator: &Orchestrator) -> SupportingObjec
     }
 }
 
-fn is_bootstrapped(orchestrator: &Orchestrator) -> bool {
-    orchestrator.status.as_ref().is_some_and(|status| status.founded)
+/// Returns whether the cluster exists and has several voters. The spec decides until a leader has reported them.
+fn has_quorum_to_protect(orchestrator: &Orchestrator) -> bool {
+    let Some(status) = orchestrator.status.as_ref().filter(|status| status.founded) else { return false };
+    let voters = if status.voters == 0 { orchestrator.spec.replicas } else { status.voters };
+    voters > 1
 }
 
 /// Returns the authentication mode in which members should start. It can differ from `spec.access` while a change is in
@@ -177,6 +179,8 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     let mut env = vec![
         pods::from_field("POD_NAME", "metadata.name"),
         pods::from_field("POD_NAMESPACE", "metadata.namespace"),
+        // Members hold the tenants of a backup that was taken in another namespace.
+        pods::from_field("DRAGNET_HOME_TENANT", "metadata.namespace"),
         pods::variable("DRAGNET_LOG_FORMAT", "json"),
         // Point the `dragnet` CLI in this pod at the local member. By default, it tries three local addresses.
         pods::variable("DRAGNET_CLUSTER", &format!("127.0.0.1:{GRPC_PORT}")),
@@ -288,7 +292,7 @@ pub(crate) fn stateful_set(
         (GENERATION.to_owned(), orchestrator.metadata.generation.unwrap_or(0).to_string()),
     ]);
     annotations.extend(upgrade_limit::restart_annotation(&template));
-    metadata.annotations = Some(annotations);
+    annotate(&mut metadata, annotations);
     let mut claim_labels = labels;
     if let Some(recovery) = recovery {
         claim_labels.insert(RECOVERY.to_owned(), recovery.to_owned());
@@ -297,7 +301,7 @@ pub(crate) fn stateful_set(
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(claim_labels),
-            annotations: Some(volumes::protection()),
+            annotations: Some(storage_class::template_annotations(&spec.volume)),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
@@ -328,7 +332,7 @@ pub(crate) fn stateful_set(
                 ..LabelSelector::default()
             },
             template: pods::with_annotation(template, TEMPLATE, &digest),
-            volume_claim_templates: Some(vec![claim]),
+            volume_claim_templates: Some(vec![claims::template(orchestrator, claim)]),
             persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
                 when_deleted: Some(spec.volume.policy.when_deleted.as_str().to_owned()),
                 when_scaled: Some(spec.volume.policy.when_scaled.as_str().to_owned()),

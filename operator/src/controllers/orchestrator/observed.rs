@@ -6,7 +6,7 @@ use crd::{Access, Orchestrator};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-use super::access::Stage;
+use super::{access::Stage, search::Search};
 
 /// Annotation that requests recovery from a backup after a lost quorum.
 pub(crate) const RECOVER_FROM: &str = "dragnet.dev/recover-from";
@@ -36,6 +36,8 @@ pub(crate) struct Observed {
     /// Time when this process first noticed that the cluster appears to have no quorum. `None` if the cluster appears
     /// to have a quorum now, or is not bootstrapped yet.
     pub(crate) no_quorum_since: Option<Timestamp>,
+    /// The data of previous clusters. It is searched for only when a new cluster is about to start.
+    pub(crate) search: Option<Search>,
     pub(crate) now: Timestamp,
 }
 
@@ -103,6 +105,14 @@ pub(crate) struct MemberReport {
     /// The member's object storage error. Empty if storage is healthy, and `None` if the member does not report storage
     /// health.
     pub(crate) storage_error: Option<String>,
+    /// Whether the member probes the storage, but has no result yet.
+    pub(crate) is_checking_storage: bool,
+    /// The name and last error of each background job that keeps failing.
+    pub(crate) failing_jobs: Vec<(String, String)>,
+    /// Number of missing or corrupt objects. Only the leader's value is used.
+    pub(crate) damaged_objects: u64,
+    /// The restored tenants that wait for confirmation.
+    pub(crate) held_tenants: Vec<String>,
     /// Number of pending segments per priority class. Only the leader's value is used.
     pub(crate) backlog: Vec<(String, u64)>,
 }

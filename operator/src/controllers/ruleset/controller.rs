@@ -27,12 +27,12 @@ use super::{
     plan::{Desired, Intent, Step, plan},
     rescan,
     sources::{Gathered, Rejection, config_maps, gather},
-    status::{Rules, StatusInputs, Unreachable, status},
+    status::{Rules, StatusInputs, Unreachable, stalls, status},
     webhook_probe,
 };
 use crate::{
     controllers::outbound,
-    runtime::{self, Context, Error, Outcome, conditions},
+    runtime::{self, Context, Error, Outcome, conditions, health},
     tenant_watch::{
         self, HuntStatus, Reference, Resolved, SiteUsers, TenantClient, TenantClients,
         finalizer::{self, Cleanup},
@@ -41,6 +41,10 @@ use crate::{
 
 /// Finalizer that retires a deleted ruleset. Otherwise, the Orchestrator would keep scanning with the ruleset.
 const FINALIZER: &str = "dragnet.dev/retire";
+/// The schema's limit on `status.warnings`.
+const MAX_WARNINGS: usize = 100;
+/// Requeue delay while files are pending. A hunt that stops triggers no reconcile.
+const STALL_CHECK_DELAY: Duration = Duration::from_secs(60);
 /// Requeue delay while waiting for the first status of a pushed ruleset.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(2);
 /// Requeue delay while waiting for a missing dependency that the operator does not watch.
@@ -205,6 +209,11 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     let (mut status, mut updates) = status(&inputs);
     feed::amend(&feed, &key.1, &mut status, &mut updates);
     let client = resolved.as_ref().ok().filter(|_| unreachable.is_none()).map(|resolved| &*resolved.client);
+    let lacks_workers = match client {
+        Some(client) if stalls::is_idle(&before, &status) => Box::pin(client.lacks_workers()).await,
+        _busy => false,
+    };
+    updates.extend(stalls::condition_updates(&inputs, &status, lacks_workers));
     let effects_due = Box::pin(effects::report(&key.1, client, &before, &mut status)).await;
     if let (Some(unapplied), None) = (&unapplied, &unreachable) {
         unapplied.amend(desired.intent, &mut updates);
@@ -213,6 +222,11 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         let valid = updates.iter_mut().filter(|it| it.condition == crd::ConditionType::RulesValid);
         valid.for_each(|update| update.message.push_str(webhook_probe::NOT_CALLED_HINT));
     }
+    let mut ignored = runtime::ignored::report(ruleset, &mut updates);
+    if let Ok(entry) = &checked.rules {
+        ignored.extend(runtime::ignored::report_all(&entry.ignored, &mut updates));
+    }
+    status.warnings = ignored.into_iter().chain(status.warnings).take(MAX_WARNINGS).collect();
     status.conditions =
         conditions::merge(Kind::YaraRuleset, &before.conditions, &updates, ruleset.metadata.generation, now);
     runtime::status::write(ctx, Kind::YaraRuleset, ruleset, ruleset.status.as_ref(), &status).await?;
@@ -226,6 +240,8 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         probe_changed.then_some(Duration::ZERO),
         has_feed.then_some(outbound::POLL_INTERVAL),
         effects_due,
+        health::poll_interval(&status.conditions),
+        (status.files_owed > 0).then_some(STALL_CHECK_DELAY),
     ];
     let soonest = [requeue_after, waits.then_some(MISSING_REQUEUE_DELAY), pending.then_some(PENDING_REQUEUE_DELAY)];
     let soonest = soonest.into_iter().chain(then).flatten().min();
@@ -268,7 +284,7 @@ async fn check(
         Ok(options) => load_sources(ruleset, key, ctx, shared).await?.map(|texts| (texts, options)),
         Err(rejection) => Err(rejection),
     };
-    let (Gathered { sources, locations, mut warnings, .. }, options) = match gathered {
+    let (Gathered { sources, locations, mut warnings, ignored, .. }, options) = match gathered {
         Ok(gathered) => gathered,
         Err(rejection) => {
             let checked = Checked { spec_version: Some(spec_version), rules: Err(rejection) };
@@ -276,7 +292,7 @@ async fn check(
             return Ok(Some(checked));
         }
     };
-    warnings.extend(overrides::warnings(&ruleset.spec.overrides, &sources));
+    warnings.extend(specs::ignored::unmatched_overrides(&ruleset.spec.overrides, &sources));
     let cache_key = options.cache_key(&sources);
     let report = match shared.cache.report(key, cache_key) {
         _ if ruleset.spec.feed.is_some() => Ok(Arc::default()),
@@ -288,8 +304,9 @@ async fn check(
     };
     let rules = match report {
         Ok(report) => {
-            warnings.extend(report.needs_thor.iter().map(|warning| format!("{warning}; set spec.conventions to thor")));
-            Ok(CompiledEntry { cache_key, report, locations: Arc::new(locations), warnings: warnings.into() })
+            warnings.extend(report.conventions_warning());
+            let locations = Arc::new(locations);
+            Ok(CompiledEntry { cache_key, report, locations, warnings: warnings.into(), ignored: ignored.into() })
         }
         Err(error) if error.is_caused_by_rules() => {
             Err(Rejection { reason: reason::RULES_BROKEN, message: error.to_string() })

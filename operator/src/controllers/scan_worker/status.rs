@@ -9,6 +9,7 @@ use super::{memory::Shortage, scaling::Recommendation};
 use crate::runtime::{
     Error,
     conditions::{self, ConditionUpdate},
+    health,
     labels::{self, Component},
     orchestrators::Unresolved,
     pods::problem_reason,
@@ -32,6 +33,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) unresolved: Vec<Unresolved>,
     pub(crate) problem: Option<String>,
     pub(crate) memory: Option<Shortage>,
+    /// Reports about the object storage.
+    pub(crate) storage: Vec<ConditionUpdate>,
     /// Whether an operator upgrade changed the pod template and the update is queued.
     pub(crate) staged: bool,
     /// Whether the cached Deployment is older than the last change. If so, its replica counts are stale.
@@ -45,7 +48,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> ScanWorkerStatus {
     let before = worker.status.clone().unwrap_or_default();
     let generation = worker.metadata.generation;
     let deployed = inputs.deployment.and_then(|deployment| deployment.status.clone()).unwrap_or_default();
-    let updates = condition_updates(inputs);
+    let mut updates = condition_updates(inputs);
+    let warnings = crate::runtime::ignored::report(worker, &mut updates);
     ScanWorkerStatus {
         observed_generation: generation,
         replicas: deployed.replicas.unwrap_or(0),
@@ -58,6 +62,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> ScanWorkerStatus {
         files_per_second: inputs.sessions.map_or(0, |(_, files)| files),
         backlog_segments: inputs.backlog,
         recommended_replicas: inputs.recommendation.map(|recommendation| recommendation.wanted),
+        warnings,
         conditions: conditions::merge(Kind::ScanWorker, &before.conditions, &updates, generation, inputs.now),
     }
 }
@@ -73,7 +78,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     let sessions = inputs.sessions.map_or(0, |(sessions, _)| sessions);
     let unresolved = inputs.unresolved.first();
 
-    let mut ready_update = if let Some(unresolved) = unresolved {
+    let ready_update = if let Some(unresolved) = unresolved {
         ConditionUpdate::no(ConditionType::Ready, unresolved.reason, unresolved.message.clone())
     } else if ready >= wanted && (sessions >= wanted || wanted == 0) && inputs.sessions.is_some() {
         ConditionUpdate::yes(
@@ -81,8 +86,8 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
             reason::AS_EXPECTED,
             format!("{ready} of {wanted} pods are ready and connected"),
         )
-    } else if inputs.sessions.is_none() && wanted > 0 && ready == 0 {
-        let message = "the Orchestrator does not respond yet; see its status".to_owned();
+    } else if inputs.sessions.is_none() {
+        let message = "the Orchestrator does not respond; see its conditions".to_owned();
         ConditionUpdate::no(ConditionType::Ready, reason::ORCHESTRATOR_UNREACHABLE, message)
     } else {
         let message = format!("{ready} of {wanted} pods are ready, {sessions} are connected");
@@ -115,7 +120,7 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
 
     // A container that runs out of memory explains a crash loop better than Kubernetes does.
     let was_killed = inputs.memory.as_ref().is_some_and(|shortage| shortage.was_killed);
-    let mut degraded = if let Some(error) = inputs.failed.filter(|error| !error.is_conflict()) {
+    let degraded = if let Some(error) = inputs.failed.filter(|error| !error.is_conflict()) {
         let reason = if matches!(error, Error::NameTaken { .. }) { reason::NAME_TAKEN } else { reason::API_REFUSED };
         ConditionUpdate::yes(ConditionType::Degraded, reason, error.message())
     } else if let Some(unresolved) = unresolved {
@@ -125,9 +130,6 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     } else {
         ConditionUpdate::no(ConditionType::Degraded, reason::AS_EXPECTED, "")
     };
-    if let Some(shortage) = &inputs.memory {
-        conditions::warn(&mut ready_update, &mut degraded, reason::INSUFFICIENT_MEMORY, &shortage.message);
-    }
 
     let paused = if inputs.worker.spec.paused {
         ConditionUpdate::yes(
@@ -138,7 +140,12 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     } else {
         ConditionUpdate::no(ConditionType::Paused, reason::AS_EXPECTED, "")
     };
-    vec![ready_update, progressing, degraded, paused, scaling(inputs)]
+    let mut updates = vec![ready_update, progressing, degraded, paused, scaling(inputs)];
+    updates.extend(inputs.storage.iter().cloned());
+    if let Some(shortage) = &inputs.memory {
+        updates.extend(health::warning(reason::INSUFFICIENT_MEMORY, shortage.message.clone()));
+    }
+    updates
 }
 
 fn scaling(inputs: &StatusInputs<'_>) -> ConditionUpdate {
@@ -193,6 +200,8 @@ mod tests {
         unresolved: Vec<Unresolved>,
         problem: Option<String>,
         memory: Option<Shortage>,
+        storage: Vec<ConditionUpdate>,
+        now: Timestamp,
         staged: bool,
         outdated: bool,
         failed: Option<Error>,
@@ -220,6 +229,8 @@ mod tests {
                 unresolved: Vec::new(),
                 problem: None,
                 memory: None,
+                storage: Vec::new(),
+                now: Timestamp::UNIX_EPOCH,
                 staged: false,
                 outdated: false,
                 failed: None,
@@ -250,7 +261,8 @@ mod tests {
                 staged: self.staged,
                 outdated: self.outdated,
                 failed: self.failed.as_ref(),
-                now: Timestamp::UNIX_EPOCH,
+                storage: self.storage.clone(),
+                now: self.now,
             })
         }
 
@@ -266,6 +278,28 @@ mod tests {
             conditions::find(&self.status().conditions, condition).unwrap().message.clone()
         }
     }
+
+    fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+        let mut scenario = Scenario { now, ..Scenario::new(json!({ "replicas": 2 })) };
+        scenario.worker.status = Some(ScanWorkerStatus { conditions: before.to_vec(), ..ScanWorkerStatus::default() });
+        let mut errors = super::super::storage_health::StorageErrors::default();
+        match situation {
+            "working" => {}
+            "missing secret" => {
+                let problem = "pod y-0: CreateContainerConfigError: secret \"keys\" not found";
+                scenario.problem = Some(format!("{problem}{}", crate::runtime::pods::remedy(problem, None, &[])));
+                (scenario.deployed().ready_replicas, scenario.sessions) = (Some(0), Some((0, 0)));
+            }
+            "rejected key" | "rejected key in one of two pools" => errors.of_worker = "403 Forbidden".to_owned(),
+            "storage outage" => (errors.of_leader, errors.of_worker) = ("timed out".to_owned(), "timed out".to_owned()),
+            "no leader" => scenario.sessions = None,
+            other => panic!("unknown situation {other}"),
+        }
+        scenario.storage = errors.condition_updates(!situation.ends_with("two pools"));
+        scenario.status().conditions
+    }
+
+    crate::testing::health::health_tests!(ScanWorker, conditions_in);
 
     #[test]
     fn healthy_pool_reports_its_counts() {

@@ -48,13 +48,14 @@ pub(super) fn status(site: &Site, observed: &Observed<'_>, now: Timestamp) -> Si
         tenants.truncate(MAX_TENANTS);
         status.tenants = tenants;
     }
-    let updates = [
+    let mut updates = vec![
         ready(observed, &status),
         progressing(site, observed, &status),
         degraded(site, observed, &status),
         paused(site),
         cells_healthy(observed, &status),
     ];
+    status.warnings = crate::runtime::ignored::report(site, &mut updates);
     status.observed_generation = site.metadata.generation;
     status.conditions = conditions::merge(Kind::Site, &status.conditions, &updates, site.metadata.generation, now);
     status
@@ -117,7 +118,9 @@ fn ready(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
              every cell; see the pods' logs",
         ),
         (Err(error), None) => ConditionUpdate::no(Ready, reason::ROUTER_UNREACHABLE, error.clone()),
-        (Ok(_), _) if serving == 0 => ConditionUpdate::no(Ready, reason::CELL_UNREACHABLE, "no cell responds"),
+        (Ok(_), _) if serving == 0 => {
+            ConditionUpdate::no(Ready, reason::CELL_UNREACHABLE, "no cell of spec.cells responds")
+        }
         (Ok(_), _) => {
             let message = format!("{serving} of {} cells respond", status.cells.len());
             ConditionUpdate::yes(Ready, reason::AS_EXPECTED, message)

@@ -1,7 +1,7 @@
 //! Reconciles `spec.web` for the controllers of Orchestrators and Sites.
 //!
-//! A problem with the web server affects only the `WebReady` condition. It never blocks the rest of the Orchestrator's
-//! or Site's reconcile.
+//! A problem with the web server clears `WebReady`, which makes the Orchestrator or Site `Degraded`. It never affects
+//! their readiness, or blocks the rest of their reconcile.
 
 mod objects;
 #[cfg(test)]
@@ -17,7 +17,7 @@ use k8s_openapi::api::{
     networking::v1::Ingress,
     policy::v1::PodDisruptionBudget,
 };
-use kube::{Resource, ResourceExt as _};
+use kube::ResourceExt as _;
 
 use crate::{
     pki,
@@ -25,6 +25,7 @@ use crate::{
         Context, Error, apply,
         conditions::{self, ConditionUpdate},
         labels::{self, Component},
+        metadata::Owner,
         network_policies, orchestrators, pods,
         stateless::{self, Workload},
     },
@@ -97,7 +98,7 @@ impl<'a> Server<'a, Site> {
     }
 }
 
-impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
+impl<K: Owner + Debug> Server<'_, K> {
     /// Creates, updates or removes the web server. Then updates `WebReady` in `all`, the conditions of the owning
     /// resource.
     pub(super) async fn reconcile(&self, ctx: &Context, all: &mut Vec<Condition>) {
@@ -192,7 +193,7 @@ fn remedy(problem: &str) -> String {
 fn ready(web: &Web, workload: &Workload) -> ConditionUpdate {
     let Workload { ready, is_settled, problem } = workload;
     match problem {
-        Some(problem) => ConditionUpdate::no(WebReady, pods::problem_reason(problem), problem),
+        Some(problem) => ConditionUpdate::no(WebReady, pods::problem_reason(problem), format!("spec.web: {problem}")),
         None if *is_settled => ConditionUpdate::yes(WebReady, reason::AS_EXPECTED, objects::public_url(web)),
         None => {
             let message = format!("pods are being created or replaced; {ready} ready, {} wanted", web.replicas);

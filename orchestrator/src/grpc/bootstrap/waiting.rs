@@ -1,16 +1,23 @@
 //! The `Cluster` service of an uninitialized node. Serves only `Status`, `Found`, `Join`, `Restore` and `ListBackups`.
 
+use std::time::Duration;
+
 use protocol::v1::{self, cluster_server};
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
 use tonic::{Request, Response, Status};
 
 use super::{BootstrapCommand, PendingCommand, backup_status};
 use crate::{
-    backup::{self, Backup, BackupLocation},
+    backup::{self, Backup, BackupLocation, search},
     config::Config,
 };
 
 pub(crate) const WAITING: &str = "waiting for bootstrap";
+/// Timeout for searching the object storage. Shorter than the client's timeout, so that the client learns the cause.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Service {
     commands: mpsc::Sender<PendingCommand>,
@@ -35,6 +42,27 @@ impl Service {
         let (reply, result) = oneshot::channel();
         self.commands.send(PendingCommand { command, reply }).await.map_err(|_| starting())?;
         result.await.map_err(|_| starting())?.map(Response::new)
+    }
+
+    /// Lists the backups at `url`, unless it is empty, and describes the clusters whose ID starts with `prefix`.
+    async fn search(&self, url: &str, prefix: &str) -> Result<v1::ListBackupsResponse, Status> {
+        let failed = |storage_error| v1::ListBackupsResponse {
+            backups: Vec::new(),
+            search: Some(v1::ClusterSearch { clusters: Vec::new(), storage_error }),
+        };
+        let storage_url = &self.storage_url;
+        let mut clusters = match timeout(SEARCH_TIMEOUT, Box::pin(search::in_storage(storage_url, prefix))).await {
+            Ok(Ok(clusters)) => clusters,
+            Ok(Err(error)) => return Ok(failed(format!("failed to search {storage_url}: {}", error.summary()))),
+            Err(_) => return Ok(failed(format!("timed out accessing {storage_url}"))),
+        };
+        let mut backups = Vec::new();
+        if !url.is_empty() {
+            let listed = Box::pin(search::add_backups(&mut clusters, url, prefix, storage_url)).await;
+            backups = listed.map_err(|error| backup_status(&error))?.iter().map(Backup::to_wire).collect();
+        }
+        let search = v1::ClusterSearch { clusters: clusters.into_values().collect(), storage_error: String::new() };
+        Ok(v1::ListBackupsResponse { backups, search: Some(search) })
     }
 }
 
@@ -119,7 +147,18 @@ impl cluster_server::Cluster for Service {
         &self,
         request: Request<v1::ListBackupsRequest>,
     ) -> Result<Response<v1::ListBackupsResponse>, Status> {
-        list_backups(&request.into_inner().url, self.backup_url.as_deref()).await
+        let v1::ListBackupsRequest { url, cluster_prefix } = request.into_inner();
+        match cluster_prefix {
+            Some(prefix) => self.search(&url, &prefix).await.map(Response::new),
+            None => list_backups(&url, self.backup_url.as_deref()).await,
+        }
+    }
+
+    async fn confirm_tenant(
+        &self,
+        _: Request<v1::ConfirmTenantRequest>,
+    ) -> Result<Response<v1::ConfirmTenantResponse>, Status> {
+        waiting()
     }
 
     async fn set_share(&self, _: Request<v1::SetShareRequest>) -> Result<Response<v1::SetShareResponse>, Status> {
@@ -148,5 +187,5 @@ pub(crate) async fn list_backups(
     let url = url.ok_or_else(|| failed(backup::Error::NoLocation))?;
     let backups = BackupLocation::open(url).map_err(failed)?.list().await.map_err(failed)?;
     let backups = backups.iter().map(Backup::to_wire).collect();
-    Ok(Response::new(v1::ListBackupsResponse { backups }))
+    Ok(Response::new(v1::ListBackupsResponse { backups, search: None }))
 }

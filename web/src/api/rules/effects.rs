@@ -29,6 +29,7 @@ pub(super) struct EndedFindingPage {
 pub(super) struct AcknowledgeLosses {
     /// The version's `lost` at the time of the review. Findings that were lost since then still need attention.
     /// Default: all losses so far.
+    #[schema(format = "uint64")]
     lost: Option<u64>,
 }
 

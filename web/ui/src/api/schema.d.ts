@@ -2432,7 +2432,7 @@ export interface components {
         };
         AcknowledgeLosses: {
             /**
-             * Format: int64
+             * Format: uint64
              * @description The version's `lost` at the time of the review. Findings that were lost since then still need attention.
              *     Default: all losses so far.
              */
@@ -2516,7 +2516,7 @@ export interface components {
         };
         /** @description One problem that needs attention. */
         AttentionItem: {
-            /** @description The corpus of a gate, of a failed listing, of held rules or of unscanned files. */
+            /** @description The corpus of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files. */
             corpus: string | null;
             /**
              * Format: int64
@@ -2526,7 +2526,7 @@ export interface components {
             kind: components["schemas"]["AttentionKind"];
             /** @description A sentence that names the object and the problem. It may contain untrusted text. */
             message: string;
-            /** @description The name of the job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most. */
+            /** @description The name of the tenant, job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most. */
             name: string;
             /**
              * Format: int32
@@ -2538,7 +2538,7 @@ export interface components {
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "failing_job" | "gate_holding" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
+        AttentionKind: "held_tenant" | "failing_job" | "gate_holding" | "missing_dataset" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -6368,6 +6368,8 @@ export interface components {
             wide_text?: string | null;
         };
         RuleTestRule: {
+            /** @description The author that the rule's metadata states. Absent unless the rule matched. */
+            author?: string | null;
             /** @description Whether `index_read_share` exceeds 10%. */
             defeats_index: boolean;
             /**

@@ -15,8 +15,10 @@ const destinationPage = ({ name }: Item) => `/alerts/${name}`;
 const feedPage = ({ name }: Item) => `/feeds/${name}`;
 
 const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Item) => string }> = {
+  held_tenant: { label: "Tenant on hold", tone: "warning" },
   failing_job: { label: "Failing job", tone: "danger" },
   gate_holding: { label: "Held files", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
+  missing_dataset: { label: "Missing dataset", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
   lost_findings: {
     label: "Lost findings",

@@ -29,7 +29,7 @@ const FIRST_IN_FORMAT_12: u64 = 150;
 const COMMANDS: usize = 150;
 
 /// The fields of [`State`] that belong to the cluster. All others are tenant state.
-const CLUSTER_FIELDS: [&str; 12] = [
+const CLUSTER_FIELDS: [&str; 13] = [
     "now",
     "last_node",
     "last_deleted_corpus",
@@ -42,6 +42,7 @@ const CLUSTER_FIELDS: [&str; 12] = [
     "cell",
     "access",
     "has_lifecycle",
+    "held",
 ];
 /// The fields that describe running jobs, of which a frozen tenant has none.
 const LEASE_FIELDS: [&str; 7] = [
@@ -92,6 +93,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             into_cell(Scenario::with_chains()),
             into_cell(Scenario::with_effects(1)),
             into_cell(Scenario::with_effects(2)),
+            into_cell(Scenario::with_dropped_replacements()),
             cell_with_replayed_chains(),
             cell_with_edited_resolution(),
             into_cell(Scenario::with_shortened_chains()),

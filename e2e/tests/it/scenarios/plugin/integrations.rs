@@ -36,7 +36,7 @@ pub(super) fn check(ctx: &TestContext<'_>, user: &User<'_>) -> Result<()> {
 }
 
 /// Starts the server, and returns its origin.
-fn start_server<'s>(ctx: &TestContext<'_>, user: &User<'s>) -> Result<(Session<'s>, String)> {
+pub(crate) fn start_server<'s>(ctx: &TestContext<'_>, user: &User<'s>) -> Result<(Session<'s>, String)> {
     let endpoints = ctx.in_namespace("default").kubectl().get("endpointslices", "kubernetes")?;
     let address = text(&endpoints, "/endpoints/0/addresses/0");
     ensure!(!address.is_empty(), "the API server has no address: {endpoints}");
@@ -85,7 +85,12 @@ spec: {{feed: {{git: {{url: '{origin}/rules'}}}}, corpora: [files-0]}}
 
 /// Waits until a resource's status satisfies `is_done`. Periodically changes an annotation to trigger a reconcile,
 /// which refreshes the status sooner.
-fn wait_for_status(ctx: &TestContext<'_>, kind: &str, name: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value> {
+pub(crate) fn wait_for_status(
+    ctx: &TestContext<'_>,
+    kind: &str,
+    name: &str,
+    is_done: impl Fn(&Value) -> bool,
+) -> Result<Value> {
     let mut polls = 0_u32;
     ctx.wait_for(&format!("{kind} {name} has the expected status"), 30, || {
         let status = ctx.kubectl().get(kind, name)?["status"].take();
@@ -136,6 +141,7 @@ fn check_feed(ctx: &TestContext<'_>, user: &User<'_>, first: &str) -> Result<()>
     user.expect_error("feeds poll fed", "is held")?;
     let held = wait_for_status(ctx, "yararuleset", "fed", |status| status["feed"]["blockedRevision"] == second)?;
     ensure!(held["conditions"].to_string().contains("UpdateHeld") && held["rules"] == 3, "unexpected status: {held}");
+    ctx.wait_for_condition("yararuleset", "fed", "Degraded", "False", 10)?;
     user.expect_output("feeds diff fed", "-rule fed_2")?;
     user.expect_output(&format!("feeds accept fed {second}"), "version 2").map(drop)
 }

@@ -36,7 +36,8 @@ use crate::{
         affinity,
         apply::meta,
         labels::{Component, labels, selector},
-        pods, service_ports, storage, upgrade_limit, volumes,
+        metadata::{annotate, claims},
+        pods, service_ports, storage, storage_class, upgrade_limit,
     },
 };
 
@@ -94,7 +95,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(labels(component, &name)),
-            annotations: Some(volumes::protection()),
+            annotations: Some(storage_class::template_annotations(&spec.volume)),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
@@ -127,7 +128,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
         all.extend((!spec.prefix.is_empty()).then(|| serde_json::json!({ "prefix": spec.prefix })));
     }
     let mut metadata = object_meta(dataset, names::servers(&name), component);
-    metadata.annotations = Some(upgrade_limit::annotations(&template, &requested, dataset.metadata.generation));
+    annotate(&mut metadata, upgrade_limit::annotations(&template, &requested, dataset.metadata.generation));
     StatefulSet {
         metadata,
         spec: Some(StatefulSetSpec {
@@ -145,7 +146,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
                 when_deleted: Some(spec.volume.policy.when_deleted.as_str().to_owned()),
                 when_scaled: Some(spec.volume.policy.when_scaled.as_str().to_owned()),
             }),
-            volume_claim_templates: Some(vec![claim]),
+            volume_claim_templates: Some(vec![claims::template(dataset, claim)]),
             ..StatefulSetSpec::default()
         }),
         status: None,

@@ -1,5 +1,7 @@
 //! Computes an Orchestrator's status from its observed state and plan.
 
+mod members;
+
 use crd::{
     Access, AccessStatus, BackupStatus, ClassBacklog, ConditionType, Kind, MemberRole, MemberStatus,
     OrchestratorStatus, RollStatus, reason,
@@ -17,9 +19,12 @@ use super::{
 use crate::runtime::{
     Error,
     conditions::{self, ConditionUpdate},
-    pods::{KEY_REFRESH_HINT, problem_reason},
+    pods::problem_reason,
     volumes,
 };
+
+pub(crate) use members::storage_reason;
+pub(super) use members::{is_checking_storage, storage_failure};
 
 /// Returns the status. `failed` is the error from executing the plan, if any.
 pub(crate) fn status(
@@ -42,7 +47,8 @@ pub(crate) fn status(
         staged: roll.staged,
         aside: roll.exempt,
     });
-    let updates = condition_updates(observed, plan, backup.as_ref(), failed);
+    let mut updates = condition_updates(observed, plan, backup.as_ref(), failed);
+    let warnings = crate::runtime::ignored::report(&observed.resource, &mut updates);
     // Removing the annotation and setting it again is a new request.
     let recovered_from = before.recovered_from.filter(|_| observed.resource.annotations().contains_key(RECOVER_FROM));
     OrchestratorStatus {
@@ -64,6 +70,8 @@ pub(crate) fn status(
         backup,
         recovered_from,
         volume_capacity: observed.capacity.clone(),
+        storage_unused: super::storage_use::is_unused(observed),
+        warnings,
         conditions: conditions::merge(Kind::Orchestrator, &before.conditions, &updates, generation, observed.now),
         ..before
     }
@@ -162,7 +170,10 @@ fn condition_updates(
         ConditionUpdate::no(ConditionType::Paused, reason::AS_EXPECTED, "")
     });
     updates.push(backups(observed, backup));
-    updates.extend(leader.and_then(|(_, leader)| storage(leader)));
+    updates.extend(members::condition_updates(observed));
+    updates.extend(super::held_tenants::conditions(observed));
+    updates.extend(crate::controllers::garbage::report::conditions(observed.resource.status.as_ref(), observed.now));
+    updates.extend(super::predecessor::conditions(observed));
     updates.push(secured(observed));
     updates
 }
@@ -201,23 +212,6 @@ fn secured(observed: &Observed) -> ConditionUpdate {
              spec.access to strict, which causes no downtime, or to open",
         ),
     }
-}
-
-/// Returns the StorageHealthy condition, or `None` if the leader runs a release that does not report it.
-fn storage(leader: &MemberReport) -> Option<ConditionUpdate> {
-    let condition = ConditionType::StorageHealthy;
-    let problem = leader.storage_error.as_ref()?;
-    if problem.is_empty() {
-        return Some(ConditionUpdate::yes(condition, reason::AS_EXPECTED, "the leader can read spec.storage"));
-    }
-    let denial_markers = ["401", "403", "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken"];
-    let reason = match denial_markers.iter().any(|word| problem.contains(word)) {
-        true => reason::STORAGE_REFUSED,
-        false => reason::STORAGE_UNREACHABLE,
-    };
-    let remedy =
-        "check spec.storage, the Secret in its credentialsSecret, and that these keys have s3:ListBucket permission";
-    Some(ConditionUpdate::no(condition, reason, format!("{problem}; {remedy}; {KEY_REFRESH_HINT}")))
 }
 
 /// Returns a note if `spec.bootstrap.recovery` was ignored because a cluster already existed.
@@ -365,7 +359,7 @@ fn backups(observed: &Observed, backup: Option<&BackupStatus>) -> ConditionUpdat
         return ConditionUpdate { condition, status: None, reason: reason::UNKNOWN, message };
     };
     if let Some(error) = &backup.error {
-        return ConditionUpdate::no(condition, reason::BACKUP_FAILED, error.clone());
+        return ConditionUpdate::no(condition, reason::BACKUP_FAILED, format!("spec.backup: {error}"));
     }
     let interval = spec.interval.duration().unwrap_or_default();
     let since = backup.last_time.as_ref().map(|time| observed.now.duration_since(time.0));

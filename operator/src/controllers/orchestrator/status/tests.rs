@@ -75,6 +75,7 @@ fn healthy_cluster() -> Observed {
         resize_error: None,
         problem: None,
         no_quorum_since: None,
+        search: None,
         now: now(),
     }
 }
@@ -332,6 +333,20 @@ fn pause_is_reported() {
 }
 
 #[test]
+fn storage_is_unused_only_until_a_member_of_a_new_cluster_accesses_it() {
+    let mut observed = healthy_cluster();
+    let is_unused_after = |problem: &str, observed: &mut Observed| {
+        report_mut(observed, 1).storage_error = Some(problem.to_owned());
+        let status = status_for(observed, &plan_with(Step::Nothing), None);
+        observed.resource.status.insert(OrchestratorStatus { founded: true, ..status }).storage_unused
+    };
+    assert!(!is_unused_after("NoSuchBucket", &mut observed), "the cluster may have used it earlier");
+    observed.resource.status.as_mut().unwrap().founded = false;
+    let results = ["NoSuchBucket", "NoSuchBucket", "", "NoSuchBucket"].map(|it| is_unused_after(it, &mut observed));
+    assert_eq!(results, [true, true, false, false]);
+}
+
+#[test]
 fn numbers_keep_two_digits() {
     assert_eq!([0, 99, 100, 12_345, 999_999].map(round_down), [0, 99, 100, 12_000, 990_000]);
 }
@@ -367,7 +382,7 @@ fn failed_resize_degrades_but_stays_ready() {
     let observed = Observed { resize_error: Some("volume data-x cannot have 100Ti".to_owned()), ..healthy_cluster() };
     let actual = status_for(&observed, &plan_with(Step::Nothing), None);
     assert_condition(&actual, Degraded, "True", reason::RESIZE_REFUSED, "100Ti");
-    assert_condition(&actual, Ready, "True", reason::AS_EXPECTED, "");
+    assert_condition(&actual, Ready, "True", reason::RESIZE_REFUSED, "100Ti");
 }
 
 #[test]
@@ -412,3 +427,35 @@ fn argo_cd_reports_orchestrator_health() {
     (new.pods, new.set, new.resource.status) = (BTreeMap::new(), None, None);
     assert_health(&new, Step::Wait { reason: reason::WAITING_FOR_PODS, message: "for x-0".to_owned() }, "Progressing");
 }
+
+fn conditions_in(situation: &str, before: &[crd::Condition], now: Timestamp) -> Vec<crd::Condition> {
+    let mut observed = Observed { now, ..healthy_cluster() };
+    let (mut step, mut backup) = (Step::Nothing, None);
+    let mut web = ConditionUpdate::no(ConditionType::WebReady, reason::NOT_CONFIGURED, "");
+    let leader = report_mut(&mut observed, 1);
+    leader.storage_error = Some(String::new());
+    match situation {
+        "working" => {}
+        "first storage check" => (leader.storage_error, leader.is_checking_storage) = (None, true),
+        "missing bucket" => leader.storage_error = Some("failed to write 9e403a: 404 Not Found (NoSuchBucket)".into()),
+        "wrong endpoint" => leader.storage_error = Some("timed out accessing s3://bucket/x".into()),
+        "rejected key" => leader.storage_error = Some("failed to read: 403 Forbidden (InvalidAccessKeyId)".into()),
+        "read-only key" => leader.failing_jobs = vec![("audit_archive".into(), "403 Forbidden (AccessDenied)".into())],
+        "damaged objects" => leader.damaged_objects = 2,
+        "missing backup bucket" => {
+            observed.resource.spec.backup = serde_json::from_value(serde_json::json!({ "url": "s3://b/b" })).unwrap();
+            backup = Some(BackupStatus { error: Some("NoSuchBucket".to_owned()), ..BackupStatus::default() });
+        }
+        "missing web secret" => (web.reason, web.message) = (reason::SECRET_MISSING, "spec.web: no Secret".to_owned()),
+        "no leader" => {
+            leader.leader_id = 0;
+            step = Step::Wait { reason: reason::NO_LEADER, message: "no leader is known".to_owned() };
+        }
+        other => panic!("unknown situation {other}"),
+    }
+    observed.resource.status.as_mut().unwrap().conditions =
+        conditions::merge(Kind::Orchestrator, before, &[web], Some(4), now);
+    status(&observed, &plan_with(step), backup, None).conditions
+}
+
+crate::testing::health::health_tests!(Orchestrator, conditions_in);

@@ -6,6 +6,7 @@
 
 mod members;
 mod objects;
+mod predecessors;
 mod recovery;
 mod rolling_updates;
 
@@ -18,6 +19,7 @@ use super::{
     access::Stage,
     observed::{Claim, Member, MemberReport, Observed, Pod, RECOVER_FROM, Set},
     plan::{Plan, SetPlan, Step, plan},
+    search::{Found, Search},
     status,
 };
 use crate::runtime::{orchestrators::member_address, volumes};
@@ -70,6 +72,8 @@ struct Simulation {
     rejected_template: Option<&'static str>,
     now: Timestamp,
     no_quorum_since: Option<Timestamp>,
+    /// The result of a search for previous clusters.
+    search: Option<Search>,
     history: Vec<String>,
 }
 
@@ -98,6 +102,7 @@ impl Simulation {
             rejected_template: None,
             now: Timestamp::UNIX_EPOCH,
             no_quorum_since: None,
+            search: Some(Search::Found(Found { backups: Vec::new(), clusters: Some(Vec::new()) })),
             history: Vec::new(),
         }
     }
@@ -166,6 +171,7 @@ impl Simulation {
             resize_error: None,
             problem: None,
             no_quorum_since: self.no_quorum_since,
+            search: self.search.clone(),
             now: self.now,
         }
     }
@@ -215,7 +221,11 @@ impl Simulation {
             },
             version: "1".to_owned(),
             log_bytes: 0,
+            held_tenants: Vec::new(),
             storage_error: None,
+            is_checking_storage: false,
+            failing_jobs: Vec::new(),
+            damaged_objects: 0,
             backlog: Vec::new(),
         });
         Pod {
@@ -363,7 +373,7 @@ impl Simulation {
                 }
                 self.history.push("record".to_owned());
             }
-            Step::Bootstrap { ordinal, cluster_id } | Step::Restore { ordinal, cluster_id, .. } => {
+            Step::Bootstrap { ordinal, cluster_id, .. } | Step::Restore { ordinal, cluster_id, .. } => {
                 let value = if matches!(step, Step::Bootstrap { .. }) { "bootstrap" } else { "restore" };
                 self.history.push(format!("{value} {ordinal}"));
                 self.bootstraps += 1;

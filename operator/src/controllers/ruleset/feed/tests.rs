@@ -187,7 +187,7 @@ fn ruleset_stays_ready_while_a_revision_is_active() {
     for (state, expected) in [
         (FeedState::Current, "CaughtUp RulesValid=true/AsExpected"),
         (FeedState::Failing, "CaughtUp Degraded=true/FeedFailing RulesValid=true/AsExpected"),
-        (FeedState::Held, "CaughtUp Degraded=true/UpdateHeld RulesValid=true/AsExpected"),
+        (FeedState::Held, "CaughtUp RulesValid=true/AsExpected Degraded=false/UpdateHeld"),
         (FeedState::Rejected, "CaughtUp Degraded=true/UpdateRejected RulesValid=false/UpdateRejected"),
     ] {
         assert_eq!(amended(state, true, None), expected);
@@ -210,4 +210,13 @@ fn ruleset_is_not_ready_until_its_feed_is_in_effect() {
     assert!(amended(FeedState::AwaitingApproval, true, None).ends_with(&blocked("NotApproved")));
     let missing = Some(Problem::new(reason::SECRET_MISSING, "x"));
     assert!(amended(FeedState::Current, true, missing).ends_with(&blocked("SecretMissing")));
+}
+
+#[test]
+fn approval_by_the_allow_list_is_recognized_without_a_status() {
+    let approved_by = |user: &str| {
+        let approval = Some(v1::OutboundApproval { user: user.to_owned(), at_ms: 1 });
+        super::plan::was_allowed(None, Some(&v1::Feed { approval, ..Default::default() }))
+    };
+    assert_eq!(["operator", "ada", "anyone"].map(approved_by), [true, false, false]);
 }

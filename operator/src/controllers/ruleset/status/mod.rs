@@ -1,5 +1,7 @@
 //! Computes the status and conditions of a YaraRuleset.
 
+pub(super) mod stalls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crd::{
@@ -90,7 +92,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
     if let Rules::Checked { report, warnings: others, .. } = &inputs.rules {
         // These come first, because public rules cause many compiler warnings, and a condition quotes only one.
         warnings = others.iter().take(MAX_OTHER_WARNINGS).map(|it| truncate(it)).chain(warnings).collect();
-        warnings.extend(report.unused.iter().map(|name| format!("spec.variables: no rule uses {name}")));
+        warnings.extend(report.unused.iter().map(|name| specs::ignored::unused_variable(name)));
     }
     let corpora: Vec<_> = hunts.iter().map(|hunt_status| progress(hunt_status)).collect();
     let sum = |field: fn(&CorpusProgress) -> i64| corpora.iter().map(field).sum::<i64>();

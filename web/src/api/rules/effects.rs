@@ -29,8 +29,8 @@ pub(super) struct EndedFindingPage {
 pub(super) struct AcknowledgeLosses {
     /// The version's `lost` at the time of the review. Findings that were lost since then still need attention.
     /// Default: all losses so far.
-    #[schema(format = "uint64")]
-    lost: Option<u64>,
+    #[schema(value_type = Option<u64>, maximum = 4_294_967_295_u64)]
+    lost: Option<u32>,
 }
 
 /// List what each version changed
@@ -86,5 +86,5 @@ pub(super) async fn acknowledge(
     Path(VersionPath { name, version }): Path<VersionPath>,
     Json(AcknowledgeLosses { lost }): Json<AcknowledgeLosses>,
 ) -> Result<Json<VersionEffects>, ApiError> {
-    Ok(Json(scope.cluster().acknowledge_losses(&name, version, lost).await?))
+    Ok(Json(scope.cluster().acknowledge_losses(&name, version, lost.map(u64::from)).await?))
 }

@@ -2432,7 +2432,7 @@ export interface components {
         };
         AcknowledgeLosses: {
             /**
-             * Format: uint64
+             * Format: int64
              * @description The version's `lost` at the time of the review. Findings that were lost since then still need attention.
              *     Default: all losses so far.
              */

@@ -59,14 +59,14 @@ fn waits_for_outdated_crds() {
     install_crds(&kubectl);
     let mut older = kubectl.get("crd", "orchestrators.dragnet.dev").unwrap()["spec"]["versions"].take();
     let status = older.pointer_mut("/0/schema/openAPIV3Schema/properties/status/properties").unwrap();
-    status.as_object_mut().unwrap().remove("recovery").unwrap();
+    status.as_object_mut().unwrap().remove("restore").unwrap();
     kubectl.patch("crd", "orchestrators.dragnet.dev", &json!({ "spec": { "versions": older } })).unwrap();
     let is_published = || {
         let served = kubectl.run(&["get", "--raw", "/openapi/v3/apis/dragnet.dev/v1alpha1"]).ok()?;
         let served: Value = serde_json::from_str(&served).ok()?;
         let schema = &served["components"]["schemas"]["dev.dragnet.v1alpha1.Orchestrator"];
         let status = schema["properties"]["status"]["properties"].as_object()?;
-        (!status.contains_key("recovery")).then_some(())
+        (!status.contains_key("restore")).then_some(())
     };
     eventually("the older schema is published", is_published);
     let operator = Operator::start(&server, "one", &[]);
@@ -74,7 +74,7 @@ fn waits_for_outdated_crds() {
         operator.get("/readyz").filter(|(_, body)| body.contains("older than this operator"))
     });
     assert_eq!(status, 503);
-    assert!(reason.contains("status.recovery of Orchestrator; upgrade the chart dragnet-crds"), "{reason}");
+    assert!(reason.contains("status.restore of Orchestrator; upgrade the chart dragnet-crds"), "{reason}");
     install_crds(&kubectl);
     operator.wait_until_leading();
 }

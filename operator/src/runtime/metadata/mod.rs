@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Server-side apply removes a key that is no longer wanted, but PVCs, Jobs and Secrets are not applied again. Each
-//! object therefore has a record: an annotation that lists the added keys, from which [`Additions::patch`] computes an
+//! object therefore has a record: an annotation that lists the added keys, from which `Additions::patch` computes an
 //! update. An object without additions has no record.
 
 pub(crate) mod claims;

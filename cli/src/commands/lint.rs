@@ -45,7 +45,9 @@ pub fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let manifests = read_manifests(&args.files)?;
     let objects: Vec<&Value> = manifests.iter().map(|manifest| &manifest.object).collect();
     let config_maps = ConfigMaps::new(&objects);
-    let (mut checked, mut invalid, mut warned) = (0_u64, 0_u64, 0_u64);
+    let mut checked = 0_u64;
+    let mut invalid = 0_u64;
+    let mut warned = 0_u64;
     for manifest in &manifests {
         let Some(errors) = validate(&manifest.object)? else { continue };
         checked += 1;

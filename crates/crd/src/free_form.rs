@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn every_kind_with_a_free_form_part_is_checked() {
-        let (location, pods) = (json!({ "url": "s3://bucket/x" }), json!({ "affinity": { "a\n": 1 } }));
+        let location = json!({ "url": "s3://bucket/x" });
+        let pods = json!({ "affinity": { "a\n": 1 } });
         let spec =
             json!({ "storage": location, "versions": location, "cells": [], "pods": pods, "web": { "pods": pods } });
         for crd in crate::crds() {

@@ -124,10 +124,12 @@ fn assert_reference_is_fixed_once_used<K: CustomResourceExt>(bare: &Value) {
 
 /// Asserts that the storage class `fast` can change until a volume is bound.
 fn assert_class_is_fixed_once_bound<K: CustomResourceExt>(base: &Value) {
-    let (slow, default) = (json!({ "size": "10Gi", "storageClassName": "slow" }), json!({ "size": "10Gi" }));
+    let slow = json!({ "size": "10Gi", "storageClassName": "slow" });
+    let default = json!({ "size": "10Gi" });
     let bound = |class: &str| json!({ "volumeCapacity": "10Gi", "volumeClass": class });
     for (volume, unused) in [(slow, bound("slow")), (default, json!({ "observedGeneration": 1 }))] {
-        let (change, words) = (json!({ "volume": volume }), "cannot change after volumes are created");
+        let change = json!({ "volume": volume });
+        let words = "cannot change after volumes are created";
         assert_fixed_once_used::<K>(base, &change, [unused, bound("fast")], words);
     }
 }

@@ -46,7 +46,7 @@ impl State {
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
         let ruleset = self.ruleset(target.ruleset);
         let is_quiet = history.is_quiet
-            || ruleset.is_some_and(|it| it.completes_quiet_search(hunt.corpus, hunt.coverage, segment));
+            || ruleset.is_some_and(|ruleset| ruleset.completes_quiet_search(hunt.corpus, hunt.coverage, segment));
         let unscanned = if is_quiet { Vec::new() } else { unscanned };
         let plan = AlertPlan { skips_query_rules: is_quiet, ..plan };
         let plan = (findings.is_some() && plan != AlertPlan::default()).then(|| Arc::new(plan));

@@ -19,7 +19,8 @@ fn held() -> Rejection {
 
 #[track_caller]
 fn assert_model_agrees(scenario: &Scenario) {
-    let (mut state, mut model) = (State::default(), Model::default());
+    let mut state = State::default();
+    let mut model = Model::default();
     for (stamp, command) in &scenario.log {
         assert_eq!(model.apply(*stamp, command.clone()), state.apply(*stamp, command.clone()));
         assert_eq!(model.differences(&state), [""; 0]);

@@ -102,6 +102,8 @@ fn users_get_the_role_that_matches_their_permissions() {
     let guest = log_in(dir.path(), &user_kubeconfig(&server, dir.path(), "guest", &["guest"]));
     let cause = String::from_utf8_lossy(&guest.stderr);
     assert!(!guest.status.success() && cause.contains("you may not get yararulesets.dragnet.dev"), "{cause}");
+    let log = operator.log();
+    assert!(!log.contains("may not modify existing certificate"), "a request was signed twice: {log}");
 }
 
 #[test]

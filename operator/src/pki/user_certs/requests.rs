@@ -14,7 +14,7 @@ use kube::{
     api::{Patch, PatchParams},
     runtime::{WatchStreamExt as _, watcher},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -41,6 +41,8 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
             let name = request.name_any();
             match tokio::time::timeout(REQUEST_TIMEOUT, handle(&ctx, &request)).await {
                 Ok(Ok(())) => {}
+                // The request has changed, and the watch delivers it again. An approval is such a change.
+                Ok(Err(error)) if error.is_conflict() => {}
                 Ok(Err(error)) => {
                     warn!(request = name, error = error.message(), "failed to handle certificate request")
                 }
@@ -54,12 +56,16 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
 }
 
 fn is_pending(request: &CertificateSigningRequest) -> bool {
-    let status = request.status.as_ref();
-    let is_denied = |condition: &str| matches!(condition, "Denied" | "Failed");
-    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
-    status.is_none_or(|status| status.certificate.is_none()) && !conditions.any(|condition| is_denied(&condition.type_))
+    let is_signed = request.status.as_ref().is_some_and(|status| status.certificate.is_some());
+    !is_signed && !has_condition(request, "Denied") && !has_condition(request, "Failed")
 }
 
+fn has_condition(request: &CertificateSigningRequest, name: &str) -> bool {
+    let mut conditions = request.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == name)
+}
+
+/// Handles one version of a request. Fails with a conflict if the request has changed, so that it is signed only once.
 async fn handle(ctx: &Context, request: &CertificateSigningRequest) -> Result<(), Error> {
     let decision = match review::identity(ctx, request).await? {
         Ok(identity) => {
@@ -77,17 +83,21 @@ async fn handle(ctx: &Context, request: &CertificateSigningRequest) -> Result<()
         }
         Err(cause) => json!({ "type": "Denied", "status": "True", "reason": "NotAllowed", "message": cause }),
     };
-    ctx.metrics.request("patch");
-    let approval = Patch::Merge(json!({ "status": { "conditions": [approval] } }));
-    requests
-        .patch_approval(&name, &params, &approval)
-        .await
-        .map_err(Error::api(format!("approve or deny request {name}")))?;
+    let status_patch = |version: Option<String>, status: Value| {
+        Patch::Merge(json!({ "metadata": { "resourceVersion": version }, "status": status }))
+    };
+    let mut version = request.resource_version();
+    if decision.is_err() || !has_condition(request, "Approved") {
+        ctx.metrics.request("patch");
+        let approval = status_patch(version, json!({ "conditions": [approval] }));
+        let decided = requests.patch_approval(&name, &params, &approval).await;
+        version = decided.map_err(Error::api(format!("approve or deny request {name}")))?.resource_version();
+    }
     let username = request.spec.username.as_deref().unwrap_or_default();
     match decision {
         Ok((identity, certificates)) => {
             ctx.metrics.request("patch");
-            let issued = Patch::Merge(json!({ "status": { "certificate": ByteString(certificates.into_bytes()) } }));
+            let issued = status_patch(version, json!({ "certificate": ByteString(certificates.into_bytes()) }));
             requests
                 .patch_status(&name, &params, &issued)
                 .await

@@ -3,4 +3,5 @@
 pub(crate) mod argo;
 pub(crate) mod golden;
 pub(crate) mod health;
+mod reserved_names;
 pub(crate) mod site;

@@ -1,6 +1,7 @@
 //! Finds the entries of `pods` that do not reach the pods: duplicates, and those that Dragnet's own replace.
 //!
-//! The names here repeat those in the operator's pod templates, because `dragnet lint` does not build pods.
+//! The names here repeat those in the operator's pod templates, because `dragnet lint` does not build pods. The
+//! operator's `testing::reserved_names` checks them against its golden files.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,8 @@ const OWN_LABELS: [&str; 5] = [
 ];
 /// Volumes that any program can have.
 const COMMON_VOLUMES: [&str; 4] = ["tmp", "identity", "metrics", "storage"];
+/// Paths and names of the volumes that are not mounted below `/etc/dragnet`.
+const OTHER_MOUNTS: [(&str, &str); 3] = [("/tmp", "tmp"), ("/data", "data"), ("/scratch", "work")];
 /// Variables that each field of a storage location sets.
 const STORAGE_VARIABLES: [(&str, &str); 8] = [
     ("AWS_ENDPOINT", "endpoint"),
@@ -82,7 +85,7 @@ const SCAN_WORKER: Program = Program {
 const KV_SERVER: Program = Program {
     pods: "spec.pods",
     storage: "spec.versions",
-    variables: &["POD_NAME", "POD_INDEX"],
+    variables: &["POD_NAME", "POD_INDEX", "DRAGNET_KV_DESIRED_FILE", "DRAGNET_KV_SERVER_NAME"],
     optional_variables: &[],
     volumes: &["data", "admin", "source-storage", "topology", "work"],
 };
@@ -165,7 +168,7 @@ impl Program {
     fn mount_conflict(&self, dir: &str) -> Option<String> {
         let is_taken = match dir.strip_prefix("/etc/dragnet/") {
             Some(volume) => self.has_volume(volume),
-            None => dir == "/tmp" || (dir == "/data" && self.has_volume("data")),
+            None => OTHER_MOUNTS.iter().any(|(path, volume)| *path == dir && self.has_volume(volume)),
         };
         is_taken.then(|| "a volume of Dragnet at this path takes precedence; choose another path".to_owned())
     }

@@ -30,7 +30,7 @@ pub(crate) fn report<K: Resource>(resource: &K, updates: &mut Vec<ConditionUpdat
 /// Returns the messages of `warnings`, and adds the mistakes among them to `updates`.
 pub(crate) fn report_all(warnings: &[Warning], updates: &mut Vec<ConditionUpdate>) -> Vec<String> {
     for mistake in warnings.iter().filter(|warning| warning.is_mistake) {
-        updates.extend(health::warning(reason::IGNORED_INPUT, mistake.message.clone()));
+        updates.extend(health::note(reason::IGNORED_INPUT, mistake.message.clone()));
     }
     warnings.iter().map(|warning| warning.message.clone()).collect()
 }
@@ -44,7 +44,7 @@ mod tests {
     use crate::runtime::Watched;
 
     #[test]
-    fn only_a_mistake_degrades_a_resource_and_it_stays_ready() {
+    fn mistake_shows_in_the_reason_and_does_not_degrade() {
         let reported = |variable: Value| {
             let object = json!({
                 "apiVersion": "dragnet.dev/v1alpha1", "kind": "ScanWorker", "metadata": { "name": "x" },
@@ -56,7 +56,7 @@ mod tests {
             (warnings.len(), updates)
         };
         let (count, updates) = reported(json!({ "name": "A", "vaule": "x" }));
-        assert_eq!((count, health::summary(&updates).as_str()), (1, "Ready+IgnoredInput Degraded+IgnoredInput"));
+        assert_eq!((count, health::summary(&updates).as_str()), (1, "Ready+IgnoredInput Degraded-AsExpected"));
         for (name, expected) in [("POD_NAME", 1), ("A", 0)] {
             let (count, updates) = reported(json!({ "name": name, "value": "x" }));
             assert_eq!((count, updates.len()), (expected, 1));

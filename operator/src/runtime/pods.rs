@@ -251,6 +251,9 @@ pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str
     "; see the pod's log and Events".to_owned()
 }
 
+/// Maximum length of the output of a container that a message quotes.
+const MAX_OUTPUT_CHARS: usize = 600;
+
 /// Grace period for a pod to be created, scheduled and given a volume.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(15);
 
@@ -266,10 +269,9 @@ pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core
             let reason = waiting.reason.as_deref()?;
             let starting = ["ContainerCreating", "PodInitializing"].contains(&reason);
             let ended = container.last_state.as_ref().and_then(|state| state.terminated.as_ref()?.message.as_deref());
-            let format_error =
-                ended.is_some_and(|text| text.contains(EXEC_FORMAT_ERROR)).then(|| format!("; {EXEC_FORMAT_ERROR}"));
+            let last_line = ended.and_then(last_line).map(|line| format!("; its last output: {line}"));
             let cause = waiting.message.as_deref().unwrap_or("no details");
-            (!starting).then(|| format!("{reason}: {cause}{}", format_error.unwrap_or_default()))
+            (!starting).then(|| format!("{reason}: {cause}{}", last_line.unwrap_or_default()))
         });
         let created = pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
         if created.is_some_and(|created| Timestamp::now().duration_since(created) < STARTUP_GRACE) {
@@ -281,6 +283,12 @@ pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core
         });
         waiting.or(unschedulable).map(|cause| format!("pod {name}: {cause}"))
     })
+}
+
+/// Returns the last line of a failed container's output, where programs print the error that ended them.
+fn last_line(output: &str) -> Option<String> {
+    let line = output.lines().map(str::trim).rfind(|line| !line.is_empty())?;
+    Some(line.chars().filter(|char| !char.is_control()).take(MAX_OUTPUT_CHARS).collect())
 }
 
 /// Prefix of the message for pods that the API server refuses to create.
@@ -404,18 +412,32 @@ mod tests {
         assert!(remedy.contains("spec.resources"), "{remedy}");
     }
 
-    #[test]
-    fn wrong_architecture_is_diagnosed() {
-        let ended = serde_json::json!({ "exitCode": 1, "message": "exec /dragnet: exec format error\n" });
+    /// Returns the problem of a pod whose container keeps failing with this output.
+    fn crash_problem(output: &str) -> String {
+        let ended = serde_json::json!({ "exitCode": 1, "message": output });
         let waiting = serde_json::json!({ "reason": "CrashLoopBackOff", "message": "back-off 10s restarting it" });
         let container = serde_json::json!({
             "name": "x", "image": "x", "imageID": "", "ready": false, "restartCount": 1,
             "state": { "waiting": waiting }, "lastState": { "terminated": ended },
         });
         let pod = serde_json::json!({ "metadata": { "name": "x-0" }, "status": { "containerStatuses": [container] } });
-        let problem = startup_problem([serde_json::from_value(pod).unwrap()].iter()).unwrap();
-        assert!(problem.ends_with("restarting it; exec format error"), "{problem}");
+        startup_problem([serde_json::from_value(pod).unwrap()].iter()).unwrap()
+    }
+
+    #[test]
+    fn wrong_architecture_is_diagnosed() {
+        let problem = crash_problem("exec /dragnet: exec format error\n");
+        assert!(problem.ends_with("restarting it; its last output: exec /dragnet: exec format error"), "{problem}");
         assert!(remedy(&problem, None, &[]).contains("kubernetes.io/arch"));
+    }
+
+    #[test]
+    fn crashing_pod_is_reported_with_its_error() {
+        let problem = crash_problem("starting\nerror: failed to apply the seccomp filter\n\n");
+        assert!(problem.ends_with("it; its last output: error: failed to apply the seccomp filter"), "{problem}");
+        assert!(remedy(&problem, None, &[]).contains("spec.pods.securityContext"));
+        assert!(crash_problem("").ends_with("restarting it"));
+        assert_eq!(crash_problem(&"é".repeat(2000)).matches('é').count(), MAX_OUTPUT_CHARS);
     }
 
     #[test]

@@ -84,9 +84,9 @@ fn ignored_input_is_listed_in_the_status_until_it_is_corrected() {
     apply(&kubectl, "Orchestrator", spec("vaule"));
     let orchestrator = status_with("orchestrator", 1);
     assert!(orchestrator["status"]["warnings"][0].as_str().unwrap().starts_with("spec.pods.env[0].vaule is ignored"));
-    assert_eq!(condition(&orchestrator, "Degraded").unwrap(), ("True".to_owned(), "IgnoredInput".to_owned()));
+    assert_eq!(condition(&orchestrator, "Degraded").unwrap().0, "False");
     apply(&kubectl, "Orchestrator", spec("value"));
-    assert_eq!(condition(&status_with("orchestrator", 0), "Degraded").unwrap().0, "False");
+    status_with("orchestrator", 0);
 
     kubectl
         .run(&[

@@ -26,7 +26,7 @@ const MAX_MESSAGE_CHARS: usize = 500;
 pub struct Warning {
     /// The field, why it is ignored, and the remedy.
     pub message: String,
-    /// Whether the input was certainly meant to have an effect, like a misspelt key. It makes the resource `Degraded`.
+    /// Whether the input was certainly meant to have an effect, like a misspelt key. `kubectl get` then shows it.
     pub is_mistake: bool,
 }
 
@@ -35,7 +35,7 @@ impl Warning {
         Self { message, is_mistake: true }
     }
 
-    /// Returns a warning about input that a working installation may have.
+    /// Returns a warning about input that may be intended.
     pub(crate) fn remark(message: String) -> Self {
         Self { message, is_mistake: false }
     }

@@ -94,6 +94,10 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
             ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
         }
+        // The first files prove that the location works. A large listing takes hours, and they are scanned meanwhile.
+        State::Present(corpus) if listed.reason == reason::LISTING && corpus.files == 0 => {
+            ConditionUpdate::no(Ready, reason::LISTING, "waiting for a ScanWorker to list spec.url")
+        }
         // Ready stays true at first, because the missing YaraRuleset may be applied only once the Corpus is ready.
         State::Present(corpus) if !corpus.gate_problems.is_empty() => {
             let problems = corpus.gate_problems.join("; ");
@@ -294,6 +298,7 @@ mod tests {
             "working" | "no workers" | "no leader" => {}
             "missing bucket" => corpus.listing_error = "404 Not Found (NoSuchBucket)".into(),
             "rejected key" => corpus.listing_error = "403 Forbidden (InvalidAccessKeyId)".into(),
+            "first listing" => (corpus.files, corpus.last_listed_at_ms) = (0, None),
             "wrong prefix" => corpus.files = 0,
             "wrong queue" => {
                 let (watched_by, events_error) = ("worker-0".into(), "NonExistentQueue".into());

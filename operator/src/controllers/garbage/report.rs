@@ -46,10 +46,10 @@ pub(crate) fn current(ctx: &Context, orchestrator: &Orchestrator) -> Option<Unde
 
 /// Returns the conditions for `status.undeclared`.
 ///
-/// The Orchestrator is not degraded during the grace period, because a GitOps tool may apply the missing resources only
-/// once it is healthy.
-pub(crate) fn conditions(status: Option<&OrchestratorStatus>, now: Timestamp) -> Vec<ConditionUpdate> {
-    let Some(Undeclared { since, count, objects }) = status.and_then(|status| status.undeclared.as_ref()) else {
+/// The Orchestrator is not degraded, because it works, and a GitOps tool may apply the missing resources only once it is
+/// healthy.
+pub(crate) fn conditions(status: Option<&OrchestratorStatus>) -> Vec<ConditionUpdate> {
+    let Some(Undeclared { count, objects, .. }) = status.and_then(|status| status.undeclared.as_ref()) else {
         return Vec::new();
     };
     let mut parts: Vec<_> = objects.iter().take(MAX_NAMED).map(describe).collect();
@@ -62,11 +62,7 @@ pub(crate) fn conditions(status: Option<&OrchestratorStatus>, now: Timestamp) ->
          manifests, or remove them: {}",
         parts.join("; ")
     );
-    if now.duration_since(since.0) < GRACE_PERIOD {
-        health::note(reason::UNDECLARED, message)
-    } else {
-        health::warning(reason::UNDECLARED, message)
-    }
+    health::note(reason::UNDECLARED, message)
 }
 
 /// Names an object, and how to remove it.
@@ -89,7 +85,7 @@ fn describe(UndeclaredObject { tenant, kind, name }: &UndeclaredObject) -> Strin
 
 #[cfg(test)]
 mod tests {
-    use crd::ConditionType::Degraded;
+    use crd::ConditionType::Ready;
 
     use super::*;
 
@@ -101,13 +97,13 @@ mod tests {
     }
 
     #[test]
-    fn undeclared_object_is_named_at_once_and_degrades_after_the_grace_period() {
-        let at = |minute: i64| conditions(Some(&status(1)), Timestamp::from_second(60 * minute).unwrap());
-        let is_degraded = |minute| at(minute).iter().any(|it| it.condition == Degraded && it.status == Some(true));
-        assert_eq!([0, 29, 30].map(is_degraded), [false, false, true]);
+    fn undeclared_object_is_named_and_does_not_degrade() {
+        let mut updates = conditions(Some(&status(1)));
         let remedy = "corpus c000 (`dragnet --tenant red corpus remove c000`)";
-        assert!(at(0).iter().any(|update| update.message.ends_with(remedy)), "{:?}", at(0));
-        assert_eq!(conditions(Some(&status(0)), Timestamp::UNIX_EPOCH), []);
+        assert!(updates[0].message.ends_with(remedy), "{updates:?}");
+        updates.push(ConditionUpdate::yes(Ready, reason::AS_EXPECTED, ""));
+        assert_eq!(health::summary(&updates), "Ready+Undeclared Degraded-AsExpected");
+        assert_eq!(conditions(Some(&status(0))), []);
     }
 
     #[test]
@@ -115,7 +111,7 @@ mod tests {
         let status = status(100);
         let Undeclared { count, objects, .. } = status.undeclared.as_ref().unwrap();
         assert_eq!((*count, objects.len()), (100, 64));
-        let updates = conditions(Some(&status), Timestamp::UNIX_EPOCH);
+        let updates = conditions(Some(&status));
         assert!(updates.iter().any(|update| update.message.ends_with("; 92 more in status.undeclared")));
     }
 }

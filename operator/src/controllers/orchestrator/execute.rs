@@ -10,7 +10,7 @@ use protocol::dialer::Dialer;
 use tracing::info;
 
 use super::{
-    backups,
+    backups, held_tenants,
     member_client::MemberClient,
     objects,
     observe::host,
@@ -200,10 +200,16 @@ pub(crate) async fn step(
         Step::Restore { ordinal, url, source_cluster, cluster_id } => {
             ensure_not_bootstrapped(ctx, orchestrator, cluster_id).await?;
             let mut first = member_client(*ordinal)?;
-            let restore = Box::pin(choose_backup(&mut first, orchestrator, url, source_cluster.as_deref())).await?;
+            let search = Box::pin(search::from_member(&mut first, orchestrator)).await;
+            let warning = held_tenants::restore_warning(&status, search.as_ref());
+            let restore =
+                Box::pin(choose_backup(&mut first, orchestrator, url, source_cluster.as_deref(), search)).await?;
             // Record the choice first, because the restore may outlast this request and this process.
             if status.restore.as_ref() != Some(&restore) {
                 return Ok((Some(OrchestratorStatus { restore: Some(restore), ..status }), true));
+            }
+            if let Some(warning) = warning {
+                ctx.warning(orchestrator, "TenantsNotHeld", warning.to_owned()).await;
             }
             let url = restore.backup;
             first.restore(&url, cluster_id).await.map_err(|error| with_remedy(orchestrator, error))?;
@@ -329,13 +335,14 @@ async fn choose_backup(
     orchestrator: &Orchestrator,
     url: &str,
     source_cluster: Option<&str>,
+    search: Option<Search>,
 ) -> Result<RestoreStatus, Error> {
     let stored =
         member.list_backups(backups::directory(url)).await.map_err(|error| with_remedy(orchestrator, error))?;
     let backup = backups::select(&stored, url, source_cluster).cloned();
     let backup = backup.map_err(|message| with_remedy(orchestrator, Error::Other(message)))?;
     // The newer backups may be at another URL, whose loss must not prevent the restore.
-    let mut found = match search::from_member(member, orchestrator).await {
+    let mut found = match search {
         Some(Search::Found(found)) => found,
         Some(Search::StorageUnreadable(_) | Search::BackupsUnreadable(_)) | None => Found::default(),
     };

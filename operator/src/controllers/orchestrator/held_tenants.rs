@@ -1,10 +1,10 @@
 //! Reports the tenants that are on hold after a restore from another namespace, and starts those that
 //! `spec.confirmedTenants` lists. The members decide which tenants to hold.
 
-use crd::{OrchestratorSpec, reason};
+use crd::{OrchestratorSpec, OrchestratorStatus, reason};
 use protocol::dialer::Dialer;
 
-use super::{MemberClient, member_host, observed::Observed};
+use super::{MemberClient, member_host, observed::Observed, search::Search};
 use crate::runtime::{Context, conditions::ConditionUpdate, health};
 
 /// Maximum number of tenants that one message names.
@@ -34,6 +34,20 @@ fn to_confirm(spec: &OrchestratorSpec, held: &[String]) -> Vec<String> {
         return Vec::new();
     }
     held.iter().filter(|tenant| spec.confirmed_tenants.contains(tenant)).cloned().collect()
+}
+
+/// Returns a warning if the member that answered `search` is too old to hold the tenants that it restores. The recovery
+/// of a lost quorum needs none, because it stays in its namespace.
+pub(super) fn restore_warning(status: &OrchestratorStatus, search: Option<&Search>) -> Option<&'static str> {
+    let is_old = matches!(search, Some(Search::Found(found)) if found.clusters.is_none());
+    if !is_old || status.recovery.is_some() {
+        return None;
+    }
+    Some(
+        "spec.image is older than 0.7, and puts no tenant on hold. If the backup is from another namespace, its tenants \
+         scan and alert here too; to prevent that, delete this Orchestrator and its volumes, and restore without \
+         spec.image",
+    )
 }
 
 /// Returns a warning that names the held tenants, if there are any.
@@ -82,6 +96,14 @@ mod tests {
         assert_eq!(to_confirm(&spec(&["red", "running"], false), &held), ["red"]);
         assert_eq!(to_confirm(&spec(&[], false), &held), [""; 0]);
         assert_eq!(to_confirm(&spec(&["red"], true), &held), [""; 0]);
+    }
+
+    #[test]
+    fn restore_by_an_old_member_gets_a_warning() {
+        let warns = |search: Search| restore_warning(&OrchestratorStatus::default(), Some(&search)).is_some();
+        let found = |clusters| Search::Found(super::super::search::Found { backups: Vec::new(), clusters });
+        let searches = [found(None), found(Some(Vec::new())), Search::BackupsUnreadable(String::new())];
+        assert_eq!(searches.map(warns), [true, false, false]);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! | [`warning`] | it works, but its configuration or a dependency is wrong | unchanged | true |
 //! | [`wait`] | it is starting, paused or expired | false | unchanged |
 //! | [`stall`] | work is held up, which is normal for a while | false after the grace period | true after it |
-//! | [`note`] | an analyst has a task | unchanged | unchanged |
+//! | [`note`] | it works, and a user has a task | unchanged | unchanged |
 //!
 //! A controller may make any number of reports, and [`conditions::merge`](super::conditions::merge) combines them. An
 //! update that sets `Ready` to false is a wait, one that sets `Degraded` to true is a warning, and both with the same
@@ -71,7 +71,7 @@ pub(crate) fn stall(reason: &'static str, message: impl Into<String>) -> Vec<Con
     vec![ConditionUpdate::yes(Interrupted, reason, message)]
 }
 
-/// Reports an analyst's task. It appears as the reason of `Ready` while nothing is wrong.
+/// Reports a task for a user of a resource that works. It appears as the reason of `Ready` while nothing is wrong.
 pub(crate) fn note(reason: &'static str, message: impl Into<String>) -> Vec<ConditionUpdate> {
     vec![ConditionUpdate::no(Degraded, reason, message)]
 }
@@ -174,7 +174,8 @@ impl Reports {
         reports
     }
 
-    /// Adds a report for each specific condition that shows a problem. Only the storage is essential.
+    /// Adds a report for each specific condition that shows a problem. Only the storage is essential, and a stale
+    /// dataset is no fault, because its source may simply not have changed.
     fn add_specific(&mut self, conditions: &[Condition]) {
         for condition in [StorageHealthy, BackupHealthy, WebReady, Fresh] {
             let Some(found) = find(conditions, condition) else { continue };
@@ -182,6 +183,10 @@ impl Reports {
                 continue;
             }
             let cause = Cause::new(&found.reason, &found.message);
+            if found.reason == reason::STALE {
+                self.notes.push(cause);
+                continue;
+            }
             if condition == StorageHealthy {
                 self.blockers.push(cause.clone());
             }

@@ -77,7 +77,6 @@ fn rejected_version_is_not_served(ctx: &TestContext<'_>, served: &str) -> Result
     // This version lacks 99% of the keys, so it must be rejected.
     upload(ctx, "three", KEYS_PER_SHARD / 100)?;
     let build = run_scheduled_build(ctx)?;
-    // The dataset is already degraded, because it is stale.
     let object = ctx.wait_for("the rollback is reported", 150, || {
         let object = ctx.kubectl().get(KIND, NAME)?;
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();

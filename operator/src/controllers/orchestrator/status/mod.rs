@@ -172,8 +172,8 @@ fn condition_updates(
     updates.push(backups(observed, backup));
     updates.extend(members::condition_updates(observed));
     updates.extend(super::held_tenants::conditions(observed));
-    updates.extend(crate::controllers::garbage::report::conditions(observed.resource.status.as_ref(), observed.now));
     updates.extend(super::predecessor::conditions(observed));
+    updates.extend(crate::controllers::garbage::report::conditions(observed.resource.status.as_ref()));
     updates.push(secured(observed));
     updates
 }

@@ -3,6 +3,7 @@
 mod autoscale;
 mod bad_input;
 mod browser;
+mod corrections;
 mod dataset;
 mod deletion;
 mod fail_points;
@@ -31,6 +32,7 @@ pub(crate) const WORKFLOWS: &[Scenario] = &[
     site::SCENARIO,
     quickstart::SCENARIO,
     lost_namespace::SCENARIO,
+    corrections::SCENARIO,
     rescan::SCENARIO,
     lifecycle::SCENARIO,
     autoscale::SCENARIO,

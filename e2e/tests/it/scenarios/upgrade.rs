@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use testcluster::Checkout;
 use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, credentials, orchestrator, restricted_namespace, ruleset};
+use testcluster::{Checkout, has_condition};
 
 use super::hunt::{self, Hunt, Size};
 use crate::context::{TestContext, check_receipts, secs, text};
@@ -48,6 +48,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     hunt.wait_until_complete(ctx, 120)?;
     ensure!(images(ctx)? == [image.name()], "pods run {:?} instead of the previous image", images(ctx)?);
     let before = finding_ids(ctx)?;
+    let mut pods = pod_uids(ctx)?;
+    let pods_before = pods.len();
 
     hunt::start_sweep(ctx, RULES)?;
     ctx.installation().install(&ctx.installation().charts(), ctx.installation().image(), &[])?;
@@ -59,6 +61,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         changing.extend(self::changing(&others, &[(OTHERS[0], 1), (OTHERS[1], 1)], &new)?);
         is_under_load |= has_pending_files && changing.contains(CLUSTER);
         has_agreed |= members_agree(ctx, &new)?;
+        pods.extend(pod_uids(ctx)?);
         if changing.len() > max_concurrent.len() {
             max_concurrent = changing;
         }
@@ -77,7 +80,27 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     ensure!(after == before, "findings with other IDs: {:?}", after.symmetric_difference(&before));
     ctx.apply(&ruleset("marks", EDITED_RULES))?;
     ctx.wait_for_condition("yararuleset", "marks", "Complete", "True", 120)?;
+    pods.extend(pod_uids(ctx)?);
+    ensure!(pods.len() == 2 * pods_before, "{pods_before} pods were replaced by {}", pods.len() - pods_before);
+    check_green(ctx)?;
     check_receipts(&ctx.dragnet(&["receipt", "marks"])?, hunt.files)
+}
+
+/// Returns the UIDs of all Dragnet pods in the namespace.
+fn pod_uids(ctx: &TestContext<'_>) -> Result<BTreeSet<String>> {
+    let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/part-of=dragnet"))?;
+    Ok(pods.iter().map(|pod| text(pod, "/metadata/uid").to_owned()).collect())
+}
+
+/// Checks that every resource is ready, and that none is degraded.
+fn check_green(ctx: &TestContext<'_>) -> Result<()> {
+    ctx.wait_for("every resource is green", 60, || {
+        for object in ctx.kubectl().list("orchestrator,scanworker,corpus,yararuleset", None)? {
+            let is_green = has_condition(&object, "Ready", "True") && !has_condition(&object, "Degraded", "True");
+            ensure!(is_green, "{} {} has {}", object["kind"], object["metadata"]["name"], object["status"]);
+        }
+        Ok(Some(()))
+    })
 }
 
 /// Adds [`CONTAINER`] to the files of the first corpus.

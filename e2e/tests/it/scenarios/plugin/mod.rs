@@ -211,6 +211,7 @@ fn check_admin_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     user.expect_output(&format!("cluster backup --to {backups}"), ".backup")?;
     user.expect_output(&format!("cluster backups --at {backups}"), ".backup")?;
     user.expect_output(&format!("cluster share {namespace} --weight 250"), "250")?;
+    user.expect_output(&format!("cluster confirm {namespace}"), "is not on hold")?;
     user.expect_output(&format!("tenant restrict {namespace} s3://dragnet/{namespace}"), "may have corpora only in")?;
     user.expect_output("cluster gc --older-than 30d --dry-run", "would delete")?;
     user.expect_output("cluster storage", "no damaged object")?;

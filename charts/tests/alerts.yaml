@@ -527,6 +527,19 @@ tests:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
             exp_annotations: {summary: "The token that sends events for corpus red/mail of red/main expires within 14 days or has expired"}
 
+  - name: the work of one corpus stays stalled, and that of another advances again
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_stalled_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="mail"}', values: 0+60x15}
+      - {series: 'dragnet_orchestrator_stalled_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="web"}', values: 0+60x8 0x7}
+    alert_rule_test:
+      - {alertname: DragnetWorkStalled, eval_time: 9m, exp_alerts: []}
+      - alertname: DragnetWorkStalled
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
+            exp_annotations: {summary: "Work in corpus red/mail of red/main is due and has not advanced for more than 10 minutes"}
+
   - name: one gate keeps holding files, and another recovers
     interval: 1m
     input_series:
@@ -560,3 +573,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
             exp_annotations: {summary: "Listings of corpus red/mail of red/main found 5000 files that no event had reported"}
+
+  - name: one certificate is renewed in time and another is not, and a process stays down
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_certificate_expiring{instance="a:7690",kind="identity",dir="/id"}', values: 1x10}
+      - {series: 'dragnet_certificate_expiring{instance="b:7690",kind="identity",dir="/id"}', values: 1x3 0x7}
+      - {series: 'dragnet_process_up{instance="a:7690",process="web"}', values: 0x10}
+      - {series: 'dragnet_process_up{instance="a:7690",process="scan-worker"}', values: 0x3 1x7}
+    alert_rule_test:
+      - {alertname: DragnetCertificateExpiring, eval_time: 4m, exp_alerts: []}
+      - alertname: DragnetCertificateExpiring
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:7690", kind: identity, dir: /id}
+            exp_annotations: {summary: "The identity certificate in /id of a:7690 expires soon or has expired"}
+      - {alertname: DragnetProcessDown, eval_time: 4m, exp_alerts: []}
+      - alertname: DragnetProcessDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a:7690", process: web}
+            exp_annotations: {summary: "The process web of dragnet up at a:7690 does not respond"}

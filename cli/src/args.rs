@@ -159,6 +159,8 @@ Examples:
         #[arg(long)]
         jobs: bool,
     },
+    /// Write a diagnostic bundle for a bug report, without secrets, file contents or rule text
+    Diagnose(crate::commands::diagnose::Args),
     /// Administer the cluster: members, leadership, backups and garbage collection
     #[command(subcommand, alias = "clusters")]
     Cluster(cluster::Command),
@@ -207,6 +209,7 @@ impl Command {
             | Self::Audit(_)
             | Self::Cluster(_)
             | Self::Corpus(_)
+            | Self::Diagnose(_)
             | Self::Feeds(_)
             | Self::File(_)
             | Self::Findings(_)
@@ -267,7 +270,8 @@ mod tests {
 
     #[test]
     fn every_noun_works_in_singular_and_plural() {
-        let verbs_and_mass_nouns = "audit clamd lint login man scan search sql status storage triage ui yara yarac";
+        let verbs_and_mass_nouns =
+            "audit clamd diagnose lint login man scan search sql status storage triage ui yara yarac";
         let cli = Args::command();
         for name in cli.get_subcommands().map(clap::Command::get_name) {
             let other = match name {

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Investigate", &["report", "findings", "host", "lookup", "search", "file", "verdict", "sql"]),
     ("Respond", &["triage", "suppression", "alerts"]),
     ("Control access", &["user", "token", "identity", "approval", "audit"]),
-    ("Operate", &["status", "cluster", "storage", "tenant", "dataset", "lint"]),
+    ("Operate", &["status", "diagnose", "cluster", "storage", "tenant", "dataset", "lint"]),
     ("Run a server", &["orchestrator", "scan-worker", "web", "kv-server", "shadow", "router", "site"]),
     ("Set up the shell", &["completions", "man"]),
 ];

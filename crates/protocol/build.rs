@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, env, fs, path::PathBuf};
 
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let services = [
         "worker",
@@ -38,6 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let messages: BTreeSet<&str> = messages.map(|name| name.trim_start_matches(".dragnet.v1.")).collect();
     let out_dir = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out_dir.join("rpc_messages.rs"), format!("impl_rpc_message!({});", Vec::from_iter(messages).join(" ")))?;
+    fs::write(out_dir.join("schema.rs"), schema(&DescriptorPool::from_file_descriptor_set(descriptors.clone())?))?;
 
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
@@ -73,4 +76,60 @@ fn redirect_unary_calls(code: &str) -> String {
             code + NEW_CODEC + part
         }
     })
+}
+
+/// Returns the tables of `src/schema.rs`.
+fn schema(pool: &DescriptorPool) -> String {
+    let messages: Vec<_> = pool.all_messages().collect();
+    let index = |message: &MessageDescriptor| messages.iter().position(|other| other == message).expect("in the pool");
+    let describe = |field: FieldDescriptor| {
+        let kind = match field.kind() {
+            Kind::Message(message) => format!("Message({})", index(&message)),
+            Kind::String if field.name() == "tenant" => "Tenant".to_owned(),
+            Kind::String | Kind::Bytes => "Bytes".to_owned(),
+            Kind::Double | Kind::Float | Kind::Fixed32 | Kind::Fixed64 | Kind::Sfixed32 | Kind::Sfixed64 => {
+                "Fixed".to_owned()
+            }
+            _ => "Varint".to_owned(),
+        };
+        let is_repeated = field.is_list() || field.is_map();
+        format!("Field {{ number: {}, kind: Kind::{kind}, is_repeated: {is_repeated} }},", field.number())
+    };
+    let mut code = "static MESSAGES: &[Message] = &[\n".to_owned();
+    for message in &messages {
+        let bytes = struct_bytes(message, &[]);
+        let fields = message.fields().map(&describe).collect::<String>();
+        code += &format!("Message {{ struct_bytes: {bytes}, fields: &[{fields}] }},\n");
+    }
+    code += "];\n/// Every RPC, from the descriptors of the `.proto` files.\npub static METHODS: &[Method] = &[\n";
+    for service in pool.services() {
+        for method in service.methods() {
+            code += &format!(
+                "Method {{ name: \"{}/{}\", streams_requests: {}, streams_responses: {}, request: {} }},\n",
+                service.name(),
+                method.name(),
+                method.is_client_streaming(),
+                method.is_server_streaming(),
+                index(&method.input())
+            );
+        }
+    }
+    code + "];\n"
+}
+
+/// Estimates the size of a message's Rust struct, which is nested in the structs `outer`.
+fn struct_bytes(message: &MessageDescriptor, outer: &[&MessageDescriptor]) -> usize {
+    if outer.contains(&message) {
+        return 8; // a recursive field is boxed
+    }
+    let mut path = outer.to_vec();
+    path.push(message);
+    let field_bytes = |field: FieldDescriptor| match field.kind() {
+        _ if field.is_map() => 48,
+        _ if field.is_list() => 24,
+        Kind::Message(inner) => 8 + struct_bytes(&inner, &path),
+        Kind::String | Kind::Bytes => 24,
+        _ => 16,
+    };
+    message.fields().map(field_bytes).sum()
 }

@@ -1,16 +1,8 @@
-//! Non-blocking logging for event loops. Logging directly would stall a loop whenever the stderr pipe is full.
-//!
-//! Events go through a bounded queue to a dedicated thread. Events are dropped and counted if the queue is full or the
-//! rate limit is exceeded. A misbehaving client therefore cannot fill the disk with logs.
+//! Logs the events of connections under a rate limit, so that a misbehaving client cannot fill the disk with logs.
 
 use std::{
     net::SocketAddr,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
-    },
-    thread::JoinHandle,
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -19,102 +11,75 @@ use tracing::{error, info, warn};
 
 use crate::metrics::CloseReason;
 
-/// Maximum number of queued log lines. At the rate limit, the queue takes many seconds to fill.
-const QUEUE: usize = 256;
 const LINES_PER_SECOND: u32 = 20;
 
-enum Event {
-    Malformed { peer: SocketAddr, error: resp::Error },
-    Closed { peer: SocketAddr, reason: CloseReason },
-    ReadFailed { error_text: String },
-    TooManyConnections { peer: SocketAddr },
-    AcceptFailed { error_text: String },
-    Stop,
-}
+/// Logs events without blocking, and counts those that exceed the rate limit.
+#[derive(Default)]
+pub struct Events(Mutex<RateLimit>);
 
-/// Sends log events to the logging thread.
-pub struct Events {
-    queue: SyncSender<Event>,
-    lost: Arc<AtomicU64>,
-    thread: Mutex<Option<JoinHandle<()>>>,
-}
-
-impl Default for Events {
-    fn default() -> Self {
-        let (queue, events) = sync_channel(QUEUE);
-        let lost = Arc::new(AtomicU64::new(0));
-        let counter = lost.clone();
-        let thread = std::thread::Builder::new().name("kv-log".to_owned()).spawn(move || write(&events, &counter));
-        Self { queue, lost, thread: Mutex::new(thread.ok()) }
-    }
+#[derive(Default)]
+struct RateLimit {
+    /// The start of the current second.
+    since: Option<Instant>,
+    logged: u32,
+    skipped: u64,
+    skipped_in_total: u64,
 }
 
 impl Events {
     pub(crate) fn malformed(&self, peer: SocketAddr, error: resp::Error) {
-        self.send(Event::Malformed { peer, error });
+        if self.admits_line() {
+            info!(%peer, %error, "connection closed");
+        }
     }
 
     pub(crate) fn closed(&self, peer: SocketAddr, reason: CloseReason) {
-        self.send(Event::Closed { peer, reason });
+        if self.admits_line() {
+            info!(%peer, reason = reason.as_str(), "connection closed");
+        }
     }
 
     pub(crate) fn read_failed(&self, error: &shard::Error) {
-        let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
-        self.send(Event::ReadFailed { error_text: format!("{error}{cause}") });
+        if self.admits_line() {
+            error!(error = telemetry::chain(error), "dataset read failed");
+        }
     }
 
     pub(crate) fn too_many_connections(&self, peer: SocketAddr) {
-        self.send(Event::TooManyConnections { peer });
+        if self.admits_line() {
+            warn!(%peer, "connection rejected: too many connections");
+        }
     }
 
     pub(crate) fn accept_failed(&self, error: &std::io::Error) {
-        self.send(Event::AcceptFailed { error_text: error.to_string() });
+        if self.admits_line() {
+            warn!(%error, "failed to accept a connection");
+        }
     }
 
-    /// Returns the number of dropped log lines.
+    /// Returns the number of log lines that the rate limit or a blocked output has dropped.
     pub fn lost(&self) -> u64 {
-        self.lost.load(Ordering::Relaxed)
+        self.limit().skipped_in_total + telemetry::output::lost_lines()
     }
 
-    /// Flushes the queue and stops the thread.
-    pub fn stop(&self) {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(thread) = thread
-            && self.queue.send(Event::Stop).is_ok()
-        {
-            let _ = thread.join();
-        }
-    }
-
-    fn send(&self, event: Event) {
-        if self.queue.try_send(event).is_err() {
-            self.lost.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-}
-
-fn write(events: &Receiver<Event>, lost: &AtomicU64) {
-    let (mut second, mut lines, mut skipped) = (Instant::now(), 0, 0u64);
-    while let Ok(event) = events.recv() {
-        if second.elapsed() > Duration::from_secs(1) {
-            if skipped > 0 {
-                info!(skipped, "log lines dropped by the rate limit");
+    fn admits_line(&self) -> bool {
+        let mut limit = self.limit();
+        if limit.since.is_none_or(|since| since.elapsed() > Duration::from_secs(1)) {
+            if limit.skipped > 0 {
+                info!(skipped = limit.skipped, "log lines dropped by the rate limit");
             }
-            (second, lines, skipped) = (Instant::now(), 0, 0);
+            (limit.since, limit.logged, limit.skipped) = (Some(Instant::now()), 0, 0);
         }
-        lines += 1;
-        if lines > LINES_PER_SECOND && !matches!(event, Event::Stop) {
-            skipped += 1;
-            lost.fetch_add(1, Ordering::Relaxed);
-            continue;
+        if limit.logged < LINES_PER_SECOND {
+            limit.logged += 1;
+            return true;
         }
-        match event {
-            Event::Malformed { peer, error } => info!(%peer, %error, "connection closed"),
-            Event::Closed { peer, reason } => info!(%peer, reason = reason.as_str(), "connection closed"),
-            Event::ReadFailed { error_text } => error!(error = error_text, "dataset read failed"),
-            Event::TooManyConnections { peer } => warn!(%peer, "connection rejected: too many connections"),
-            Event::AcceptFailed { error_text } => warn!(error = error_text, "failed to accept a connection"),
-            Event::Stop => return,
-        }
+        limit.skipped += 1;
+        limit.skipped_in_total += 1;
+        false
+    }
+
+    fn limit(&self) -> MutexGuard<'_, RateLimit> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

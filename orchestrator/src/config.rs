@@ -131,8 +131,8 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse::duration)]
     worker_start_timeout: Duration,
 
-    /// Delay before unreadable and abandoned files are retried automatically. Doubles with each retry, up to 32 times
-    /// this value. 0 disables retries
+    /// Delay before unreadable and abandoned files, and containers that lacked temporary space, are retried
+    /// automatically. Doubles with each retry, up to 32 times this value. 0 disables retries
     #[arg(long, alias = "retry-exceptions-s", value_name = "DURATION", default_value = "1h")]
     #[arg(value_parser = parse::duration_or_secs)]
     retry_failed_after: Duration,
@@ -187,6 +187,9 @@ pub struct Args {
     #[arg(long, alias = "drain-s", value_name = "DURATION", default_value = "10s")]
     #[arg(value_parser = parse::duration_or_secs)]
     drain_timeout: Duration,
+
+    #[command(flatten)]
+    pub(crate) memory: service::budget::Args,
 
     #[command(flatten)]
     pub metrics_auth: service::MetricsAuthArgs,
@@ -340,6 +343,7 @@ impl Config {
             keep_log_entries,
             drain_timeout,
             metrics_auth,
+            memory: _,
             telemetry: _,
             proxy,
         } = args;

@@ -45,3 +45,5 @@ mod storage;
 #[cfg(test)]
 pub mod testing;
 mod verdicts;
+
+pub use backup::offline as offline_restore;

@@ -12,6 +12,7 @@ use crate::{
 /// Runs the orchestrator and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let args: Args = command_line::parse(args);
+    args.memory.start();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
@@ -23,6 +24,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Ok(config) => config,
         Err(error) => return telemetry.fail(exit::USAGE, &error), // a restart cannot fix invalid flags
     };
+    telemetry::output::set_audit_overflow_dir(config.dir.clone());
     match runtime.block_on(serve(config)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => telemetry.fail(exit::FAILURE, &error),

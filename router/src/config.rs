@@ -54,6 +54,9 @@ pub struct Args {
     pub(crate) http_listen: Option<SocketAddr>,
 
     #[command(flatten)]
+    pub(crate) memory: service::budget::Args,
+
+    #[command(flatten)]
     pub(crate) metrics_auth: service::MetricsAuthArgs,
 
     #[command(flatten)]

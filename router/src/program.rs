@@ -58,6 +58,7 @@ struct Program {
 /// Runs the router and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let args: Args = telemetry::command_line::parse(args);
+    args.memory.start();
     let telemetry = telemetry::init(&args.telemetry);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -57,7 +57,8 @@ pub(crate) async fn serve(
 ) -> Result<(), tonic::transport::Error> {
     let stop = router.stop.clone().cancelled_owned();
     let routes = Routes::from(axum::Router::new().fallback(handle).with_state(Arc::clone(&router)));
-    let routes = admission::authorize_with(routes, Arc::new(RoleReporter(Arc::clone(&router)))).into_axum_router();
+    let roster = Arc::new(RoleReporter(Arc::clone(&router)));
+    let routes = admission::authorize_with(routes, roster, admission::Handling::Relay).into_axum_router();
     let routes = Routes::from(routes.layer(middleware::from_fn_with_state(router, observe)));
     admission::server().add_routes(routes).serve_with_incoming_shutdown(authenticator.incoming(listener), stop).await
 }
@@ -74,7 +75,7 @@ async fn observe(State(router): State<Arc<Router>>, request: Request, next: Next
 
     let is_denied = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
     if let Some(caller) = response.extensions().get::<Caller>().filter(|_| is_denied).cloned() {
-        tracing::info!(%caller, method, reason = status.message(), "call denied");
+        tracing::info!(audit = true, %caller, method, reason = status.message(), "call denied");
         let lacks_role = caller.identity().is_some_and(|identity| rbac::check(identity, &path).is_err());
         if let Some(route) = rules::find(&path).filter(|route| lacks_role && !matches!(route.rule, Rule::Refuse))
             && let Ok(call) = Call::new(router, route, caller, String::new())

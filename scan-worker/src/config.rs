@@ -55,6 +55,13 @@ pub struct Args {
     #[arg(default_value = "60s", value_parser = scanner::parse_file_timeout)]
     pub file_timeout: Duration,
 
+    /// Time without an answer from a corpus's storage after which a job gives up its slot, to be retried later. Raise it
+    /// for storage that recalls files from tape
+    // The default allows for one retry after the 30 s timeout of a bucket request.
+    #[arg(long, env = "DRAGNET_STALL_TIMEOUT", value_name = "DURATION")]
+    #[arg(default_value = "40s", value_parser = scanner::parse_file_timeout)]
+    pub stall_timeout: Duration,
+
     /// Memory limit per scanner process, in MiB. Covers rules and working memory, but not the scanned file [default:
     /// 2048]
     #[arg(long, env = "DRAGNET_MEMORY_LIMIT_MIB", value_name = "MIB")]
@@ -215,6 +222,7 @@ pub struct Config {
     pub name: String,
     pub scanners: u32,
     pub file_timeout: Duration,
+    pub stall_timeout: Duration,
     pub sandbox: Sandbox,
     /// Number of bytes that containers leave free in the temporary directory.
     pub min_free_temp: u64,
@@ -253,6 +261,7 @@ impl Config {
             name,
             scanners,
             file_timeout,
+            stall_timeout,
             memory_limit_mib,
             min_free_temp,
             archive_passwords,
@@ -298,6 +307,7 @@ impl Config {
             name,
             scanners: scanners.map_or_else(cpus, |scanners| Ok(scanners.get()))?,
             file_timeout,
+            stall_timeout,
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
             min_free_temp,
             passwords: archive_passwords.as_deref().map(passwords::read).transpose()?.unwrap_or_default(),

@@ -11,6 +11,8 @@
 //! The supervisor opens files but never parses them. Scanners parse files but cannot open any. If a malicious file
 //! crashes the engine, only that file's result and one scanner process are lost.
 
+use service::heap;
+
 pub mod config;
 pub mod metrics;
 pub mod passwords;
@@ -21,7 +23,7 @@ mod dataset_probe;
 pub mod leader;
 
 mod compaction;
-mod heap;
+mod give_up;
 mod identities;
 pub mod job;
 pub mod listing;
@@ -29,6 +31,8 @@ mod maintenance;
 mod on_demand;
 pub mod origin;
 mod profiles;
+mod sandbox_check;
+mod stall;
 mod watch;
 mod work_stealing;
 

@@ -66,6 +66,8 @@ pub enum JobEnd {
     Refused,
     /// The session ended, or the worker is draining.
     Dropped,
+    /// The job's storage did not answer.
+    Stalled,
 }
 
 /// Worker-wide metrics. Clones are cheap and share the same counters.
@@ -92,6 +94,7 @@ pub struct Metrics {
     watches: Gauge,
     jobs_ended: Family<JobLabels, Counter>,
     jobs: Gauge,
+    stuck_threads: Gauge,
     scanners: Gauge,
     connected: Gauge,
     draining: Gauge,
@@ -122,6 +125,7 @@ impl Metrics {
             watches,
             jobs_ended,
             jobs,
+            stuck_threads,
             scanners,
             connected,
             draining,
@@ -171,9 +175,11 @@ impl Metrics {
         registry.register("jobs", "Jobs in progress", jobs.clone());
         registry.register(
             "jobs_ended",
-            "Jobs that ended, by kind (scan, list, list_range, look_up, compact or index) and result (settled, refused or dropped)",
+            "Jobs that ended, by kind (scan, list, list_range, look_up, compact or index) and result (settled, refused, dropped or stalled)",
             jobs_ended.clone(),
         );
+        let help = "Threads that have waited for a corpus's directory for longer than `--stall-timeout`";
+        registry.register("stuck_threads", help, stuck_threads.clone());
         registry.register("scanners", "Number of scanners that this worker runs in parallel", scanners.clone());
         registry.register("connected", "1 while the worker is connected to the leader", connected.clone());
         registry.register("draining", "1 while the worker is shutting down", draining.clone());
@@ -264,6 +270,10 @@ impl Metrics {
         self.watches.set(i64::try_from(watches).unwrap_or(i64::MAX));
     }
 
+    pub(crate) fn set_stuck_threads(&self, threads: usize) {
+        self.stuck_threads.set(i64::try_from(threads).unwrap_or(i64::MAX));
+    }
+
     pub(crate) fn job_started(&self) {
         self.jobs.inc();
     }
@@ -274,6 +284,7 @@ impl Metrics {
             JobEnd::Settled => "settled",
             JobEnd::Refused => "refused",
             JobEnd::Dropped => "dropped",
+            JobEnd::Stalled => "stalled",
         };
         self.jobs_ended.get_or_create(&JobLabels { kind, result }).inc();
     }
@@ -356,6 +367,9 @@ impl Endpoint {
     /// Serves requests. Returns only if the server fails.
     pub async fn serve(self) -> Error {
         let Self { listener, metrics_auth, registry, metrics } = self;
+        let registry = std::sync::Arc::new(registry);
+        let shared = std::sync::Arc::clone(&registry);
+        let _in_bundles = service::diagnostics::MetricsSource::register(move |text| encode(text, &shared));
         let Some(listener) = listener else { return std::future::pending().await };
         let router = routes::health(move || metrics.readiness().map(|()| "ready").map_err(str::to_owned))
             .merge(routes::metrics(move |text| encode(text, &registry)));

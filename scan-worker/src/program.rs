@@ -1,6 +1,6 @@
 //! The scan worker process: parses the configuration, runs the worker and drains it on shutdown.
 
-use std::{ffi::OsString, io, process::ExitCode};
+use std::{ffi::OsString, io, process::ExitCode, time::Duration};
 
 use rustix::io::fcntl_dupfd_cloexec;
 use service::{process::raise_file_limit, signal};
@@ -8,18 +8,22 @@ use telemetry::exit;
 
 use crate::{
     config::{Args, Config},
-    heap, server,
+    heap, server, stall,
 };
 
 /// Initial size of the descriptor table. The worker opens about 200 files per scanner, and thousands for downloads.
 const RESERVED_DESCRIPTORS: i32 = 8_192;
+/// Number of threads for blocking work, in addition to those that dead mounts may keep.
+const BLOCKING_THREADS: usize = 512;
+/// Time that blocking work may delay the exit. Threads on a dead mount never finish.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the worker and returns its exit code. `args` starts with the program name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let args = Args::parse_with_old_variables(args);
     heap::configure();
     reserve_descriptors();
-    let runtime = match runtime() {
+    let runtime = match scanner::start_spawner().and_then(|()| runtime()) {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
     };
@@ -31,10 +35,18 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Err(error) => return telemetry.fail(exit::USAGE, &error),
     };
     raise_file_limit(); // a failure could not be logged earlier
-    match runtime.block_on(async { server::serve(config, signal::shutdown()).await }) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => telemetry.fail(exit::FAILURE, &error),
+    if let Err(error) = crate::sandbox_check::run() {
+        return telemetry.fail(exit::FAILURE, &error);
     }
+    let code = match runtime.block_on(async { server::serve(config, signal::shutdown()).await }) {
+        Ok(()) => {
+            drop(telemetry); // it exports the last spans through the runtime
+            ExitCode::SUCCESS
+        }
+        Err(error) => telemetry.fail(exit::FAILURE, &error),
+    };
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    code
 }
 
 /// Grows the descriptor table in advance. Call this before starting threads.
@@ -50,5 +62,9 @@ fn reserve_descriptors() {
 /// time as scanning it.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    tokio::runtime::Builder::new_multi_thread().worker_threads((cores / 2).max(2)).enable_all().build()
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads((cores / 2).max(2))
+        .max_blocking_threads(BLOCKING_THREADS + stall::MAX_STUCK_THREADS)
+        .enable_all()
+        .build()
 }

@@ -10,7 +10,7 @@ use protocol::{
     v1::{self, grant::Job},
 };
 use scanner::{Launcher, driver::Limits, wire::Settings};
-use store::Store;
+use store::{OutageRetries, Store};
 use telemetry::chain;
 use tokio::{
     sync::mpsc,
@@ -24,6 +24,7 @@ use types::LeaseId;
 use crate::{
     config::Config,
     dataset_probe::DatasetProbe,
+    give_up,
     job::{Inputs, RulesetCache, RulesetDiskCache, Runner, ScanJob},
     leader::{self, Event, RequestOutcome, Session, StealEvent},
     listing::Lister,
@@ -34,6 +35,7 @@ use crate::{
     passwords::{CurrentPasswords, Reloader},
     pool::{self, Costs, Meter, Pool},
     profiles::{self, CurrentProfiles},
+    stall::{Activity, Stop, Watchdog},
     watch::{self, Watches},
     work_stealing,
 };
@@ -71,6 +73,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         name,
         scanners,
         file_timeout,
+        stall_timeout,
         sandbox,
         password_file,
         passwords,
@@ -114,6 +117,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         settings: Settings::default(),
         prefilter,
     };
+    let watchdog = Watchdog::new(stall_timeout, metrics.clone());
     let costs = Arc::new(Costs::default());
     let limits = Limits::for_file_timeout(file_timeout);
     let buffer = Buffer::new(Buffer::default_bytes(scanners));
@@ -137,6 +141,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         buckets: Arc::new(Buckets::new(buckets_only, profiles.clone()).with_temp_space(temp_space.with_own_limit(1))),
         passwords: passwords.clone(),
         metrics: metrics.clone(),
+        watchdog: watchdog.clone(),
     };
     // Run one more job than there are scanners, so that its inputs load while the others are scanned.
     let session = leader::Config {
@@ -180,6 +185,9 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         background: CancellationToken::new(),
         leases: BTreeMap::new(),
         stolen: CancellationToken::new(),
+        draining: CancellationToken::new(),
+        watchdog: watchdog.clone(),
+        max_quiet: stall_timeout + file_timeout,
     };
     let work = async {
         let result = worker.run(shutdown).await;
@@ -193,14 +201,16 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         result = work => result,
         error = endpoint.serve() => Err(error.into()),
         never = probe.run() => match never {},
+        never = watchdog.run() => match never {},
         never = reloader.run() => match never {},
         never = profile_reloader.run() => match never {},
         never = on_demand.run() => match never {},
         Some(Err(error)) = comparisons.join_next() => Err(Error::DarkReadsPanicked(error)),
-        () = reserved.thread_exited() => Err(Error::ScannerThreadExited),
+        () = reserved.supervise() => Err(Error::ScannerThreadExited),
     };
+    let stopped = tokio::task::spawn_blocking(move || reserved.stop());
     worker.shut_down().await;
-    let _ = tokio::task::spawn_blocking(move || reserved.stop()).await;
+    let _ = stopped.await;
     result
 }
 
@@ -234,6 +244,11 @@ struct Worker {
     leases: BTreeMap<LeaseId, RunningJob>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
+    /// Cancelled when the drain begins. A job that is blocked on its storage is then not waited for.
+    draining: CancellationToken,
+    watchdog: Watchdog,
+    /// The longest time for which a healthy job may not advance.
+    max_quiet: Duration,
 }
 
 #[derive(Clone)]
@@ -242,6 +257,8 @@ struct RunningJob {
     cancel: CancellationToken,
     /// Only scan jobs use their meter.
     meter: Meter,
+    activity: Activity,
+    in_live_slot: bool,
 }
 
 /// The runner and lister shared by the jobs of one session.
@@ -266,7 +283,7 @@ impl Worker {
                 },
                 Some(ended) = self.jobs.join_next() => ended.map_err(Error::JobPanicked)?,
                 _ = self.tasks.join_next() => return Err(Error::SessionEnded),
-                () = self.pool.thread_exited() => return Err(Error::ScannerThreadExited),
+                () = self.pool.supervise() => return Err(Error::ScannerThreadExited),
                 _ = costs_poll.tick() => if self.costs.is_write_due() { self.write_costs() },
                 _ = corpora_poll.tick() => self.release_removed_corpora(),
                 _ = progress_tick.tick() => self.report_progress(),
@@ -308,7 +325,8 @@ impl Worker {
             StealEvent::Assigned(piece) => {
                 std::mem::replace(&mut self.stolen, self.scans.child_token()).cancel();
                 let runners = self.runners();
-                self.jobs.spawn(scan_stolen(runners, session, *piece, self.stolen.clone()));
+                let activity = self.watchdog.activity();
+                self.jobs.spawn(scan_stolen(runners, session, *piece, activity, self.stolen.clone()));
             }
             StealEvent::Cancelled => self.stolen.cancel(),
         }
@@ -322,7 +340,7 @@ impl Worker {
     }
 
     fn start_job(&mut self, grant: v1::Grant) {
-        let v1::Grant { lease, attempt, job, is_live_scan, in_live_slot: _ } = grant;
+        let v1::Grant { lease, attempt, job, is_live_scan, in_live_slot } = grant;
         let Some(lease) = lease.map(LeaseId::from) else { return };
         let Some(job) = job else { return warn!(%lease, "ignoring grant with an unknown job type") };
         let (kind, group, span) = match job {
@@ -333,10 +351,14 @@ impl Worker {
             Job::Compact(_) => ("compact", &self.background, info_span!("compact", %lease, attempt)),
             Job::Index(_) => ("index", &self.background, info_span!("index", %lease, attempt)),
         };
-        let running = RunningJob { cancel: group.child_token(), meter: Meter::default() };
-        let job = run_job(self.runners(), self.session.clone(), lease, job, running.clone());
+        let corpus = if let Job::Scan(scan) = &job { scan.corpus.as_ref() } else { None };
+        let turn = corpus.map(|corpus| self.pool.handle().register(lease, types::CorpusId(corpus.id), in_live_slot));
+        let activity = self.watchdog.activity_for(&job);
+        let running = RunningJob { cancel: group.child_token(), meter: Meter::default(), activity, in_live_slot };
+        let job =
+            supervise_job(self.runners(), self.session.clone(), lease, job, running.clone(), self.draining.clone());
         let priority = is_live_scan.then(|| self.pool.handle().prioritize(lease));
-        self.spawn_job(kind, lease, running, job.inspect(move |_| drop(priority)).instrument(span));
+        self.spawn_job(kind, lease, running, job.inspect(move |_| drop((priority, turn))).instrument(span));
     }
 
     fn replace_watches(&mut self, watches: Vec<v1::Watch>) {
@@ -345,6 +367,7 @@ impl Worker {
             profiles: self.profiles.clone(),
             excluded_dirs: self.excluded_dirs.clone(),
             storage_url: self.storage_url.clone(),
+            watchdog: self.watchdog.clone(),
         };
         self.watches.replace(watches, &limits, &mut self.jobs);
     }
@@ -360,6 +383,8 @@ impl Worker {
         let cancel = running.cancel.clone();
         self.leases.retain(|_, job| !job.cancel.is_cancelled());
         self.leases.insert(lease, running);
+        let retries = OutageRetries::new(move |reason| warn!(%lease, reason, "storage request failed; repeating it"));
+        let job = retries.scope_until(cancel.clone().cancelled_owned(), Box::pin(job));
         let (session, job) = (self.session.clone(), Box::pin(job));
         self.jobs.spawn(with_job_metrics(kind, self.metrics.clone(), async move {
             let _ended = cancel.drop_guard();
@@ -391,6 +416,20 @@ impl Worker {
         let jobs: Vec<_> = self.leases.iter().filter_map(progress).collect();
         if !jobs.is_empty() {
             self.session.report_progress(v1::Progress { jobs });
+        }
+        self.report_activity();
+    }
+
+    fn report_activity(&self) {
+        let mut jobs = Vec::new();
+        for (lease, job) in self.leases.iter().filter(|(_, job)| !job.cancel.is_cancelled()) {
+            // The meter also counts the files that other workers have scanned for the job.
+            let steps = job.activity.steps() + u64::from(job.meter.scanned().0);
+            jobs.push(v1::JobActivity { lease: Some((*lease).into()), steps, in_live_slot: job.in_live_slot });
+        }
+        if !jobs.is_empty() {
+            let max_quiet_ms = u64::try_from(self.max_quiet.as_millis()).unwrap_or(u64::MAX);
+            self.session.report_activity(v1::Activity { jobs, max_quiet_ms });
         }
     }
 
@@ -449,6 +488,7 @@ impl Worker {
         self.metrics.set_draining();
         let deadline = Instant::now() + grace_period;
         self.session.drain().await;
+        self.draining.cancel();
         self.background.cancel();
         self.stolen.cancel();
         self.watches.stop_all();
@@ -518,12 +558,35 @@ async fn with_job_metrics(kind: &'static str, metrics: Metrics, job: impl Future
     count.end = job.await;
 }
 
+/// Runs a job of any kind, and gives it up if its storage stops answering.
+async fn supervise_job(
+    runners: Result<JobRunners, String>,
+    session: leader::Handle,
+    lease: LeaseId,
+    job: Job,
+    running: RunningJob,
+    draining: CancellationToken,
+) -> JobEnd {
+    let report = give_up::Report::of(&job);
+    let job = Box::pin(run_job(runners, session.clone(), lease, job, running.clone()));
+    let interrupt = async {
+        draining.run_until_cancelled(running.cancel.cancelled()).await;
+    };
+    match running.activity.supervise(job, interrupt).await {
+        Ok(end) => end,
+        Err(Stop::Stalled(reason)) if !running.cancel.is_cancelled() => {
+            report.send(&session, lease, &running.meter, &reason).await
+        }
+        Err(Stop::Stalled(_) | Stop::Interrupted) => JobEnd::Dropped,
+    }
+}
+
 async fn run_job(
     runners: Result<JobRunners, String>,
     session: leader::Handle,
     lease: LeaseId,
     job: Job,
-    RunningJob { cancel, meter }: RunningJob,
+    RunningJob { cancel, meter, .. }: RunningJob,
 ) -> JobEnd {
     match (job, runners) {
         (Job::Scan(job), runners) => Box::pin(scan(runners, session, lease, job, meter, cancel)).await,
@@ -546,14 +609,7 @@ async fn scan(
     cancel: CancellationToken,
 ) -> JobEnd {
     let started = Instant::now();
-    let for_all_targets = |verdict: v1::ruleset_result::Verdict| {
-        let result = |target: &v1::ScanTarget| v1::RulesetResult {
-            ruleset_id: target.ruleset_id,
-            to: target.to.as_ref().map_or(0, |to| to.number),
-            verdict: Some(verdict.clone()),
-        };
-        job.targets.iter().map(result).collect::<Vec<_>>()
-    };
+    let for_all_targets = |verdict| give_up::results_of(&job, Some(verdict));
     let results = match (ScanJob::from_wire(lease, job.clone()), runners) {
         (Ok(job), Ok(runners)) => Box::pin(runners.runner.run(&job, &meter, &cancel)).await,
         (Err(error), _) => for_all_targets(v1::ruleset_result::Verdict::Failed(chain(&error))),
@@ -582,6 +638,7 @@ async fn scan_stolen(
     runners: Result<JobRunners, String>,
     session: leader::Handle,
     piece: v1::Piece,
+    activity: Activity,
     cancel: CancellationToken,
 ) {
     let v1::Piece { lease: Some(wire_lease), job: Some(job), piece } = piece else { return };
@@ -591,6 +648,11 @@ async fn scan_stolen(
         let piece = rmp_serde::from_slice(&piece).map_err(|error| chain(&error))?;
         Box::pin(runners?.runner.run_stolen(&job, piece, &cancel)).await
     };
+    let results = activity.supervise(Box::pin(results), cancel.cancelled()).map(|result| match result {
+        Ok(results) => results,
+        Err(Stop::Stalled(reason)) => Err(reason),
+        Err(Stop::Interrupted) => Err("cancelled".to_owned()),
+    });
     let results = match results.instrument(info_span!("piece", %lease)).await {
         _ if cancel.is_cancelled() => return,
         Ok(results) => results.encode(),

@@ -150,6 +150,8 @@ impl Metrics {
             }
         }
         self.reloads_and_target(&mut page);
+        write_header(&mut page, "lost_log_lines", "counter", "Log lines dropped because standard error was blocked.");
+        write_sample(&mut page, "lost_log_lines_total", telemetry::output::lost_lines());
         top_entries(&mut page, rules);
         page
     }

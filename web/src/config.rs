@@ -87,6 +87,9 @@ pub struct Args {
     pub(crate) rate_limit: NonZeroU32,
 
     #[command(flatten)]
+    pub(crate) budget: service::budget::Args,
+
+    #[command(flatten)]
     pub(crate) features: FeatureArgs,
 
     /// Address for GET /metrics, /healthz and /readyz [default: disabled]

@@ -34,6 +34,7 @@ pub(crate) enum ErrorCode {
     Unsupported,
     Unavailable,
     WorkerStarting,
+    Busy,
 }
 
 impl ErrorCode {
@@ -53,7 +54,7 @@ impl ErrorCode {
             Self::RateLimited => StatusCode::TOO_MANY_REQUESTS,
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
-            Self::Unavailable | Self::WorkerStarting => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unavailable | Self::WorkerStarting | Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
@@ -170,6 +171,7 @@ impl IntoResponse for ApiError {
         let (name, value) = match code {
             ErrorCode::Unauthenticated => (header::WWW_AUTHENTICATE, "Bearer"),
             ErrorCode::RateLimited | ErrorCode::Unavailable => (header::RETRY_AFTER, "1"),
+            ErrorCode::Busy => (header::RETRY_AFTER, "2"),
             ErrorCode::WorkerStarting => (header::RETRY_AFTER, "5"),
             _ => return response,
         };

@@ -13,11 +13,14 @@ use axum::{
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use serde::{Serialize, de::DeserializeOwned};
+use service::budget::TooSlow;
 use tokio::time::timeout;
 
-use crate::{ApiError, ErrorCode};
+use crate::{ApiError, ErrorCode, memory};
 
 const DEFAULT_JSON_BYTES: u64 = 1 << 20;
+/// Maximum number of values in a JSON body, so that parsing cannot multiply its size. No valid request has a tenth.
+const MAX_JSON_VALUES: usize = 1_000_000;
 /// Maximum pause between two chunks of a body.
 const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of a parse error's message. The limit is needed because the message may quote the input.
@@ -46,8 +49,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
             return Err(ApiError::new(ErrorCode::UnsupportedMediaType, "set Content-Type to application/json"));
         }
         let limit = request.extensions().get().map_or(DEFAULT_JSON_BYTES, |JsonLimit(bytes)| *bytes);
-        let mut bytes = LimitedBody::new(request.into_body(), limit)?.read_to_end().await?;
-        blank_zero_fractions(&mut bytes);
+        let mut bytes = Box::pin(memory::read_body(request.into_body(), limit)).await?;
+        if blank_zero_fractions(&mut bytes) >= MAX_JSON_VALUES {
+            return Err(ApiError::too_large(format!("the request body has more than {MAX_JSON_VALUES} values")));
+        }
         parse_json(&bytes).map(Self)
     }
 }
@@ -55,13 +60,16 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
 /// Overwrites the fraction of each whole number in `json` with spaces, so that `7.0` is read as `7`.
 ///
 /// JSON Schema counts such a number as an integer, but serde does not. Positions in error messages stay the same.
-fn blank_zero_fractions(json: &mut [u8]) {
+/// Returns the number of commas between values, which the same pass can count.
+fn blank_zero_fractions(json: &mut [u8]) -> usize {
+    let mut commas = 0;
     let mut in_string = false;
     let mut index = 0;
     while index < json.len() {
         match json[index] {
             b'"' => in_string = !in_string,
             b'\\' if in_string => index += 1,
+            b',' if !in_string => commas += 1,
             b'.' if !in_string && json[..index].last().is_some_and(u8::is_ascii_digit) => {
                 let zeros = json[index + 1..].iter().take_while(|&&byte| byte == b'0').count();
                 let end = index + 1 + zeros;
@@ -73,6 +81,7 @@ fn blank_zero_fractions(json: &mut [u8]) {
         }
         index += 1;
     }
+    commas
 }
 
 fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
@@ -154,8 +163,10 @@ impl LimitedBody {
             let frame = timeout(BODY_IDLE_TIMEOUT, self.body.frame()).await;
             let frame = frame.map_err(|_| ApiError::new(ErrorCode::RequestTimeout, "the request body stalled"))?;
             let Some(frame) = frame else { return Ok(None) };
-            let frame =
-                frame.map_err(|error| ApiError::invalid(format!("failed to read the request body: {error}")))?;
+            let frame = frame.map_err(|error| {
+                let code = if TooSlow::caused(&error) { ErrorCode::RequestTimeout } else { ErrorCode::InvalidInput };
+                ApiError::new(code, format!("failed to read the request body: {error}"))
+            })?;
             if let Ok(chunk) = frame.into_data() {
                 self.received += chunk.len() as u64;
                 return if self.received > self.limit { Err(too_large(self.limit)) } else { Ok(Some(chunk)) };
@@ -172,13 +183,18 @@ impl LimitedBody {
     }
 }
 
-fn too_large(limit: u64) -> ApiError {
+pub(crate) fn too_large(limit: u64) -> ApiError {
     ApiError::too_large(format!("the request body exceeds the limit of {limit} bytes"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commas_in_strings_separate_no_values() {
+        assert_eq!(blank_zero_fractions(&mut br#"{"a":"1,\",2","b":[1,2]}"#.to_vec()), 2);
+    }
 
     #[test]
     fn only_whole_numbers_lose_their_fraction() {

@@ -16,6 +16,7 @@ mod extract;
 mod http;
 mod login;
 pub mod login_command;
+mod memory;
 mod metrics;
 pub mod program;
 mod refusals;

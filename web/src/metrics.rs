@@ -6,12 +6,14 @@ use axum::http::StatusCode;
 use prometheus_client::{
     encoding::text::encode,
     metrics::{
-        counter::Counter,
+        counter::{ConstCounter, Counter},
         family::Family,
+        gauge::ConstGauge,
         histogram::{Histogram, exponential_buckets},
     },
     registry::Registry,
 };
+use service::budget::{self, Usage};
 
 type Labels<const N: usize> = [(&'static str, String); N];
 
@@ -41,6 +43,16 @@ impl Metrics {
         let mut registry = Registry::with_prefix("dragnet_web");
         registry.register("requests", "HTTP requests, by route and status", self.requests.clone());
         registry.register("request_duration_seconds", "Time until a response begins", self.durations.clone());
+        let Usage { capacity, used, waiting, refused } = budget::process().usage();
+        let gauge = |value: usize| ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+        registry.register("memory_budget_bytes", "Size of the memory budget", gauge(capacity));
+        registry.register("memory_charged_bytes", "Memory that is charged to the budget", gauge(used));
+        registry.register("memory_waiting", "Requests and indexing tasks that wait for memory", gauge(waiting));
+        registry.register(
+            "memory_refusals",
+            "Requests that were refused for lack of memory",
+            ConstCounter::new(refused),
+        );
         encode(text, &registry)
     }
 }

@@ -47,6 +47,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         return login_command::run(login);
     }
     let telemetry = telemetry::init(&args.telemetry);
+    args.budget.start();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry.fail(exit::FAILURE, &error),
@@ -66,6 +67,7 @@ async fn serve(args: &Args) -> Result<(), Error> {
     let dir = StateDir::new(args.state_dir.clone().ok_or_else(|| config_error("--state-dir is required"))?);
     let unwritable = |source| Error::StateDir { dir: dir.path().to_owned(), source };
     dir.create().map_err(unwritable)?;
+    telemetry::output::set_audit_overflow_dir(dir.path().to_owned());
     let tls = args.tls.as_deref().map(Tls::load).transpose().map_err(config_error)?;
     let metrics_auth = MetricsAuth::new(&args.metrics_auth).map_err(config_error)?;
 

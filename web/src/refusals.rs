@@ -131,7 +131,7 @@ async fn report(state: &AppState, tenant: Option<Tenant>, batch: Vec<v1::WebRefu
 }
 
 fn log_unrecorded(v1::WebRefusal { caller, call, about, reason, count }: v1::WebRefusal) {
-    tracing::warn!(caller, call, about, reason, count, "failed to record a refusal in the audit log");
+    tracing::warn!(audit = true, caller, call, about, reason, count, "failed to record a refusal in the audit log");
 }
 
 #[cfg(test)]

@@ -98,6 +98,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Files are pending in {{ $labels.namespace }} and none was scanned in 30 minutes"
+      - alert: DragnetWorkStalled
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, corpus) (dragnet_orchestrator_stalled_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "Work in corpus {{ $labels.tenant }}/{{ $labels.corpus }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} is due and has not advanced for more than 10 minutes"
       - alert: DragnetScannersCrashing
         expr: sum by (namespace, app_kubernetes_io_instance) (rate(dragnet_worker_scanner_restarts_total[10m])) > 0.1
         for: 15m
@@ -289,3 +294,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} is degraded; see its Degraded condition"
+  - name: dragnet-processes
+    rules:
+      # The program decides when a certificate is expiring, because lifetimes range from days to years.
+      - alert: DragnetCertificateExpiring
+        expr: dragnet_certificate_expiring > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} certificate in {{ $labels.dir }} of {{ $labels.instance }} expires soon or has expired"
+      - alert: DragnetProcessDown
+        expr: dragnet_process_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The process {{ $labels.process }} of dragnet up at {{ $labels.instance }} does not respond"

@@ -105,6 +105,26 @@ DragnetBackupsFailing: |
 
      kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet cluster backup \
        --to "$(kubectl -n {{ $labels.namespace }} get orchestrator NAME -o jsonpath='{.spec.backup.url}')"
+DragnetCertificateExpiring: |
+  What to look at
+
+  The alert's labels `dir` and `kind` name the certificate. The status has the time at which it expires:
+
+  dragnet status
+
+  What to do
+
+  1. If the operator issued the certificate, renewal has failed for over 8 days. Continue with
+     DragnetOperatorDown and DragnetReconcileErrors.
+  2. For another certificate of kind `identity`, issue a new one with the same role and name into the same directory. It is
+     used within seconds, without a restart, even if the old one has expired.
+
+     dragnet identity show --identity /etc/dragnet/identity
+     dragnet identity issue member one --ca my-ca --out /etc/dragnet/identity
+
+  3. For the kind `server`, replace `tls.crt` and `tls.key`, or check why cert-manager does not.
+  4. For the kind `ca`, rotate the CA.
+  5. If the alert stays, search the program's log for "keeping the previous". The new files may not match each other.
 DragnetConsistencyCheckOverdue: |
   What to look at
 
@@ -406,6 +426,20 @@ DragnetOperatorDown: |
      `helm upgrade dragnet charts/dragnet -n dragnet-system --reset-then-reuse-values --set webhook.failurePolicy=Ignore`.
   4. If the CRDs are older than the operator, as after a rollback of their chart, upgrade them as in step 1. Then apply your
      manifests again, because a resource that was written meanwhile has lost its newer fields.
+DragnetProcessDown: |
+  What to look at
+
+  The output of `dragnet up` names each exit. The process's own log is `logs/PROCESS.log` in the data directory.
+
+  journalctl -u dragnet -n 50
+  dragnet status
+
+  What to do
+
+  1. Fix the error at the end of the process's log, such as a full disk. `dragnet up` restarts it within 30 s.
+  2. If it hangs, save a diagnostic bundle with `dragnet diagnose`, and restart
+     `dragnet up`.
+  3. If an orchestrator's directory is damaged, continue with DragnetMemberSilent.
 DragnetProposalsSlow: |
   What to look at
 
@@ -523,6 +557,7 @@ DragnetResourceDegraded: |
   - `ReferenceNotFound` on an AlertDestination: correct the name in `spec.filter`, or create that ruleset or corpus.
   - `JobFailing` or `StorageDamaged`: run `kubectl dragnet status --jobs` or `kubectl dragnet cluster storage`.
   - `NoWorkers`: create a ScanWorker, or find out why its pods do not connect.
+  - `WorkStalled`: follow DragnetWorkStalled.
 
   These reasons mean that the spec is not in effect:
 
@@ -656,3 +691,21 @@ DragnetVolumeFillingUp: |
      a time. Wait each time until the member is a voter again.
   3. For a BatchDataset, reduce `spec.keep`, the number of versions on each server. The minimum is 2.
   4. If the Raft log grows without snapshots, see DragnetSnapshotsFailing.
+DragnetWorkStalled: |
+  What to look at
+
+  The lines that start with `stalled` name the work and the worker. The hunts show the last error of a retried scan.
+
+  dragnet corpus show {{ $labels.corpus }} --tenant {{ $labels.tenant }}
+  dragnet hunt list --tenant {{ $labels.tenant }}
+  dragnet status --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If no worker is connected, start one, or find out from its log why it does not connect.
+  2. If jobs end without a result, fix the error that is shown. For a hung mount or an unreachable bucket, repair the
+     storage; the corpus then resumes by itself.
+  3. If a worker has the job and nothing happens, read that worker's log, and restart it. Its jobs are granted again.
+  4. If no worker has started the work, check in `dragnet hunt list` whether it waits for a dataset or for newer workers.
+  5. If the workers are busy with other scans, add workers, or raise the ruleset's priority or the tenant's weight.
+  6. If the work is not wanted, pause its ruleset or remove the corpus.

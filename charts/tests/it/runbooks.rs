@@ -27,12 +27,16 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("RULESET", "ruleset"),
 ];
 
-/// Returns the text of a runbook from "What to look at" onwards, without heading and link markup.
+/// The heading of a runbook's last section, which the chart omits.
+const WITHOUT_KUBERNETES: &str = "## Without Kubernetes";
+
+/// Returns the steps of a runbook, from "What to look at" onwards, without heading and link markup.
 ///
 /// Replaces a placeholder with an alert label only if the alert's `summary` uses that label. Other labels may not
 /// exist.
 fn steps(page: &str, summary: &str) -> String {
     let steps = &page[page.find("## What to look at").unwrap()..];
+    let steps = steps.split_once(WITHOUT_KUBERNETES).map_or(steps, |(steps, _)| steps);
     let mut text = without_links(steps).replace("## ", "");
     for (word, label) in PLACEHOLDERS {
         let label = format!("$labels.{label} }}}}");
@@ -110,6 +114,16 @@ fn alerts_embed_their_runbook() {
         let runbook = alert["annotations"]["runbook"].as_str().unwrap();
         assert!(runbook.contains("What to look at") && runbook.contains("What to do"), "{alert}");
         assert!(alert["annotations"].get("runbook_url").is_none(), "there is no runbook URL by default: {alert}");
+    }
+}
+
+#[test]
+fn every_runbook_works_without_kubectl() {
+    for alert in alerts() {
+        let name = alert["alert"].as_str().unwrap();
+        let page = fs::read_to_string(root().join(format!("docs/runbooks/{name}.md"))).unwrap();
+        let steps = page.split_once(WITHOUT_KUBERNETES).map_or(page.as_str(), |(_, steps)| steps);
+        assert!(!steps.contains("kubectl"), "{name} needs a section {WITHOUT_KUBERNETES:?} without kubectl");
     }
 }
 

@@ -220,7 +220,15 @@ fn waits(hunts: &[v1::Hunt]) -> Vec<String> {
             key_name(hunt.ruleset.as_ref())
         ))
     };
-    awaited_datasets::lines(hunts).into_iter().chain(hunts.iter().filter_map(hold)).collect()
+    let overdue = hunts.iter().filter(|hunt| has_overdue_listing(hunt));
+    let overdue: BTreeSet<_> =
+        overdue.map(|hunt| client::findings::incomplete::overdue_listing(key_name(hunt.corpus.as_ref()))).collect();
+    awaited_datasets::lines(hunts).into_iter().chain(hunts.iter().filter_map(hold)).chain(overdue).collect()
+}
+
+/// Returns whether the hunt's listing is overdue. A failed listing is shown as such instead.
+fn has_overdue_listing(hunt: &v1::Hunt) -> bool {
+    hunt.listing_overdue_since_ms.is_some() && hunt.listing_error.is_empty()
 }
 
 /// Formats a hunt's last error. It is too long for a column, so it is printed below the table.
@@ -235,6 +243,7 @@ fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
         _ if hunt.awaits_approval() => "held".to_owned(),
+        (state, _) if has_overdue_listing(hunt) => format!("{}, listing overdue", state_name(state).replace('_', " ")),
         (state, _) => state_name(state).replace('_', " "),
     }
 }
@@ -448,7 +457,7 @@ impl View {
 fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
     let progress = Progress::from_hunt(hunt);
     let state = match (is_caught_up(hunt), hunt.listing_error.is_empty()) {
-        (true, true) => "caught up".to_owned(),
+        (true, true) => state(hunt),
         (_, false) => "listing failed".to_owned(),
         (false, true) if hunt.needs_newer_workers => outdated_workers(hunt).to_owned(),
         (false, true) if !hunt.awaited_datasets.is_empty() => "waiting for a dataset".to_owned(),
@@ -491,6 +500,17 @@ mod tests {
         let last_error = Some("disk\u{1b}[2J\nfull".to_owned());
         let eta = HuntEta { waits_because: None, done_in_s: None, retrying_segments: 2, last_error };
         assert_eq!(retry_text(&eta).unwrap(), r"2 segments will be retried; last error: disk\x1b[2J\nfull");
+    }
+
+    #[test]
+    fn caught_up_hunt_says_that_its_listing_is_overdue() {
+        let corpus = Some(v1::Key { tenant: "default".to_owned(), name: "mail".to_owned() });
+        let overdue = v1::Hunt { corpus, listing_overdue_since_ms: Some(1), ..hunt("a", v1::HuntState::CaughtUp) };
+        assert_eq!((state(&overdue).as_str(), is_caught_up(&overdue)), ("caught up, listing overdue", true));
+        assert_eq!(
+            waits(&[overdue.clone(), overdue]),
+            ["the listing of corpus mail is overdue, so new files may be missing"]
+        );
     }
 
     #[test]

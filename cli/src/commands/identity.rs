@@ -146,6 +146,19 @@ fn rotate(dir: &Path, out: &mut Out) -> Result<()> {
     })
 }
 
+/// Makes a long-running command print warnings when its certificate, if it has one, is about to expire.
+pub(super) fn warn_before_expiry() {
+    if auth::expiry::in_use().is_empty() {
+        return;
+    }
+    auth::expiry::start_monitor(|own, _| {
+        let certificate = protocol::v1::Certificate::new(&own.dir.to_string_lossy(), own);
+        if let Some(problem) = client::certificates::problem(&certificate, service::clock::unix_millis()) {
+            crate::report::notify(format!("warning: {}", problem.message));
+        }
+    });
+}
+
 pub(super) fn show(dir: &Path, out: &mut Out) -> Result<()> {
     let certificate = Credentials::read(dir)?.certificate();
     if out.is_json() {

@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod completions;
 pub mod corpus;
 pub mod dataset;
+pub mod diagnose;
 pub mod feeds;
 pub mod file;
 pub mod findings;
@@ -89,7 +90,10 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Yara(args) => args.run(),
         Command::Yarac(args) => args.run(),
         Command::Scan(args) => Box::pin(scan::run(args, &mut ctx)).await,
-        Command::Clamd(args) => Box::pin(clamd::run(args, &mut ctx)).await,
+        Command::Clamd(args) => {
+            identity::warn_before_expiry();
+            Box::pin(clamd::run(args, &mut ctx)).await
+        }
         Command::Corpus(command) => Box::pin(corpus::run(command, &mut ctx)).await,
         Command::Storage(command) => Box::pin(storage::run(command, ctx.cluster.tenant(), &mut ctx.out)).await,
         Command::Approval(command) => Box::pin(approval::run(command, &mut ctx)).await,
@@ -111,6 +115,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Receipt(args) => Box::pin(receipt::run(args, &mut ctx)).await,
         Command::Sql(args) => Box::pin(sql::run(args, &mut ctx)).await,
         Command::Status { jobs } => Box::pin(status::run(jobs, &mut ctx)).await,
+        Command::Diagnose(args) => Box::pin(diagnose::run(args, &mut ctx)).await,
         Command::Audit(args) => Box::pin(audit::run(args, &mut ctx)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command, &mut ctx)).await,
         Command::Tenant(command) => Box::pin(tenant::run(command, &mut ctx)).await,

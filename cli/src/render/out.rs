@@ -1,6 +1,7 @@
 //! The only module that writes to standard output and standard error, so that untrusted text is escaped in one place.
 //!
-//! The reader may close standard output at any time.
+//! The reader may close standard output at any time. Commands that run as servers use [`telemetry::output`] to drop lines
+//! while standard error is blocked. All others wait for it.
 
 use std::{
     fmt::{self, Display},
@@ -10,6 +11,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use indicatif::ProgressDrawTarget;
 use serde::Serialize;
+use telemetry::output::write_stderr;
 
 use super::{escape_control, escape_control_bytes, escape_control_json};
 
@@ -37,12 +39,12 @@ fn stderr() -> Stderr {
 
 /// Writes an escaped line to standard error. Ignores write errors, which could not be reported anywhere.
 pub fn eprint_line(text: impl Display) {
-    let _ = writeln!(stderr(), "{}", escape_control(&text.to_string()));
+    write_stderr(format!("{}\n", escape_control(&text.to_string())).as_bytes());
 }
 
 /// Writes a line of JSON to standard error.
 pub fn eprint_json(text: &str) {
-    let _ = writeln!(stderr(), "{}", escape_control_json(text));
+    write_stderr(format!("{}\n", escape_control_json(text)).as_bytes());
 }
 
 /// Writes text with color codes to standard error. The caller must escape untrusted parts, and should use color only if
@@ -83,12 +85,23 @@ pub struct Out {
     json: bool,
     terminal: bool,
     bars: bool,
+    /// The lines of JSON so far, if they are collected instead of printed.
+    captured: Option<Vec<String>>,
 }
 
 impl Out {
     pub fn new(json: bool) -> Self {
         let bars = !json && !ProgressDrawTarget::stdout().is_hidden();
-        Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars }
+        Self { stdout: BufWriter::new(stdout()), json, terminal: stdout_is_terminal(), bars, captured: None }
+    }
+
+    /// Creates a JSON output that keeps its lines for [`Self::into_captured`].
+    pub(crate) fn capturing() -> Self {
+        Self { captured: Some(Vec::new()), ..Self::new(true) }
+    }
+
+    pub(crate) fn into_captured(self) -> Vec<String> {
+        self.captured.unwrap_or_default()
     }
 
     /// Returns whether the output is JSON, as selected by `--json` or `--format json`.
@@ -127,6 +140,10 @@ impl Out {
 
     /// Writes a line of JSON.
     pub fn json(&mut self, text: &str) -> Result<()> {
+        if let Some(captured) = &mut self.captured {
+            captured.push(text.to_owned());
+            return Ok(());
+        }
         let written = writeln!(self.stdout, "{}", escape_control_json(text));
         written.map_err(write_error)
     }

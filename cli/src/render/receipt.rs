@@ -65,6 +65,9 @@ pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> 
     if let Some(error) = receipt.listing_error {
         lines.push(format!("  listing failed: {error}"));
     }
+    if let Some(since) = receipt.listing_overdue_since_ms {
+        lines.push(format!("  listing overdue since {}: new files may be missing (dragnet status)", utc(since)));
+    }
     if let Some(failures) = &receipt.without_some_rules {
         lines.push(format!("  {}: dragnet receipt --exceptions", failures.text()));
     }

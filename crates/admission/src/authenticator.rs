@@ -32,6 +32,9 @@ const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(5);
 const QUEUE_CAPACITY: usize = 16;
 /// Maximum number of concurrent calls per connection. A worker needs only a few. Further calls wait.
 const MAX_STREAMS: u32 = 256;
+/// The HTTP/2 window of a connection. A request that waits for memory leaves its own window of 1 MiB unread, which must
+/// not block the connection's other requests.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Maximum number of stream resets caused by errors. A connection that exceeds the limit is closed. This is hyper's
 /// default limit, which tonic would otherwise disable.
 const MAX_RESET_STREAMS: usize = 1024;
@@ -177,6 +180,7 @@ impl Authenticator {
 pub fn server() -> Server {
     Server::builder()
         .max_concurrent_streams(Some(MAX_STREAMS))
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_max_local_error_reset_streams(Some(MAX_RESET_STREAMS))
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))

@@ -16,13 +16,16 @@ use axum::{
 };
 use hyper::body::{Bytes, Frame, SizeHint};
 use protocol::{CALLER_METADATA, DOMAIN_METADATA};
-use service::RequestGuard;
+use service::{
+    RequestGuard,
+    budget::{self, TooSlow},
+};
 use tonic::{Status, service::Routes};
 use types::Name;
 
 use crate::{
     Caller, RequestContext, Roster,
-    limits::Limits,
+    limits::{Handling, Limits, too_slow},
     roster::{Recheck, UserChecks},
 };
 
@@ -39,16 +42,17 @@ struct Checks {
 
 /// Wraps `routes` with authorization and request limits. The extensions of each response hold the request's [`Caller`].
 pub fn authorize(routes: Routes) -> Routes {
-    wrap(routes, None)
+    wrap(routes, None, Handling::Answer)
 }
 
 /// Like [`authorize`], but also rejects the users that `roster` has removed, and ends their open responses.
-pub fn authorize_with(routes: Routes, roster: Arc<dyn Roster>) -> Routes {
-    wrap(routes, Some(UserChecks::new(roster)))
+pub fn authorize_with(routes: Routes, roster: Arc<dyn Roster>, handling: Handling) -> Routes {
+    wrap(routes, Some(UserChecks::new(roster)), handling)
 }
 
-fn wrap(routes: Routes, users: Option<UserChecks>) -> Routes {
-    let layer = middleware::from_fn_with_state(Arc::new(Checks { limits: Limits::new(), users }), middleware);
+fn wrap(routes: Routes, users: Option<UserChecks>, handling: Handling) -> Routes {
+    let limits = Limits { budget: budget::process().clone(), handling };
+    let layer = middleware::from_fn_with_state(Arc::new(Checks { limits, users }), middleware);
     Routes::from(routes.into_axum_router().layer(layer))
 }
 
@@ -74,8 +78,8 @@ async fn run(context: &RequestContext, checks: &Checks, mut request: Request, ne
     check_permission(&context.caller, request.uri().path())?;
     let guard = context.permit.start_request();
     request.extensions_mut().insert(context.clone());
-    let (request, _body_permit) = checks.limits.buffer_request(request).await?;
-    Ok(next.run(request).await.map(|body| Body::new(GuardedBody { body, recheck, _guard: guard })))
+    let response = checks.limits.run(&context.caller, request, next).await?;
+    Ok(response.map(|body| Body::new(GuardedBody { body, recheck, _guard: guard })))
 }
 
 /// Returns the effective caller. If the request is made on behalf of a user, this is that user. Otherwise, it is the
@@ -132,11 +136,22 @@ fn no_certificate(domain: &Name) -> Status {
 /// A response body that marks its connection as busy until dropped. Otherwise the connection would count as idle while
 /// it streams a response, which can take days.
 ///
-/// If the caller is removed in the meantime, the body ends with that error.
+/// If the caller is removed in the meantime, or loses its memory by reading too slowly, the body ends with that error.
 struct GuardedBody {
     body: Body,
     recheck: Option<Recheck>,
     _guard: RequestGuard,
+}
+
+impl GuardedBody {
+    /// Drops the rest of the response, and returns its last frame.
+    fn end_with(&mut self, status: &Status) -> Result<Frame<Bytes>, axum::Error> {
+        self.body = Body::empty();
+        self.recheck = None;
+        let mut trailers = HeaderMap::new();
+        status.add_header(&mut trailers).map_err(axum::Error::new)?;
+        Ok(Frame::trailers(trailers))
+    }
 }
 
 impl hyper::body::Body for GuardedBody {
@@ -150,13 +165,12 @@ impl hyper::body::Body for GuardedBody {
         if let Some(recheck) = &mut self.recheck
             && let Poll::Ready(status) = recheck.poll_denial(context)
         {
-            self.body = Body::empty();
-            self.recheck = None;
-            let mut trailers = HeaderMap::new();
-            let frame = status.add_header(&mut trailers).map(|()| Frame::trailers(trailers));
-            return Poll::Ready(Some(frame.map_err(axum::Error::new)));
+            return Poll::Ready(Some(self.end_with(&status)));
         }
-        Pin::new(&mut self.body).poll_frame(context)
+        match Pin::new(&mut self.body).poll_frame(context) {
+            Poll::Ready(Some(Err(error))) if TooSlow::caused(&error) => Poll::Ready(Some(self.end_with(&too_slow()))),
+            polled => polled,
+        }
     }
 
     fn is_end_stream(&self) -> bool {

@@ -157,7 +157,7 @@ mod tests {
         let roster = Arc::new(FakeRoster { removed: Mutex::new(removed.to_vec()), seen: Mutex::default() });
         let endless = || async { Body::from_stream(futures::stream::pending::<io::Result<Bytes>>()) };
         let routes = Routes::from(axum::Router::<()>::new().fallback(endless));
-        (authorize_with(routes, roster.clone()).into_axum_router(), roster)
+        (authorize_with(routes, roster.clone(), crate::Handling::Answer).into_axum_router(), roster)
     }
 
     async fn call(server: &mut axum::Router, caller: Caller, on_behalf_of: Option<&str>) -> Response {

@@ -10,7 +10,7 @@ use std::{
     fmt, fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
@@ -34,7 +34,9 @@ use tokio_rustls::{
 use crate::{
     authority::IssuedCertificate,
     certificate::{self, CertificateInfo},
+    expiry::{self, Periods, Source},
     tls,
+    validity::Validity,
 };
 
 pub(crate) const CERT_FILE: &str = "tls.crt";
@@ -73,6 +75,27 @@ pub type Stream = Box<dyn Io>;
 #[derive(Clone)]
 pub struct Credentials(Arc<Shared>);
 
+/// A handle that does not keep the credentials alive.
+#[derive(Clone)]
+pub(crate) struct WeakCredentials(Weak<Shared>);
+
+impl WeakCredentials {
+    pub(crate) fn is_alive(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+
+    /// Loads the files if they have changed.
+    pub(crate) fn reload(&self) {
+        if let Some(shared) = self.0.upgrade() {
+            Credentials(shared).current();
+        }
+    }
+}
+
 struct Shared {
     /// The directory with the credential files. `None` for in-memory credentials, which are never reloaded.
     dir: Option<PathBuf>,
@@ -88,6 +111,7 @@ struct State {
 #[derive(Clone)]
 struct Loaded {
     certificate: CertificateInfo,
+    periods: Periods,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
 }
@@ -105,7 +129,14 @@ impl Credentials {
     pub fn read(dir: &Path) -> Result<Self, Error> {
         let stamps = file_stamps(dir);
         let state = State { loaded: load(dir)?, stamps, checked_at: Instant::now() };
-        Ok(Self(Arc::new(Shared { dir: Some(dir.to_owned()), state: Mutex::new(state) })))
+        let periods = state.loaded.periods;
+        let credentials = Self(Arc::new(Shared { dir: Some(dir.to_owned()), state: Mutex::new(state) }));
+        credentials.register(dir, periods);
+        Ok(credentials)
+    }
+
+    fn register(&self, dir: &Path, periods: Periods) {
+        expiry::register(dir, periods, Source::Identity(WeakCredentials(Arc::downgrade(&self.0))));
     }
 
     /// Creates in-memory credentials from an issued certificate.
@@ -147,6 +178,7 @@ impl Credentials {
                     Ok(loaded) => {
                         let until = loaded.certificate.expires_at;
                         tracing::info!(folder = %dir.display(), %until, "certificate reloaded");
+                        self.register(dir, loaded.periods);
                         state.loaded = loaded;
                     }
                     Err(error) => tracing::warn!(%error, "failed to reload the certificate; keeping the previous one"),
@@ -246,6 +278,8 @@ fn build_configs(dir: &Path, certificate: &[u8], key: &[u8], ca_bundle: &[u8]) -
     let unusable = |source| Error::Unusable { dir: dir.to_owned(), source };
     let chain = tls::certificates(&dir.join(CERT_FILE), certificate)?;
     let key = tls::private_key(&dir.join(KEY_FILE), key)?;
+    let authorities = tls::certificates(&dir.join(CA_FILE), ca_bundle)?;
+    let periods = Periods { own: Validity::of_leaf(&chain), ca: Validity::of_issuers(&chain, &authorities) };
     let ca_bundle = Arc::new(tls::root_store(&dir.join(CA_FILE), ca_bundle)?);
     let own = CertificateInfo::from_der(&chain[0]);
     let own = own.map_err(|source| Error::Certificate { path: dir.join(CERT_FILE), source })?;
@@ -273,7 +307,7 @@ fn build_configs(dir: &Path, certificate: &[u8], key: &[u8], ca_bundle: &[u8]) -
     // Disable session resumption, which would let a certificate that is no longer trusted keep working for a while.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
-    Ok(Loaded { certificate: own, client: Arc::new(client), server: Arc::new(server) })
+    Ok(Loaded { certificate: own, periods, client: Arc::new(client), server: Arc::new(server) })
 }
 
 #[cfg(test)]

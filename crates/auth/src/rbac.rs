@@ -128,6 +128,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     cluster_scoped("Cluster/TransferLeader", &[Admin]),
     cluster_scoped("Cluster/TakeSnapshot", &[Admin]),
     cluster_scoped("Cluster/Check", &[Admin]),
+    cluster_scoped("Cluster/Diagnose", &[Admin]),
     cluster_scoped("Cluster/Backup", &[Admin]),
     cluster_scoped("Cluster/ListBackups", &[Admin]),
     cluster_scoped("Cluster/ConfirmTenant", &[Admin]),

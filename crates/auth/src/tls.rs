@@ -19,7 +19,11 @@ use tokio_rustls::{
     },
 };
 
-use crate::credentials::{CA_FILE, CERT_FILE, Error, KEY_FILE};
+use crate::{
+    credentials::{CA_FILE, CERT_FILE, Error, KEY_FILE},
+    expiry::{self, Periods, Source},
+    validity::Validity,
+};
 
 /// A server's certificate and key, as read from `tls.crt` and `tls.key` in a directory.
 #[derive(Clone, PartialEq, Eq)]
@@ -53,6 +57,8 @@ impl ServerCertFiles {
     }
 
     /// Builds the server configuration with the given ALPN `protocols`. An empty list disables ALPN.
+    ///
+    /// From then on, [`expiry`] tracks the certificate.
     pub fn config(&self, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, Error> {
         let Self { dir, certificate, key, ca_bundle } = self;
         let unusable = |source| Error::Unusable { dir: dir.clone(), source };
@@ -72,9 +78,23 @@ impl ServerCertFiles {
             }
         };
         let chain = certificates(&dir.join(CERT_FILE), certificate)?;
+        let authorities = ca_bundle.as_ref().map(|pem| certificates(&dir.join(CA_FILE), pem)).transpose()?;
+        let ca = Validity::of_issuers(&chain, &authorities.unwrap_or_default());
+        let periods = Periods { own: Validity::of_leaf(&chain), ca };
         let mut config = config.with_single_cert(chain, private_key(&dir.join(KEY_FILE), key)?).map_err(unusable)?;
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        expiry::register(dir, periods, Source::Server(self.clone()));
         Ok(Arc::new(config))
+    }
+
+    /// Tells [`expiry`] about changed files, if the server can use them. The server reports those that it cannot.
+    pub(crate) fn reload(&self) {
+        let read = if self.ca_bundle.is_some() { Self::read_with_client_ca } else { Self::read };
+        if let Ok(files) = read(&self.dir)
+            && files != *self
+        {
+            drop(files.config(&[]));
+        }
     }
 }
 

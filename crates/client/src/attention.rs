@@ -1,10 +1,10 @@
 //! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
-//! failing background jobs, gates that hold files, lost findings, failed listings and unscanned files.
+//! failing background jobs, stalled work, gates that hold files, lost findings, failed listings and unscanned files.
 
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
-use protocol::v1;
+use protocol::{text::elapsed, v1};
 use serde::Serialize;
 use types::OutcomeCounts;
 use utoipa::ToSchema;
@@ -36,7 +36,7 @@ pub struct AttentionItem {
     pub kind: AttentionKind,
     /// The name of the tenant, job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most.
     pub name: String,
-    /// The corpus of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files.
+    /// The corpus of stalled work, of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files.
     #[schema(required)]
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
@@ -55,7 +55,10 @@ pub struct AttentionItem {
 #[serde(rename_all = "snake_case")]
 pub enum AttentionKind {
     HeldTenant,
+    ExpiringCertificate,
     FailingJob,
+    StalledWork,
+    ShortLivedWorkers,
     GateHolding,
     MissingDataset,
     FailingDestination,
@@ -83,8 +86,8 @@ impl Cluster {
         Box::pin(async move {
             let status = self.brief_leader_status("check the background jobs");
             let losses = self.unacknowledged_losses();
-            let lists =
-                tokio::join!(self.destinations(), self.feeds(), self.corpora(), self.hunts(false), status, losses);
+            let hunts = self.list_hunts(v1::ListHuntsRequest { count_without_action: true, ..Default::default() });
+            let lists = tokio::join!(self.destinations(), self.feeds(), self.corpora(), hunts, status, losses);
             let (destinations, feeds, corpora, hunts, status, losses) = match lists {
                 (Err(error), Err(_), Err(_), Err(_), ..) => return Err(error),
                 lists => lists,
@@ -101,6 +104,8 @@ impl Cluster {
             let mut items: Vec<_> = destinations.iter().flatten().filter_map(of_destination).collect();
             items.extend(feeds.iter().flatten().flat_map(of_feed));
             items.extend(corpora.iter().flatten().filter_map(of_corpus));
+            items.extend(corpora.iter().flatten().flat_map(of_stalls));
+            items.extend(corpora.iter().flatten().filter_map(of_outlived_scan));
             items.extend(corpora.iter().flatten().filter_map(of_gate));
             items.extend(corpora.iter().flatten().flat_map(of_datasets));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
@@ -108,6 +113,7 @@ impl Cluster {
             items.extend(of_hunts(hunts.unwrap_or_default()));
             items.extend(status.iter().flat_map(BackgroundJob::list).filter_map(|job| job.problem()));
             items.extend(status.iter().flat_map(|status| &status.held_tenants).map(|tenant| of_held_tenant(tenant)));
+            items.extend(status.iter().flat_map(crate::certificates::problems_in));
             items.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
             Ok(Attention { items, errors })
         })
@@ -176,13 +182,36 @@ fn of_losses(effects: &VersionEffects) -> AttentionItem {
     AttentionItem { count: Some(*lost), version: Some(*version), ..item }
 }
 
+/// Returns the item of a failed listing. It also describes the listing's stall, which then has no item of its own.
 fn of_corpus(corpus: &v1::Corpus) -> Option<AttentionItem> {
     let (name, error) = (key_name(corpus.key.as_ref()), &corpus.listing_error);
-    (!error.is_empty()).then(|| {
-        let item =
-            AttentionItem::new(AttentionKind::FailedListing, name, format!("listing corpus {name} failed: {error}"));
-        AttentionItem { corpus: Some(name.to_owned()), ..item }
+    if error.is_empty() {
+        return None;
+    }
+    let mut message = format!("listing corpus {name} failed: {error}");
+    if let Some(stall) = corpus.stalls.iter().find(|stall| stall.work() == v1::StalledWork::Listing) {
+        message += &format!("; it has not advanced for {}: {}", elapsed(stall.stalled_ms), stall.situation());
+    }
+    Some(AttentionItem {
+        corpus: Some(name.to_owned()),
+        ..AttentionItem::new(AttentionKind::FailedListing, name, message)
     })
+}
+
+fn of_stalls(corpus: &v1::Corpus) -> Vec<AttentionItem> {
+    let name = key_name(corpus.key.as_ref());
+    let item = |stall: &v1::Stall| {
+        let item = AttentionItem::new(AttentionKind::StalledWork, name, stall.describe(name));
+        AttentionItem { corpus: Some(name.to_owned()), ..item }
+    };
+    let has_own_item = |stall: &&v1::Stall| stall.work() != v1::StalledWork::Listing || corpus.listing_error.is_empty();
+    corpus.stalls.iter().filter(has_own_item).map(item).collect()
+}
+
+fn of_outlived_scan(corpus: &v1::Corpus) -> Option<AttentionItem> {
+    let name = key_name(corpus.key.as_ref());
+    let item = AttentionItem::new(AttentionKind::ShortLivedWorkers, name, corpus.outlived_scan?.describe(name));
+    Some(AttentionItem { corpus: Some(name.to_owned()), ..item })
 }
 
 fn of_gate(corpus: &v1::Corpus) -> Option<AttentionItem> {
@@ -221,6 +250,7 @@ fn of_hunts(hunts: Vec<v1::Hunt>) -> Vec<AttentionItem> {
         let outcomes = OutcomeCounts::from(hunt.outcomes.unwrap_or_default());
         // Nothing can be done about a file whose deletion a listing has confirmed.
         let files = outcomes.excepted() - outcomes.gone + hunt.missing_files + hunt.partly_scanned;
+        let files = files.saturating_sub(hunt.unscanned_without_action);
         if files > worst.get(corpus).and_then(|item| item.count).unwrap_or(0) {
             let message = format!(
                 "{} in corpus {corpus} could not be scanned, for example by ruleset {ruleset}",
@@ -321,6 +351,35 @@ mod tests {
             ["FeedApproval None feed public is waiting for approval"]
         );
         assert!(items(v1::FeedState::Current, None).is_empty());
+    }
+
+    #[test]
+    fn each_stall_is_listed_once_with_its_worker() {
+        let stall = |work: v1::StalledWork| v1::Stall {
+            work: work.into(),
+            phase: v1::StallPhase::Running.into(),
+            stalled_ms: 120_000,
+            worker: "w1".to_owned(),
+            lost_jobs: 0,
+        };
+        let stalls = vec![stall(v1::StalledWork::Listing), stall(v1::StalledWork::Scan)];
+        let mut corpus = v1::Corpus { key: key("mail"), stalls, ..Default::default() };
+        let items = |corpus: &v1::Corpus| summary(of_corpus(corpus).into_iter().chain(of_stalls(corpus)));
+        let how = "has not advanced for 2 minutes: worker w1 has the job";
+        let scan = format!("StalledWork None the scan of corpus mail {how}");
+        assert_eq!(items(&corpus), [format!("StalledWork None the listing of corpus mail {how}"), scan.clone()]);
+        corpus.listing_error = "timeout".to_owned();
+        assert_eq!(items(&corpus), [format!("FailedListing None listing corpus mail failed: timeout; it {how}"), scan]);
+    }
+
+    #[test]
+    fn unscanned_files_that_need_no_action_are_not_listed() {
+        let items = |unscanned_without_action| {
+            let outcomes = Some(v1::OutcomeCounts { too_large: 2, ..Default::default() });
+            let hunt = v1::Hunt { corpus: key("mail"), outcomes, unscanned_without_action, ..Default::default() };
+            of_hunts(vec![hunt]).into_iter().map(|item| item.count).collect::<Vec<_>>()
+        };
+        assert_eq!([1, 2].map(items), [vec![Some(1)], vec![]]);
     }
 
     #[test]

@@ -227,8 +227,13 @@ impl Cluster {
 
     /// Lists the hunts of current ruleset versions. With `include_superseded`, also lists the hunts of older versions.
     pub fn hunts(&self, include_superseded: bool) -> BoxFuture<'_, Result<Vec<v1::Hunt>>> {
+        self.list_hunts(v1::ListHuntsRequest { include_superseded, ..Default::default() })
+    }
+
+    /// Sends `request` for this client's tenant.
+    pub(crate) fn list_hunts(&self, request: v1::ListHuntsRequest) -> BoxFuture<'_, Result<Vec<v1::Hunt>>> {
         Box::pin(async move {
-            let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), include_superseded };
+            let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), ..request };
             let response = self
                 .call_leader("list hunts", request, async |mut client, request| client.list_hunts(request).await)
                 .await?;

@@ -25,6 +25,7 @@
 pub mod alerts;
 pub mod attention;
 pub mod bulk_overrides;
+pub mod certificates;
 mod changes;
 mod cluster;
 pub mod corpora;

@@ -33,6 +33,10 @@ pub struct Receipt<'a> {
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,
     pub listing_error: Option<&'a str>,
+    /// The time since which the corpus's listing is due and has not advanced. New files may then be undiscovered, even if
+    /// the hunt is caught up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listing_overdue_since_ms: Option<u64>,
     /// Number of matched files that were not fully scanned. They do not add to the receipt's total.
     pub partly_scanned: u64,
     /// Files for which only some rules have a result. These files are already counted under their outcomes, so they do
@@ -110,6 +114,7 @@ impl<'a> Receipt<'a> {
             missing_files: hunt.missing_files,
             not_listed: hunt.skipped.unwrap_or_default().into(),
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
+            listing_overdue_since_ms: hunt.listing_overdue_since_ms,
             partly_scanned: hunt.partly_scanned,
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),

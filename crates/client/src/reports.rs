@@ -53,6 +53,25 @@ impl Cluster {
         request: v1::ReadReportHitsRequest,
     ) -> BoxFuture<'_, Result<Option<Vec<v1::ReportHits>>>> {
         Box::pin(async move {
+            let mut reports: Vec<v1::ReportHits> = Vec::new();
+            let mut add =
+                |message: v1::ReportHits| match reports.last_mut().filter(|last| last.report == message.report) {
+                    Some(last) => last.hits.extend(message.hits),
+                    None => reports.push(message),
+                };
+            let is_recorded = self.visit_report_hits(request, &mut add).await?;
+            Ok(is_recorded.then_some(reports))
+        })
+    }
+
+    /// Like [`Self::report_hits`], but passes each message to `visit` as it arrives. A report's first message describes
+    /// its record, and the others have its hits. Returns false if the leader records none.
+    pub fn visit_report_hits<'a>(
+        &'a self,
+        request: v1::ReadReportHitsRequest,
+        visit: &'a mut (dyn FnMut(v1::ReportHits) + Send),
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
             let timeout = TIMEOUT + Duration::from_millis(request.wait_ms.into());
             let request = v1::ReadReportHitsRequest { tenant: self.tenant().to_string(), ..request };
             let call = |channel, request: v1::ReadReportHitsRequest| async move {
@@ -60,20 +79,16 @@ impl Cluster {
             };
             let response = self.call_new_service_with_timeout(timeout, "read the hits of reports", request, call).await;
             let mut messages = match response {
-                Err(Error::Unsupported { .. }) => return Ok(None),
+                Err(Error::Unsupported { .. }) => return Ok(false),
                 response => response?,
             };
-            let mut reports: Vec<v1::ReportHits> = Vec::new();
             loop {
                 let message: v1::ReportHits =
                     next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
                 if message.is_last {
-                    return Ok(Some(reports));
+                    return Ok(true);
                 }
-                match reports.last_mut().filter(|last| last.report == message.report) {
-                    Some(last) => last.hits.extend(message.hits),
-                    None => reports.push(message),
-                }
+                visit(message);
             }
         })
     }

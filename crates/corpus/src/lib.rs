@@ -27,6 +27,7 @@ mod frame;
 mod glob;
 pub mod hash_index;
 mod hashes;
+pub mod heartbeat;
 mod identities;
 mod index;
 mod key;

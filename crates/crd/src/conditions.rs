@@ -269,6 +269,8 @@ pub mod reason {
     pub const LISTING_FAILED: &str = "ListingFailed";
     /// A problem keeps the files of a corpus with gating rulesets pending.
     pub const GATE_HOLDING: &str = "GateHolding";
+    /// A listing or scan of the corpus is due, and has not advanced.
+    pub const WORK_STALLED: &str = "WorkStalled";
     /// The corpus was listed, but has no files.
     pub const NO_FILES: &str = "NoFiles";
     /// A worker ran out of memory, or its memory limit is below what its scanners may use.

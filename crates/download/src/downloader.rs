@@ -57,6 +57,20 @@ pub(crate) enum AttemptError {
     Io(io::Error),
 }
 
+/// The state that the ranges of one download share.
+struct Transfer {
+    file: File,
+    /// The version in the first response.
+    version: OnceLock<Version>,
+    observer: ReadObserver,
+}
+
+impl Transfer {
+    fn finish(self, size: u64) -> Downloaded {
+        Downloaded { file: memfd::seal(self.file), size, version: self.version.into_inner().unwrap_or_default() }
+    }
+}
+
 /// Downloads the objects of one bucket. Clones share connections and the concurrency limit.
 #[derive(Clone, Debug)]
 pub struct Downloader {
@@ -90,8 +104,8 @@ impl Downloader {
     ///
     /// A server that contradicts its listing gives [`Failure::Gone`], and a full disk [`Failure::Unreadable`].
     pub async fn download_into(&self, entry: &Entry, file: File, usage: &Usage) -> Result<Downloaded, Failure> {
-        let version = OnceLock::new();
-        let (target, first) = (&file, &version);
+        let transfer = Transfer { file, version: OnceLock::new(), observer: self.observer(usage) };
+        let target = &transfer;
         let classify = move |error: AttemptError| match error {
             AttemptError::Io(error) if temp_space::is_full(&error) => {
                 AttemptError::Final(Failure::Unreadable(temp_space::describe(&error, entry.bytes)))
@@ -99,15 +113,13 @@ impl Downloader {
             error => error,
         };
         let read_range = |range: Range<u64>| {
-            self.try_twice(&entry.key, move |_| {
-                self.read_range(entry, range.clone(), target, first, usage).map_err(classify)
-            })
+            self.try_twice(&entry.key, move |_| self.read_range(entry, range.clone(), target, usage).map_err(classify))
         };
         stream::iter(ranges(entry.bytes, RANGE_BYTES))
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
-        Ok(Downloaded { file: memfd::seal(file), size: entry.bytes, version: version.into_inner().unwrap_or_default() })
+        Ok(transfer.finish(entry.bytes))
     }
 
     /// Returns up to `bytes` bytes from the start of the listed version of an object.
@@ -143,7 +155,8 @@ impl Downloader {
     /// Runs `attempt`, which is told whether it is the first.
     ///
     /// An object is unreadable if it fails twice while the storage is healthy. One failure is not enough, because the
-    /// storage may have only just recovered.
+    /// storage may have only just recovered. Waiting for that is left to [`store::OutageRetries`], which also cover the
+    /// request that tests the storage.
     async fn try_twice<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         key: &str,
@@ -175,29 +188,30 @@ impl Downloader {
         range_bytes: u64,
         usage: &Usage,
     ) -> Result<Downloaded, AttemptError> {
-        let (file, version) = (memfd::create(entry.bytes)?, OnceLock::new());
-        let read_range = |range| self.read_range(entry, range, &file, &version, usage);
+        let file = memfd::create(entry.bytes)?;
+        let transfer = Transfer { file, version: OnceLock::new(), observer: self.observer(usage) };
+        let read_range = |range| self.read_range(entry, range, &transfer, usage);
         stream::iter(ranges(entry.bytes, range_bytes))
             .map(Ok)
             .try_for_each_concurrent(MAX_CONCURRENT_RANGES, read_range)
             .await?;
-        Ok(Downloaded { file: memfd::seal(file), size: entry.bytes, version: version.into_inner().unwrap_or_default() })
+        Ok(transfer.finish(entry.bytes))
     }
 
     async fn read_range(
         &self,
         entry: &Entry,
         range: Range<u64>,
-        file: &File,
-        first: &OnceLock<Version>,
+        transfer: &Transfer,
         usage: &Usage,
     ) -> Result<(), AttemptError> {
+        let Transfer { file, version: first, observer } = transfer;
         let _permit = self.concurrency.acquire().await;
         let (range, bytes) = (&range, range.end - range.start);
         // Two copies of the request write the same bytes to the same offsets.
         let request = || async move {
             let part = (bytes < entry.bytes).then(|| range.clone());
-            let (version, read) = self.store.read_range_if_unchanged(entry, part, Some(self.observer(usage))).await?;
+            let (version, read) = self.store.read_range_if_unchanged(entry, part, Some(observer.clone())).await?;
             let content = content(read)?;
             // Two versions can have the same ETag.
             if first.get_or_init(|| version.clone()).id != version.id {

@@ -20,5 +20,5 @@ mod usage;
 
 pub use buffer::{Buffer, Reservation, Share};
 pub use downloader::{Downloaded, Downloader, Failure, RANGE_BYTES};
-pub use temp_space::{Allocation, TempSpace};
+pub use temp_space::{AllSpace, Allocation, SpaceShare, TempSpace};
 pub use usage::Usage;

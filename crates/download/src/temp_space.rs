@@ -1,4 +1,8 @@
 //! Allocates files in the temporary directory for objects that must never be held in memory.
+//!
+//! The size of a download is known, but that of a nested container is not. Scans therefore share the directory without
+//! reserving anything. A scan or download that lacks space gives up its share, and tries again with the whole directory.
+//! Waiting for that holds no space, so it cannot deadlock.
 
 use std::{
     env,
@@ -11,11 +15,11 @@ use std::{
 };
 
 use rustix::{
-    fs::{FallocateFlags, fallocate, fstatvfs},
+    fs::{FallocateFlags, fallocate, fstatvfs, statvfs},
     io::Errno,
 };
 use tokio::{
-    sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Mutex, Notify, OwnedRwLockReadGuard, OwnedRwLockWriteGuard, OwnedSemaphorePermit, RwLock, Semaphore},
     task::spawn_blocking,
 };
 
@@ -31,6 +35,8 @@ pub struct TempSpace {
 
 #[derive(Debug, Default)]
 struct Disk {
+    /// Held for reading by all who share the directory. The lock is fair, so a waiting writer admits no new reader.
+    users: Arc<RwLock<()>>,
     /// Held from the check of the free space to the allocation. It also keeps small files from starving a large one.
     turn: Mutex<()>,
     allocated_bytes: AtomicU64,
@@ -43,6 +49,20 @@ pub struct Allocation {
     disk: Arc<Disk>,
     bytes: u64,
     _slot: OwnedSemaphorePermit,
+    _share: SpaceShare,
+}
+
+/// The right to write to the directory at the same time as others.
+#[derive(Debug)]
+pub struct SpaceShare {
+    _users: OwnedRwLockReadGuard<()>,
+}
+
+/// The right to use the directory alone.
+#[derive(Debug)]
+pub struct AllSpace {
+    min_free_bytes: u64,
+    users: OwnedRwLockWriteGuard<()>,
 }
 
 impl Default for TempSpace {
@@ -67,24 +87,67 @@ impl TempSpace {
         self.min_free_bytes
     }
 
-    /// Creates an anonymous file with room for `bytes` bytes. Waits while other allocations may hold that room.
+    /// Returns a share of the directory, or `None` while another user has all of it or waits for that.
+    pub fn try_share(&self) -> Option<SpaceShare> {
+        Some(SpaceShare { _users: Arc::clone(&self.disk.users).try_read_owned().ok()? })
+    }
+
+    /// Waits for a share of the directory. The caller must hold no part of it.
+    pub async fn share(&self) -> SpaceShare {
+        SpaceShare { _users: Arc::clone(&self.disk.users).read_owned().await }
+    }
+
+    /// Waits until all other users have finished. The caller must hold no part of the directory.
+    pub async fn reserve_all(&self) -> AllSpace {
+        AllSpace { min_free_bytes: self.min_free_bytes, users: Arc::clone(&self.disk.users).write_owned().await }
+    }
+
+    /// Creates an anonymous file with room for `bytes` bytes. Waits while other users may hold that room.
     pub async fn allocate(&self, bytes: u64) -> Result<(File, Allocation), Failure> {
         let slot = Arc::clone(&self.slots).acquire_owned().await.expect("the semaphore is never closed");
-        let _turn = self.disk.turn.lock().await;
         let needed = bytes.saturating_add(self.min_free_bytes);
+        let mut users = Arc::clone(&self.disk.users).read_owned().await;
+        let file = match self.create_among_others(bytes, needed).await? {
+            Ok(file) => file,
+            // No other download has the room, but nested containers may.
+            Err(error) if is_full(&error) && blocking(move || fits_file_system(needed)).await? => {
+                drop(users);
+                let all = self.reserve_all().await;
+                let file = all.create_file(bytes).await?;
+                self.disk.allocated_bytes.fetch_add(bytes, SeqCst);
+                users = all.users.downgrade();
+                file
+            }
+            Err(error) => return Err(Failure::Unreadable(describe(&error, needed))),
+        };
+        let _share = SpaceShare { _users: users };
+        Ok((file, Allocation { disk: Arc::clone(&self.disk), bytes, _slot: slot, _share }))
+    }
+
+    /// Creates and counts a file. Waits while other allocations may hold its room.
+    async fn create_among_others(&self, bytes: u64, needed: u64) -> Result<io::Result<File>, Failure> {
+        let _turn = self.disk.turn.lock().await;
         loop {
             let released = self.disk.released.notified();
             let others = self.disk.allocated_bytes.load(SeqCst);
-            let created = spawn_blocking(move || create(bytes, needed, others)).await;
-            match created.map_err(|error| Failure::Transient(error.to_string()))? {
+            match blocking(move || create(bytes, needed, others)).await? {
                 Ok(file) => {
                     self.disk.allocated_bytes.fetch_add(bytes, SeqCst);
-                    return Ok((file, Allocation { disk: Arc::clone(&self.disk), bytes, _slot: slot }));
+                    return Ok(Ok(file));
                 }
                 Err(error) if others > 0 && is_full(&error) => released.await,
-                Err(error) => return Err(Failure::Unreadable(describe(&error, needed))),
+                Err(error) => return Ok(Err(error)),
             }
         }
+    }
+}
+
+impl AllSpace {
+    /// Creates an anonymous file with room for `bytes` bytes. Close it before dropping `self`.
+    pub async fn create_file(&self, bytes: u64) -> Result<File, Failure> {
+        let needed = bytes.saturating_add(self.min_free_bytes);
+        let created = blocking(move || create(bytes, needed, 0)).await?;
+        created.map_err(|error| Failure::Unreadable(describe(&error, needed)))
     }
 }
 
@@ -93,6 +156,15 @@ impl Drop for Allocation {
         self.disk.allocated_bytes.fetch_sub(self.bytes, SeqCst);
         self.disk.released.notify_waiters();
     }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
+    spawn_blocking(work).await.map_err(|error| Failure::Transient(error.to_string()))
+}
+
+/// Returns whether the directory would have `needed` bytes free if its file system were empty.
+fn fits_file_system(needed: u64) -> bool {
+    statvfs(env::temp_dir()).is_ok_and(|stats| stats.f_blocks.saturating_mul(stats.f_frsize) >= needed)
 }
 
 /// Creates a file of `bytes` bytes if `needed` bytes are free. The other allocations total `others` bytes.
@@ -126,7 +198,46 @@ pub(crate) fn describe(error: &io::Error, needed: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn whole_directory_is_granted_after_all_users_and_admits_no_others() {
+        let space = TempSpace::new(0, 2);
+        let share = space.try_share().unwrap();
+        let download = space.allocate(1).await.unwrap();
+        let on_demand = space.with_own_limit(1);
+        let mut all = Box::pin(on_demand.reserve_all());
+        let mut later = Box::pin(space.allocate(1));
+        assert!(all.as_mut().now_or_never().is_none());
+        assert!(space.try_share().is_none() && later.as_mut().now_or_never().is_none());
+        drop(share);
+        assert!(all.as_mut().now_or_never().is_none());
+        drop(download);
+
+        let all = all.now_or_never().unwrap();
+        assert!(all.create_file(1).await.is_ok() && space.try_share().is_none());
+        drop(all);
+        assert!(later.await.is_ok() && space.try_share().is_some());
+    }
+
+    #[tokio::test]
+    async fn download_that_lacks_space_fails_only_after_the_scans_have_ended() {
+        // The file system is large enough, but never empty.
+        let stats = statvfs(env::temp_dir()).unwrap();
+        let space = TempSpace::new(stats.f_blocks * stats.f_frsize - 1, 1);
+        let scan = space.try_share().unwrap();
+        let end_scan = async {
+            while space.try_share().is_some() {
+                tokio::task::yield_now().await;
+            }
+            drop(scan);
+        };
+        let (failed, ()) = tokio::join!(space.allocate(1), end_scan);
+        assert!(matches!(failed, Err(Failure::Unreadable(reason)) if reason.starts_with("not enough temporary space")));
+        assert!(space.try_share().is_some());
+    }
 
     #[tokio::test]
     async fn file_that_never_fits_fails_once_the_others_are_released() {

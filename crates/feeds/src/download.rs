@@ -7,6 +7,7 @@ use reqwest::{
     Response, StatusCode,
     header::{ETAG, IF_NONE_MATCH, LOCATION},
 };
+use service::budget::{self, MIB};
 use types::Digest;
 
 use crate::{CachedDownload, Content, FetchError, Fetched, Request, fetch::blocking, token::PlacedToken};
@@ -134,9 +135,14 @@ async fn read_body(mut response: Response, limit: usize) -> Result<Vec<u8>, Fetc
         return Err(FetchError::DownloadTooLarge(limit));
     }
     let mut body = Vec::new();
+    let mut charges = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(RequestError::from)? {
         if body.len() + chunk.len() > limit {
             return Err(FetchError::DownloadTooLarge(limit));
+        }
+        // Charging as the bytes arrive keeps a slow source from holding memory that it does not use.
+        while charges.len() * MIB < body.len() + chunk.len() {
+            charges.push(budget::charge(MIB).await);
         }
         body.extend_from_slice(&chunk);
     }

@@ -10,6 +10,7 @@ use std::{fmt::Display, time::Duration};
 use bytes::Bytes;
 use corpus::{Ctimes, Hashes, Identities, Manifest, Summary};
 use findings::Finding;
+use service::budget::Account;
 use store::{Store, keys};
 use tokio::time::timeout;
 use types::{Digest, Tenant};
@@ -93,6 +94,7 @@ impl<T: Send + 'static, E: Display + Send + 'static> Object<T, E> {
     pub async fn decode_in_pool(self, content: Option<Bytes>) -> Result<Result<T, Loss<E>>, store::Error> {
         let key = self.key.clone();
         let Some(bytes) = content else { return Ok(Err(Loss::Missing { key })) };
+        let _queued = Account::current().charge_now(bytes.len());
         let weight = pool::weigh(&bytes, self.weigh).await;
         Box::pin(pool::run(weight, move || self.decode(Some(bytes)))).await.map_err(|panic| {
             let source = object_store::Error::Generic { store: "decoding", source: Box::new(panic) };

@@ -1,7 +1,9 @@
-//! Decodes objects on a few low-priority threads, within one memory budget for the process.
+//! Decodes objects on a few low-priority threads, and counts the running jobs in the process's memory budget.
 //!
 //! Decoding then cannot delay Raft's heartbeats. The threads are permanent, because the allocator retains freed memory
 //! separately for each thread.
+//!
+//! Jobs never wait for the budget, because their callers hold parts of it. At most one large and one small job run.
 
 use std::{
     io,
@@ -10,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use service::budget::{self, Budget};
 use tokio::{
     sync::{Semaphore, oneshot},
     task::spawn_blocking,
@@ -17,12 +20,14 @@ use tokio::{
 use types::Lock as _;
 
 const THREADS: usize = 2;
-/// Maximum total weight of the jobs that are queued for a thread or running.
-const BUDGET_BYTES: u32 = 128 << 20;
-/// Maximum weight of one job. The rest of the budget stays available to small jobs.
-const MAX_WEIGHT: u32 = 96 << 20;
-/// Minimum weight of one job, which limits the queue to 2,048 jobs.
-const MIN_WEIGHT: u32 = 64 << 10;
+/// Weight above which jobs run one at a time.
+const LARGE_BYTES: usize = 32 << 20;
+/// The most that one job is charged. Estimates of large objects are too high, and would hold up requests.
+const MAX_CHARGE_BYTES: usize = 64 << 20;
+/// Maximum number of jobs that are queued for a thread or running.
+const MAX_JOBS: usize = 2_048;
+/// The owner of the jobs' charges. No tenant can have this name.
+const OWNER: &str = "(decoding)";
 /// Assumed ratio of an object's decoded size to its stored size.
 const EXPANSION: usize = 16;
 /// Maximum size of an object that is weighed on the calling thread.
@@ -39,8 +44,9 @@ type Job = Box<dyn FnOnce() + Send>;
 
 struct Pool {
     jobs: mpsc::Sender<Job>,
-    budget: Arc<Semaphore>,
-    /// Admits one large job at a time. `budget` is fair, so small jobs would wait behind all the large ones.
+    budget: Budget,
+    slots: Arc<Semaphore>,
+    /// Admits one large job at a time, which also leaves a thread for the small ones.
     large: Arc<Semaphore>,
 }
 
@@ -48,7 +54,9 @@ struct Pool {
 /// budget.
 pub fn start() {
     POOL.get_or_init(|| {
-        Pool::new().inspect_err(|error| tracing::warn!(%error, "failed to start decoding threads")).ok()
+        Pool::new(budget::process().clone())
+            .inspect_err(|error| tracing::warn!(%error, "failed to start decoding threads"))
+            .ok()
     });
 }
 
@@ -80,7 +88,7 @@ pub async fn weigh(object: &Bytes, estimate: fn(&Bytes) -> usize) -> usize {
 
 impl Pool {
     /// Starts the threads, which end when the pool is dropped.
-    fn new() -> io::Result<Self> {
+    fn new(budget: Budget) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let queue = Arc::new(Mutex::new(queue));
         for _ in 0..THREADS {
@@ -92,7 +100,7 @@ impl Pool {
                 }
             })?;
         }
-        Ok(Self { jobs, budget: Arc::new(Semaphore::new(BUDGET_BYTES as usize)), large: Arc::new(Semaphore::new(1)) })
+        Ok(Self { jobs, budget, slots: Arc::new(Semaphore::new(MAX_JOBS)), large: Arc::new(Semaphore::new(1)) })
     }
 
     async fn run<T: Send + 'static>(
@@ -110,16 +118,16 @@ impl Pool {
         result.await.map_err(|_| Panicked)
     }
 
-    /// Queues a job once it fits in the budget. The job owns its permits, because it may outlive its caller.
+    /// Queues a job once it has its turn. The job owns its permits, because it may outlive its caller.
     async fn submit(&self, bytes: usize, job: Job) {
-        let weight = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(MIN_WEIGHT, MAX_WEIGHT);
-        let is_large = weight > BUDGET_BYTES - MAX_WEIGHT;
         // The semaphores are never closed, and the threads outlive the sender.
-        let turn = if is_large { Arc::clone(&self.large).acquire_owned().await.ok() } else { None };
-        let memory = Arc::clone(&self.budget).acquire_many_owned(weight).await.ok();
+        let turn = if bytes > LARGE_BYTES { Arc::clone(&self.large).acquire_owned().await.ok() } else { None };
+        let slot = Arc::clone(&self.slots).acquire_owned().await.ok();
+        let account = self.budget.account(OWNER);
         drop(self.jobs.send(Box::new(move || {
+            let memory = account.charge_now(bytes.min(MAX_CHARGE_BYTES));
             job();
-            drop((memory, turn));
+            drop((memory, slot, turn));
         })));
     }
 }
@@ -138,6 +146,10 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
+    fn pool() -> Pool {
+        Pool::new(Budget::new(budget::DEFAULT_BYTES)).unwrap()
+    }
+
     /// Polls a future once.
     fn is_pending(future: impl Future) -> bool {
         pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_pending()
@@ -154,9 +166,9 @@ mod tests {
 
     #[tokio::test]
     async fn oversized_job_keeps_its_budget_without_its_caller_and_lets_small_jobs_pass() {
-        let pool = Pool::new().unwrap();
+        let pool = pool();
         let running = occupy(&pool, usize::MAX);
-        assert_eq!(pool.budget.available_permits(), 32 << 20);
+        assert_eq!(pool.budget.usage().used, MAX_CHARGE_BYTES);
         let mut large = pin!(pool.run(usize::MAX, || 1));
         assert!(is_pending(large.as_mut()));
         assert_eq!(timeout(TIMEOUT, pool.run(32 << 20, || 2)).await.unwrap().unwrap(), 2);
@@ -167,7 +179,7 @@ mod tests {
 
     #[tokio::test]
     async fn queued_job_is_skipped_without_its_caller() {
-        let (pool, (sender, receiver)) = (Pool::new().unwrap(), mpsc::channel());
+        let (pool, (sender, receiver)) = (pool(), mpsc::channel());
         let running = [occupy(&pool, 0), occupy(&pool, 0)];
         assert!(is_pending(pool.run(0, move || sender.send(()))));
         drop(running);
@@ -176,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn panic_costs_no_thread_and_no_budget() {
-        let pool = Pool::new().unwrap();
+        let pool = pool();
         for _ in 0..=THREADS {
             assert!(timeout(TIMEOUT, pool.run::<()>(usize::MAX, || panic!("a bug"))).await.unwrap().is_err());
         }

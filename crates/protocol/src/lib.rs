@@ -5,6 +5,7 @@
 
 mod authors;
 mod cells;
+mod certificates;
 mod changes;
 mod channel;
 pub mod client;
@@ -26,9 +27,12 @@ pub mod dialer;
 mod erased_call;
 pub mod files;
 pub mod look_up;
+mod outlived_scan;
 pub mod probe;
+pub mod schema;
 pub mod search;
 mod secret;
+mod stalls;
 pub mod text;
 mod unary;
 

@@ -18,3 +18,13 @@ pub fn plural(number: u64, noun: &str) -> String {
     let ending = if number == 1 { "" } else { "s" };
     format!("{} {noun}{ending}", count(number))
 }
+
+/// Formats a time in milliseconds roughly, as in `1 minute` or `3 hours`.
+pub fn elapsed(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..60 => plural(seconds, "second"),
+        seconds @ 60..7_200 => plural(seconds / 60, "minute"),
+        seconds @ 7_200..172_800 => plural(seconds / 3_600, "hour"),
+        seconds => plural(seconds / 86_400, "day"),
+    }
+}

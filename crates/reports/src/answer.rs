@@ -43,7 +43,16 @@ pub struct Extent {
 /// Returns the current answer to a report. It may read findings and run look-ups, but reads no stored file.
 pub async fn answer(cluster: &Cluster, name: &Name, extent: Extent) -> Result<ReportAnswer, Error> {
     // The status comes first, so that the findings include those of every file that it counts as searched.
-    let mut status = cluster.report(name).await?;
+    Box::pin(answer_from(cluster, name, cluster.report(name).await?, extent)).await
+}
+
+/// Like [`answer()`], for a caller that has read the report's `status` to learn the size of the answer.
+pub async fn answer_from(
+    cluster: &Cluster,
+    name: &Name,
+    mut status: v1::GetReportResponse,
+    extent: Extent,
+) -> Result<ReportAnswer, Error> {
     let report = actions::summary(status.report.clone())?;
     let progress = actions::progress_of(cluster, name, &status).await?;
     let (artifact, definition) = Definition::read(cluster, name).await?;

@@ -64,8 +64,14 @@ impl Evidence {
     pub(crate) async fn collect(cluster: &Cluster, query: &Query<'_>) -> Result<Self, Error> {
         let mut evidence =
             Self { places: query.entries.iter().map(|_| Places::default()).collect(), ..Self::default() };
-        let mut record = Record::read(cluster, query.report, query.wait_ms, query.options.is_bounded).await;
-        evidence.add_recorded(query, &mut record).map_err(client::Error::from)?;
+        let mut added = Ok(());
+        let add = |record: &Record, hits: Vec<v1::ReportHit>| {
+            if added.is_ok() {
+                added = evidence.add_recorded(query, record, hits);
+            }
+        };
+        let record = Record::read(cluster, query.report, query.wait_ms, query.options.is_bounded, add).await;
+        added.map_err(client::Error::from)?;
         evidence.look_up_hashes(cluster, query, &record).await?;
         evidence.look_up_names(cluster, query, &record).await?;
         if query.entries.iter().any(|entry| entry.rule.is_some()) {
@@ -76,9 +82,14 @@ impl Evidence {
         Ok(Self { record_gap: record.gap, may_have_expired: record.may_have_expired, ..evidence })
     }
 
-    /// Takes the hits of a record.
-    fn add_recorded(&mut self, query: &Query<'_>, record: &mut Record) -> Result<(), ConvertError> {
-        for hit in std::mem::take(&mut record.hits) {
+    /// Adds some hits of a record.
+    fn add_recorded(
+        &mut self,
+        query: &Query<'_>,
+        record: &Record,
+        hits: Vec<v1::ReportHit>,
+    ) -> Result<(), ConvertError> {
+        for hit in hits {
             let Ok(at) = query.ids.binary_search(&(hit.indicator as usize)) else { continue };
             let entry = &query.entries[at];
             let mut place = ReportPlace::of_record(entry, hit)?;

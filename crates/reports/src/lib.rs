@@ -35,7 +35,7 @@ mod token;
 mod yara;
 
 pub use actions::{activate, create, deactivate, delete, list, progress, refresh};
-pub use answer::{Extent, answer};
+pub use answer::{Extent, answer, answer_from};
 pub use context::{HitContext, HitContextRequest, context};
 pub use draft::{LIMITS, ReportDraft};
 pub use error::Error;

@@ -11,10 +11,9 @@ use types::Name;
 
 use crate::evidence::{EXPORT_ACTION, RETRY_ACTION, open_gap};
 
-/// A report's record. The default has no hits and covers nothing, as with a leader of release 0.5.
+/// A report's record. The default covers nothing, as with a leader of release 0.5.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
-    pub(crate) hits: Vec<v1::ReportHit>,
     /// Whether the record covers all stored files and findings.
     pub(crate) is_current: bool,
     /// Whether retention may have removed hits before they were recorded.
@@ -26,21 +25,32 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Reads a record, and waits up to `wait_ms` for it to be current.
+    /// Reads a record, and waits up to `wait_ms` for it to be current. Passes its hits to `add` as they arrive.
     ///
     /// A failure is a gap, because only the record has the hits that have expired.
-    pub(crate) async fn read(cluster: &Cluster, report: &Name, wait_ms: u32, is_bounded: bool) -> Self {
+    pub(crate) async fn read(
+        cluster: &Cluster,
+        report: &Name,
+        wait_ms: u32,
+        is_bounded: bool,
+        mut add: impl FnMut(&Self, Vec<v1::ReportHit>) + Send,
+    ) -> Self {
         let request = v1::ReadReportHitsRequest { report: report.to_string(), wait_ms, ..Default::default() };
-        match cluster.report_hits(request).await {
-            Ok(records) => Self::new(records.and_then(|mut it| it.pop()).unwrap_or_default(), is_bounded),
+        let mut record = None;
+        let mut visit = |mut message: v1::ReportHits| {
+            let hits = std::mem::take(&mut message.hits);
+            add(record.get_or_insert_with(|| Self::new(message, is_bounded)), hits);
+        };
+        match cluster.visit_report_hits(request, &mut visit).await {
+            Ok(_) => record.unwrap_or_default(),
             Err(error) => Self { gap: Some(open_gap(error_chain(&error), RETRY_ACTION)), ..Self::default() },
         }
     }
 
     fn new(wire: v1::ReportHits, is_bounded: bool) -> Self {
-        let v1::ReportHits { report, hits, corpora, name_gaps, is_current, omitted, may_have_expired, .. } = wire;
+        let v1::ReportHits { report, corpora, name_gaps, is_current, omitted, may_have_expired, .. } = wire;
         if omitted > 0 && !is_bounded {
-            return Self { hits, may_have_expired, ..Self::default() };
+            return Self { may_have_expired, ..Self::default() };
         }
         let gap = (omitted > 0).then(|| {
             let omitted = plural(omitted, "hit");
@@ -48,7 +58,7 @@ impl Record {
                 format!("the stored answer omits about {omitted}, so hosts may be missing and first times late");
             open_gap(message, &EXPORT_ACTION.replace("REPORT", &report))
         });
-        Self { hits, is_current, may_have_expired, gap, corpora, name_gaps: name_gaps.unwrap_or_default().gaps }
+        Self { is_current, may_have_expired, gap, corpora, name_gaps: name_gaps.unwrap_or_default().gaps }
     }
 
     /// Returns whether the record has the hits in a findings object.

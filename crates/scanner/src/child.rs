@@ -9,14 +9,16 @@ use std::{
     },
     path::Path,
     process::{Command, ExitCode, ExitStatus},
+    sync::{Arc, Mutex, Weak},
 };
 
 use rustix::{
     io::retry_on_intr,
     process::{Pid, Signal, WaitOptions, kill_process, waitpid},
 };
+use types::Lock as _;
 
-use crate::{compiler, fork_server, inspector, namespaces, notices, sandbox::Sandbox};
+use crate::{compiler, fork_server, inspector, namespaces, notices, sandbox::Sandbox, spawner};
 
 /// A path to this program that stays valid if its file is replaced.
 pub(crate) const THIS_PROGRAM: &str = "/proc/self/exe";
@@ -41,6 +43,27 @@ pub(crate) struct Child {
     pid: Pid,
     /// The exit status, once the process has been reaped. Its ID may then belong to another process.
     status: Option<ExitStatus>,
+    /// The ID for [`KillSwitch`]es. It is removed before the process is reaped.
+    killable: Arc<Mutex<Option<Pid>>>,
+}
+
+/// A handle with which another thread can kill a scanner whose owner is blocked. The owner still has to reap it.
+#[derive(Clone, Debug)]
+pub struct KillSwitch(Weak<Mutex<Option<Pid>>>);
+
+impl KillSwitch {
+    /// Returns whether the owner still has the process.
+    pub fn is_connected(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    pub fn kill(&self) {
+        let Some(killable) = self.0.upgrade() else { return };
+        let pid = killable.locked();
+        if let Some(pid) = *pid {
+            let _ = kill_process(pid, Signal::KILL); // fails only if the process is gone
+        }
+    }
 }
 
 impl Child {
@@ -60,13 +83,17 @@ impl Child {
         {
             return Ok(Self::from_pid(pid));
         }
-        let ([stdin, stdout, stderr], mut command) = (stdio, Command::new(executable));
+        let mut command = Command::new(executable);
         command.arg0(name).args(arguments).env_clear().env("GLIBC_TUNABLES", MALLOC_TUNABLES);
-        Ok(Self::from_pid(Pid::from_child(&command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?)))
+        spawner::spawn(command, stdio).map(Self::from_pid)
     }
 
     pub(crate) fn from_pid(pid: Pid) -> Self {
-        Self { pid, status: None }
+        Self { pid, status: None, killable: Arc::new(Mutex::new(Some(pid))) }
+    }
+
+    pub(crate) fn kill_switch(&self) -> KillSwitch {
+        KillSwitch(Arc::downgrade(&self.killable))
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -80,6 +107,7 @@ impl Child {
     }
 
     pub(crate) fn wait(&mut self) -> io::Result<ExitStatus> {
+        *self.killable.locked() = None;
         loop {
             if let Some(status) = self.status {
                 return Ok(status);

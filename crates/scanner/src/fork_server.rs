@@ -114,14 +114,20 @@ impl Drop for ForkServer {
 /// Starts a child of this process's main thread. Returns `None` if there is no server, or if it fails.
 pub(crate) fn fork(arguments: &[String], stdio: &[OwnedFd; 3]) -> Option<Pid> {
     let server = SERVER.lock().ok()?;
-    let (socket, request, descriptors) = (server.as_ref()?, arguments.join(" "), stdio.each_ref().map(AsFd::as_fd));
-    let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    control.push(SendAncillaryMessage::ScmRights(&descriptors));
-    retry_on_intr(|| sendmsg(socket, &[IoSlice::new(request.as_bytes())], &mut control, SendFlags::NOSIGNAL)).ok()?;
+    let socket = server.as_ref()?;
+    send_request(socket, arguments.join(" ").as_bytes(), stdio).ok()?;
     let mut pid = [0; size_of::<i32>()];
     retry_on_intr(|| rustix::io::read(socket, &mut pid)).ok()?;
     Pid::from_raw(i32::from_ne_bytes(pid))
+}
+
+/// Sends a request with the standard streams of the process to start.
+pub(crate) fn send_request(socket: &OwnedFd, request: &[u8], stdio: &[OwnedFd; 3]) -> Result<usize, Errno> {
+    let descriptors = stdio.each_ref().map(AsFd::as_fd);
+    let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&descriptors));
+    retry_on_intr(|| sendmsg(socket, &[IoSlice::new(request)], &mut control, SendFlags::NOSIGNAL))
 }
 
 /// Answers each request with the ID of a new process. Returns `None` when the client has gone or a request fails. In a
@@ -131,7 +137,7 @@ fn answer_requests(socket: OwnedFd, serve: Serve) -> Option<ExitCode> {
     ignore_termination_signals();
     loop {
         let mut request = [0; MAX_REQUEST_BYTES];
-        let (length, stdio) = receive(&socket, &mut request)?;
+        let (length, stdio) = receive(&socket, &mut request, RecvFlags::empty())?;
         let role = Role::parse(str::from_utf8(&request[..length]).ok()?.split(' '))?;
         let (mut start_reader, mut start_writer) = io::pipe().ok()?;
         let isolated = role.needs_namespaces().then(|| clone_sibling(namespaces::FLAGS.bits())).and_then(Result::ok);
@@ -158,10 +164,10 @@ fn answer_requests(socket: OwnedFd, serve: Serve) -> Option<ExitCode> {
 }
 
 /// Receives a request. Returns its length, and the standard streams of the process to start.
-fn receive(socket: &OwnedFd, request: &mut [u8]) -> Option<(usize, [OwnedFd; 3])> {
+pub(crate) fn receive(socket: &OwnedFd, request: &mut [u8], flags: RecvFlags) -> Option<(usize, [OwnedFd; 3])> {
     let mut space = [MaybeUninit::uninit(); CONTROL_BYTES];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = retry_on_intr(|| recvmsg(socket, &mut [IoSliceMut::new(request)], &mut control, RecvFlags::empty()));
+    let received = retry_on_intr(|| recvmsg(socket, &mut [IoSliceMut::new(request)], &mut control, flags));
     let RecvAncillaryMessage::ScmRights(mut streams) = control.drain().next()? else { return None };
     Some((received.ok()?.bytes, [streams.next()?, streams.next()?, streams.next()?]))
 }

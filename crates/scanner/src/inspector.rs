@@ -186,7 +186,8 @@ async fn run(
     wire::send_file(socket.as_fd(), content).map_err(io::Error::from)?;
     socket.set_nonblocking(true)?;
     let mut socket = tokio::net::UnixStream::from_std(socket)?;
-    let mut child = Command::new(&launcher.executable)
+    let mut command = Command::new(&launcher.executable);
+    let spawned = command
         .arg0(launcher.name)
         .args([SUBCOMMAND, &format!("{MEMORY_FLAG}={}", launcher.sandbox.memory_limit_bytes)])
         .env_clear()
@@ -194,7 +195,10 @@ async fn run(
         .stdout(OwnedFd::from(child_end))
         .stderr(Stdio::null())
         .kill_on_drop(true)
-        .spawn()?;
+        .spawn();
+    // The command has a descriptor of the file, and closing that blocks if its mount has hung.
+    let _ = tokio::task::spawn_blocking(move || drop(command)).await;
+    let mut child = spawned?;
     let exchange = async {
         let encoded = rmp_serde::to_vec(request)?;
         // If the process ends early, its response or exit status gives the reason.

@@ -28,12 +28,14 @@ pub mod one_pass;
 mod passwords;
 mod process;
 mod sandbox;
+mod spawner;
 pub mod wire;
 
 pub use budget::SharedBudget;
-pub use child::{Role, Serve, reset_sigchld, run_if_child};
+pub use child::{KillSwitch, Role, Serve, reset_sigchld, run_if_child};
 pub use fork_server::ForkServer;
 pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout};
 pub use sandbox::{Error as SandboxError, Sandbox, die_with_parent};
 pub use sniff::{CONTAINER_HEAD_BYTES, may_be_container};
+pub use spawner::start_spawner;

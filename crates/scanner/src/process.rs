@@ -17,7 +17,7 @@ use rustix::{
 use tracing::warn;
 
 use crate::{
-    child::{Child, MEMORY_FLAG, NO_SPILL_FLAG, SCANNER, YARA_X_FLAG},
+    child::{Child, KillSwitch, MEMORY_FLAG, NO_SPILL_FLAG, SCANNER, YARA_X_FLAG},
     notices,
     sandbox::Sandbox,
     wire::{self, Connection, Progress, Request, Settings},
@@ -115,6 +115,15 @@ impl Process {
 
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
+    }
+
+    pub(crate) fn kill_switch(&self) -> KillSwitch {
+        self.child.kill_switch()
+    }
+
+    /// Returns a pipe that hangs up when the scanner has exited, including its process in the new namespaces.
+    pub(crate) fn exit_pipe(&self) -> Option<PipeReader> {
+        self.stderr.as_ref()?.try_clone().ok()
     }
 
     /// Waits up to `timeout` for the connection to become readable or writable. Logs the scanner's standard error.

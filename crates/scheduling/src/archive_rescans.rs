@@ -25,7 +25,7 @@ use types::{
 use crate::{Command, Corpus, Event, State};
 
 /// Maximum number of segments per command. At 4096 files per segment, a command is at most about 3 MiB.
-const SEGMENTS_PER_COMMAND: usize = 256;
+pub(crate) const SEGMENTS_PER_COMMAND: usize = 256;
 /// Maximum number of rescan requests for one segment while the archive limits and worker capabilities stay the same.
 /// This stops a failing rescan from repeating forever.
 ///

@@ -11,11 +11,21 @@ pub struct Attempts {
     pub acquired: u32,
     /// Number of failures caused by the segment or the rules.
     pub failed: u32,
-    /// Number of times that a worker's session ended while the worker held the segment's lease.
+    /// Number of times that a worker was lost while it held the segment's lease.
     pub lost: u32,
     /// Earliest time at which the segment may be assigned to a worker again.
     pub not_before: Timestamp,
     pub last_error: Option<String>,
+    /// Number of times that a worker shut down in order while it held the lease. Added in log format 15.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub returned: u32,
+    /// The longest time for which one of those workers held it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub longest_returned_ms: u64,
+}
+
+fn is_zero<T: Copy + Into<u64>>(number: &T) -> bool {
+    (*number).into() == 0
 }
 
 /// Backoff after a transient failure. It doubles with each further transient failure, at most [`MAX_DOUBLINGS`] times.
@@ -28,8 +38,8 @@ impl Attempts {
     /// Adds exponential backoff for transient failures, which are exempt from the attempt limit and so can repeat
     /// indefinitely. Only the leader's planner enforces this extra delay.
     fn backoff_until(&self) -> Timestamp {
-        let Self { acquired, failed, lost, not_before, last_error: _ } = self;
-        let transient_failures = acquired.saturating_sub(*failed).saturating_sub(*lost);
+        let Self { acquired, failed, lost, not_before, last_error: _, returned, longest_returned_ms: _ } = self;
+        let transient_failures = acquired.saturating_sub(*failed).saturating_sub(*lost).saturating_sub(*returned);
         match (*not_before, transient_failures) {
             (Timestamp(0), _) | (_, 0) => *not_before,
             (_, transient_failures) => {
@@ -40,8 +50,15 @@ impl Attempts {
 }
 
 /// A first attempt that has not failed.
-const FIRST_ATTEMPT: Attempts =
-    Attempts { acquired: 1, failed: 0, lost: 0, not_before: Timestamp(0), last_error: None };
+const FIRST_ATTEMPT: Attempts = Attempts {
+    acquired: 1,
+    failed: 0,
+    lost: 0,
+    not_before: Timestamp(0),
+    last_error: None,
+    returned: 0,
+    longest_returned_ms: 0,
+};
 
 type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 
@@ -95,6 +112,11 @@ impl AttemptTable {
     pub(crate) fn backing_off(&self, now: Timestamp) -> impl Iterator<Item = (SegmentOrdinal, Timestamp)> {
         let ends = self.others.iter().map(|(segment, attempts)| (*segment, attempts.backoff_until()));
         ends.filter(move |(_, end)| *end > now)
+    }
+
+    /// Returns the segments that a worker has returned.
+    pub(crate) fn returned(&self) -> impl Iterator<Item = (SegmentOrdinal, &Attempts)> {
+        self.others.iter().filter(|(_, attempts)| attempts.returned > 0).map(|(segment, attempts)| (*segment, attempts))
     }
 
     pub(crate) fn is_backing_off(&self, segment: SegmentOrdinal, now: Timestamp) -> bool {

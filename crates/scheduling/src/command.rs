@@ -309,6 +309,8 @@ pub enum Command {
         /// Includes the entries that the files in `segments` replace.
         ended: Vec<Ended>,
     },
+    /// Makes jobs pending again without counting a failure or a lost worker. Added in log format 15.
+    ReturnJobs(crate::ReturnedJobs),
 }
 
 /// The scope of a rescan.
@@ -346,6 +348,7 @@ impl Command {
     /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::ReturnJobs(_) => crate::RETURNS_FORMAT,
             Self::Cell(CellCommand::SetHeld { .. }) => crate::HOLD_FORMAT,
             Self::Query(_) => crate::QUERIES_FORMAT,
             Self::EnableFormat15 => 15,
@@ -573,6 +576,7 @@ impl Command {
             | Self::SettleAttempt { .. }
             | Self::AppendSegments { .. }
             | Self::SettleListing { .. }
+            | Self::ReturnJobs(_)
             | Self::AllocateNode
             | Self::Approvals(_)
             | Self::Cell(_)
@@ -698,6 +702,7 @@ impl Command {
             | Self::SetShare { .. }
             | Self::EnableTriage
             | Self::EnableAlerts
+            | Self::ReturnJobs(_)
             | Self::AllocateNode => BASE_BYTES,
         }
     }

@@ -66,6 +66,7 @@ mod review;
 mod ruleset;
 mod segment_list;
 mod share;
+mod stalls;
 mod state;
 mod token;
 mod transfer;
@@ -134,7 +135,7 @@ pub use lease::{Lease, Session};
 pub use lifecycle::{LIFECYCLE_FORMAT, LifecycleFlags};
 pub use pending_work::{PendingWork, PendingWorkCache};
 pub use planner::{
-    ADVANCE_TIMEOUT_MS, Capabilities, FreeSlots, Planner, Reservations, WorkerDatasets, awaited_datasets,
+    ADVANCE_TIMEOUT_MS, Capabilities, FreeSlots, JobReport, Planner, Reservations, WorkerDatasets, awaited_datasets,
 };
 pub use policy::{
     DEFAULT_SEVERITY_FORMAT, MAX_DEFAULT_SEVERITIES, MAX_OVERRIDES, MAX_SUPPRESSIONS, POLICY_FORMAT, PolicyChange,
@@ -155,7 +156,11 @@ pub use retries::RetryTimers;
 pub use review::{HELD_REVIEW_FORMAT, HeldFile, HeldReview, HeldRule};
 pub use ruleset::{AUTHORS_FORMAT, Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
-pub use state::{FAILED_ATTEMPTS_LIMIT, HOLD_FORMAT, LOST_ATTEMPTS_LIMIT, MissingHashCauses, State};
+pub use stalls::{PATIENT_STALL_AFTER_MS, STALL_AFTER_MS, Stall, StallDetector, StallPhase, StalledWork};
+pub use state::{
+    FAILED_ATTEMPTS_LIMIT, HOLD_FORMAT, LOST_ATTEMPTS_LIMIT, MissingHashCauses, OutlivedScan, RETURNS_FORMAT,
+    ReturnedJobs, State,
+};
 pub use token::{INGEST_FORMAT, Token, TokenCommand};
 pub use transfer::{
     Chunk, ImportError, LARGE_MOVES_FORMAT, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES,

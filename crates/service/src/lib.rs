@@ -5,8 +5,15 @@
 
 #[cfg(feature = "server")]
 pub mod accept;
+#[cfg(feature = "task")]
+pub mod budget;
+#[cfg(feature = "server")]
+mod certificates;
 pub mod clock;
+#[cfg(feature = "server")]
+pub mod diagnostics;
 pub mod fs;
+pub mod heap;
 #[cfg(feature = "server")]
 pub mod http;
 #[cfg(feature = "server")]
@@ -18,6 +25,8 @@ pub mod parent_death;
 pub mod process;
 #[cfg(feature = "server")]
 pub mod routes;
+#[cfg(feature = "server")]
+pub mod scrape;
 #[cfg(feature = "server")]
 pub mod signal;
 #[cfg(feature = "task")]

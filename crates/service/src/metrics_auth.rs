@@ -214,6 +214,13 @@ impl<T> fmt::Debug for Reloading<T> {
     }
 }
 
+impl Args {
+    /// Reads the token, for a client of the metrics. Returns `None` if no token file is set.
+    pub fn token(&self) -> Result<Option<Arc<str>>, Error> {
+        self.metrics_token_file.as_deref().map(|path| read_token(path, None)).transpose()
+    }
+}
+
 fn read_token(path: &Path, _previous: Option<&Arc<str>>) -> Result<Arc<str>, Error> {
     let text = fs::read(path)
         .and_then(types::text::decode)

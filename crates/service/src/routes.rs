@@ -1,7 +1,7 @@
 //! The health and metrics routes that every server offers.
 //!
 //! ```text
-//! GET /healthz    liveness; always 200, because fatal errors exit the process
+//! GET /healthz    liveness; 200, or 503 with the reason if the program has stalled
 //! GET /readyz     readiness; 200, or 503 with the reason
 //! GET /metrics    OpenMetrics or the Prometheus text format, depending on `Accept`
 //! ```
@@ -23,14 +23,19 @@ use tokio::task::spawn_blocking;
 /// `readiness` returns `Ok` with the response text, or `Err` with the reason why the program is not ready. The callback
 /// must not block.
 pub fn health(readiness: impl Fn() -> Result<&'static str, String> + Send + Sync + 'static) -> Router {
-    let readiness = Arc::new(readiness);
-    let readyz = move || {
-        std::future::ready(match readiness() {
+    probe("/readyz", readiness).route("/healthz", get(liveness))
+}
+
+/// Returns a router for one health check at `path`. `check` is as in [`health`].
+pub fn probe(path: &str, check: impl Fn() -> Result<&'static str, String> + Send + Sync + 'static) -> Router {
+    let check = Arc::new(check);
+    let respond = move || {
+        std::future::ready(match check() {
             Ok(text) => (StatusCode::OK, format!("{text}\n")),
             Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         })
     };
-    Router::new().route("/healthz", get(liveness)).route("/readyz", get(readyz))
+    Router::new().route(path, get(respond))
 }
 
 /// Returns a router for `/metrics`.
@@ -55,14 +60,27 @@ pub fn metrics(encode: impl Fn(&mut String) -> fmt::Result + Send + Sync + 'stat
     Router::new().route("/metrics", get(scrape))
 }
 
+/// Adds the metrics that every program has to `text`, which is in OpenMetrics format: those of its log and certificates.
+pub fn add_process_metrics(text: &mut String) {
+    telemetry::output::add_lost_lines_metric(text);
+    let end = text.strip_suffix("# EOF\n").map_or(text.len(), str::len);
+    text.insert_str(end, &crate::certificates::encode(&auth::expiry::in_use(), crate::clock::unix_millis()));
+}
+
 /// Handles `GET /healthz`.
 pub async fn liveness() -> &'static str {
     "ok\n"
 }
 
 /// Builds a metrics response in the format that the request's `headers` prefer. `text` holds the metrics in OpenMetrics
-/// format.
-pub fn metrics_response(headers: &HeaderMap, text: String) -> Response {
+/// format. Calls [`add_process_metrics`].
+pub fn metrics_response(headers: &HeaderMap, mut text: String) -> Response {
+    add_process_metrics(&mut text);
+    negotiate(headers, text)
+}
+
+/// Like [`metrics_response`], for metrics that are already complete.
+pub fn negotiate(headers: &HeaderMap, text: String) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (content_type, body) = telemetry::exposition(accept, text);
     ([(header::CONTENT_TYPE, content_type)], body).into_response()
@@ -100,8 +118,11 @@ mod tests {
     #[tokio::test]
     async fn metrics_format_follows_the_accept_header() {
         let router = metrics(|text| text.write_str("up 1\n# EOF\n"));
-        assert_eq!(fetch(router.clone(), "/metrics", "*/*").await, (200, "up 1\n# EOF\n".to_owned()));
-        assert_eq!(fetch(router, "/metrics", "text/plain").await, (200, "up 1\n".to_owned()));
+        for (accept, end) in [("*/*", "# EOF\n"), ("text/plain", "")] {
+            let (status, text) = fetch(router.clone(), "/metrics", accept).await;
+            let end = format!("\ndragnet_lost_log_lines_total 0\n{end}");
+            assert!(status == 200 && text.starts_with("up 1\n") && text.ends_with(&end), "{text}");
+        }
     }
 
     #[tokio::test]

@@ -70,6 +70,10 @@ impl Store {
 
     /// Reads a mutable object and its version tag. Returns `None` if it does not exist.
     pub async fn get_versioned(&self, key: &str) -> Result<Option<(Bytes, ObjectVersion)>, Error> {
+        self.repeat_if_local(|| Box::pin(self.try_get_versioned(key))).await
+    }
+
+    async fn try_get_versioned(&self, key: &str) -> Result<Option<(Bytes, ObjectVersion)>, Error> {
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
         let object = match self.inner.objects.get(&path).await {
@@ -101,7 +105,8 @@ impl Store {
     ) -> Result<CasResult, Error> {
         let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
-        self.ensure_marker().await?;
+        // Only the check is repeated, because a write that fails may have been applied.
+        self.repeat_if_local(|| Box::pin(self.ensure_marker())).await?;
         let etag_form = self.ensure_conditional_writes().await?;
         let _lock = match self.local_path(key) {
             Some(file) => Some(lock(&file).await.map_err(|source| to_error(local_error(source)))?),

@@ -2,6 +2,9 @@
 
 use std::{error, io, path::PathBuf};
 
+/// The error codes with which a server asks the client to slow down.
+pub(crate) const THROTTLING_CODES: [&str; 2] = ["SlowDown", "ServerBusy"];
+
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -98,7 +101,14 @@ impl Error {
     /// Returns whether the server asked the client to slow down. A 503 with another code may concern only one object.
     pub fn is_throttled(&self) -> bool {
         let summary = self.summary();
-        [": 429 Too Many Requests", " (SlowDown)", " (ServerBusy)"].iter().any(|status| summary.contains(status))
+        summary.contains(": 429 Too Many Requests")
+            || THROTTLING_CODES.iter().any(|code| summary.contains(&format!(" ({code})")))
+    }
+
+    /// Returns whether a directory is unmounted, or has returned an I/O error that may pass by itself.
+    pub(crate) fn is_local_outage(&self) -> bool {
+        let is_io_error = self.has_io_error(|kind| kind != io::ErrorKind::NotFound);
+        matches!(self, Self::MarkerMissing { .. }) || (is_io_error && self.is_retryable() && !self.is_full())
     }
 
     fn has_io_error(&self, predicate: impl Fn(io::ErrorKind) -> bool) -> bool {

@@ -65,13 +65,25 @@ pub enum ReadEvent {
     Throttled,
 }
 
-/// A callback for the events of a read.
+/// A callback for the events of a read. All requests for parts of one object should use clones of one observer.
 #[derive(Clone)]
-pub struct ReadObserver(Arc<dyn Fn(ReadEvent) + Send + Sync>);
+pub struct ReadObserver {
+    callback: Arc<dyn Fn(ReadEvent) + Send + Sync>,
+    has_content: Arc<AtomicBool>,
+}
 
 impl ReadObserver {
     pub fn new(callback: impl Fn(ReadEvent) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(callback))
+        Self { callback: Arc::new(callback), has_content: Arc::default() }
+    }
+
+    pub(crate) fn record_content(&self) {
+        self.has_content.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the server has begun to send any part of the object.
+    pub(crate) fn has_content(&self) -> bool {
+        self.has_content.load(Ordering::Relaxed)
     }
 }
 
@@ -173,10 +185,10 @@ impl HttpService for TimeoutClient {
             let is_head = request.method() == "HEAD";
             let known_size = request.extensions().get().copied();
             let observer = request.extensions().get::<ReadObserver>().cloned();
-            let observe = |event| observer.iter().for_each(|ReadObserver(callback)| callback(event));
+            let observe = |event| observer.iter().for_each(|observer| (observer.callback)(event));
             observe(ReadEvent::Sent);
             let response = match write_timeout(&request) {
-                None => self.reader.execute(request).await?,
+                None => crate::read_activity::execute(&self.reader, request).await?,
                 Some(limit) => match request.extensions().get::<ConditionalWrite>().cloned() {
                     Some(state) => self.write_if(request, limit, &state).await?,
                     None => write(&self.writer, request, limit).await?,

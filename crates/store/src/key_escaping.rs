@@ -20,7 +20,7 @@ use object_store::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quick_xml::escape as xml;
 
-use crate::{http_client, pagination::LoopDetector};
+use crate::{http_client, outage_client::OutageClient, pagination::LoopDetector};
 
 /// The escape for DEL. U+E000 to U+E01F escape the other control characters.
 const DELETE: char = '\u{E020}';
@@ -119,7 +119,7 @@ struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient, object_store::Error> {
-        let client = http_client::connect(options)?;
+        let client = HttpClient::new(OutageClient(http_client::connect(options)?));
         Ok(HttpClient::new(KeyEscapingClient {
             client,
             signer: Arc::clone(&self.signer),

@@ -4,9 +4,9 @@
 //! Most objects are immutable, so repeating a [`Store::put`] is harmless and readers need no locks. Mutable objects are
 //! updated with [`Store::compare_and_swap`], and unique names are claimed with [`Store::put_new`].
 //!
-//! There is no caching. The only retries are those of the underlying client, whose retry budget is reset whenever a
-//! download makes progress. A caller that needs more retries should add them in only one layer; see
-//! [`Error::is_retryable`].
+//! There is no caching. The underlying client retries a request for a few seconds, and again whenever a download makes
+//! progress. A long job runs under [`OutageRetries`], which take over for minutes. Any other caller that needs more
+//! retries should add them in only one layer; see [`Error::is_retryable`].
 //!
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.
@@ -31,8 +31,11 @@ pub mod keys;
 mod list;
 mod listing_page;
 mod marker;
+mod outage;
+mod outage_client;
 mod pagination;
 pub mod profiles;
+mod read_activity;
 mod read_errors;
 mod resume;
 mod s3_config;
@@ -50,5 +53,7 @@ pub use entries_from::{offset_before, valid_offset};
 pub use error::{Error, summarize};
 pub use http_client::{ReadEvent, ReadObserver};
 pub use list::{ListedObject, ObjectInfo};
+pub use outage::OutageRetries;
+pub use read_activity::ReadActivity;
 pub use store::Store;
 pub use version::{Version, opaque as opaque_etag};

@@ -1,7 +1,8 @@
 //! Resumes downloads after connection failures.
 //!
 //! The client's own retries are limited in number and total time, which is not enough for the largest objects. This
-//! module resumes with a new range request as long as the previous request delivered some data.
+//! module resumes with a new range request as long as the previous request delivered some data, or else under the
+//! task's [`crate::OutageRetries`].
 
 use std::io;
 
@@ -14,6 +15,7 @@ use object_store::{GetOptions, GetRange, GetResult, ObjectStore as _, path::Path
 
 use crate::{
     Error, ReadObserver, Store,
+    outage::Attempts,
     read_errors::is_storage_failure,
     store::local_error,
     version::{UNKNOWN_SIZE, is_strong},
@@ -73,6 +75,7 @@ impl Store {
 
 impl Download {
     async fn next(mut self) -> Result<Option<(Bytes, Self)>, Error> {
+        let mut attempts = None;
         loop {
             let error = match self.chunks.next().await {
                 Some(Ok(chunk)) => {
@@ -84,8 +87,16 @@ impl Download {
                 None => local_error(io::ErrorKind::UnexpectedEof.into()),
                 Some(Err(error)) => error,
             };
-            if !self.made_progress || self.offset >= self.end || self.etag.is_none() {
+            if self.offset >= self.end || self.etag.is_none() {
                 return Err(self.convert_error(error));
+            }
+            if !self.made_progress {
+                attempts = attempts.or_else(Attempts::start);
+                let error = self.convert_error(error);
+                let Some(attempts) = attempts.as_mut().filter(|_| error.is_retryable()) else { return Err(error) };
+                if !attempts.back_off(&error.summary()).await {
+                    return Err(error);
+                }
             }
             self.resume().await?;
         }

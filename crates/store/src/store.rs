@@ -128,6 +128,10 @@ impl Store {
     /// The object is durable when this returns. On a local disk, the file and all its ancestor directories are synced,
     /// which usually costs 2 fsyncs on tokio's blocking pool.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
+        self.repeat_if_local(|| Box::pin(self.try_put(key, bytes.clone()))).await
+    }
+
+    async fn try_put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
         let to_error = |source| Error::Put { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
         self.ensure_marker().await?;
@@ -164,6 +168,10 @@ impl Store {
 
     /// Reads a byte range of an object. Returns fewer bytes if the object ends within the range.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        self.repeat_if_local(|| Box::pin(self.try_get_range(key, range.clone()))).await
+    }
+
+    async fn try_get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let path = parse_key(key).map_err(|source| Error::Get { key: key.to_owned(), source: Box::new(source) })?;
         match self.inner.objects.get_range(&path, range).await {
             Ok(bytes) => Ok(bytes),
@@ -177,6 +185,10 @@ impl Store {
     /// Reads the first `max_bytes` of an object, which must be at least 1, and returns them with the object's size.
     /// Takes one request. Returns `None` if the object does not exist.
     pub async fn get_start(&self, key: &str, max_bytes: u64) -> Result<Option<(Bytes, u64)>, Error> {
+        self.repeat_if_local(|| Box::pin(self.try_get_start(key, max_bytes))).await
+    }
+
+    async fn try_get_start(&self, key: &str, max_bytes: u64) -> Result<Option<(Bytes, u64)>, Error> {
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
         let options = object_store::GetOptions { range: Some((0..max_bytes).into()), ..Default::default() };
@@ -199,6 +211,10 @@ impl Store {
 
     /// Returns an object's size in bytes, or `None` if it does not exist.
     pub async fn size(&self, key: &str) -> Result<Option<u64>, Error> {
+        self.repeat_if_local(|| Box::pin(self.try_size(key))).await
+    }
+
+    async fn try_size(&self, key: &str) -> Result<Option<u64>, Error> {
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
         match self.inner.objects.head(&path).await {
@@ -215,6 +231,10 @@ impl Store {
 
     /// Like [`Store::get`], but returns `None` if the object does not exist.
     pub async fn get_optional(&self, key: &str) -> Result<Option<Bytes>, Error> {
+        self.repeat_if_local(|| Box::pin(self.try_get_optional(key))).await
+    }
+
+    async fn try_get_optional(&self, key: &str) -> Result<Option<Bytes>, Error> {
         let to_error = |source| Error::Get { key: key.to_owned(), source: Box::new(source) };
         let path = parse_key(key).map_err(to_error)?;
         match self.inner.objects.get(&path).await {

@@ -1,6 +1,7 @@
 //! Tests the S3 client against a scripted, misbehaving server.
 
 mod conditional_writes;
+mod outages;
 mod reads;
 
 use std::sync::{Arc, Mutex};

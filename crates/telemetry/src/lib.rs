@@ -3,7 +3,7 @@
 //! With the `traces` feature, `init_traced` also exports spans to a collector, at the cost of a larger binary.
 //!
 //! Each component decides which events to log. This crate only filters and formats them. Logs go to standard error,
-//! because standard output is reserved for a program's results.
+//! because standard output is reserved for a program's results. A server never waits for its log: see [`output`].
 
 mod args;
 mod build;
@@ -13,6 +13,11 @@ pub mod command_line;
 mod exporter;
 mod exposition;
 mod listen;
+pub mod output;
+mod overflow;
+mod queue;
+pub mod recent;
+pub mod redact;
 #[cfg(feature = "traces")]
 mod traced;
 
@@ -21,6 +26,7 @@ pub use build::build_info;
 pub use chain::chain;
 pub use exposition::exposition;
 pub use listen::{bind_any, listen};
+pub use output::flush;
 #[cfg(feature = "traces")]
 pub use traced::{Traced, init_traced};
 
@@ -31,9 +37,11 @@ use std::process::ExitCode;
 use tracing::{Subscriber, error};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::{MakeWriter, SubscriberBuilder};
+use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::chain::Chain;
+use crate::output::{Buffering, LogWriter};
 
 /// Exit codes for fatal errors. `USAGE` tells a supervisor that a restart will not help.
 pub mod exit {
@@ -43,23 +51,33 @@ pub mod exit {
     pub const USAGE: u8 = 64;
 }
 
-/// A handle showing that logging is initialized. `main` uses it to report a fatal error.
+/// A handle showing that logging is initialized. `main` uses it to report a fatal error. Dropping it flushes the log.
 #[derive(Debug)]
 #[must_use = "use this to report a fatal error"]
 pub struct Telemetry {
-    _private: (),
+    _buffering: Option<Buffering>,
 }
 
-/// Initializes logging to standard error, as configured by `args`.
+/// Initializes a server's logging to standard error, as configured by `args`. Lines are dropped while it is blocked.
 ///
 /// Only the first call in a process takes effect, so a test can run several components that each initialize logging.
 pub fn init(args: &Args) -> Telemetry {
-    let already_set = match args.format(stderr().is_terminal()) {
-        Format::Text => text(args.log.to_env_filter(), use_colours(), stderr).try_init(),
-        Format::Json => json(args.log.to_env_filter(), stderr).try_init(),
+    Telemetry::new(!set_subscriber(args))
+}
+
+/// Like [`init`], for a command that ends by itself. It waits for standard error, and drops no line.
+pub fn init_for_command(args: &Args) {
+    set_subscriber(args);
+}
+
+/// Sets the process's subscriber. Returns `false` if it already has one.
+fn set_subscriber(args: &Args) -> bool {
+    let filter = args.log.to_env_filter();
+    let writer = LogWriter::default();
+    match args.format(stderr().is_terminal()) {
+        Format::Text => text(filter, use_colours(), writer).with(recent::Recorder).try_init().is_ok(),
+        Format::Json => json(filter, writer).with(recent::Recorder).try_init().is_ok(),
     }
-    .is_err();
-    Telemetry::new(already_set)
 }
 
 fn use_colours() -> bool {
@@ -76,8 +94,9 @@ impl Telemetry {
     fn new(already_set: bool) -> Self {
         if already_set {
             tracing::debug!("logging is already initialized");
+            return Self { _buffering: None };
         }
-        Self { _private: () }
+        Self { _buffering: Some(output::buffer()) }
     }
 
     /// Logs `error` with all its causes on one line, as "a: b: c", and returns `code` as an exit code.
@@ -90,10 +109,7 @@ impl Telemetry {
     }
 }
 
-/// Returns a builder for the log subscriber.
-///
-/// The subscriber silently drops log lines that cannot be written, for example on a full disk. Reporting the failed
-/// write to standard error would end the process.
+/// Returns a builder for the log subscriber, which must not report its own errors directly to standard error.
 fn base_builder() -> SubscriberBuilder {
     tracing_subscriber::fmt().log_internal_errors(false)
 }
@@ -157,7 +173,7 @@ mod tests {
         let output = Output::default();
         let subscriber = text(filter("info"), false, output.writer());
         let error = std::io::Error::other("disk on fire");
-        tracing::subscriber::with_default(subscriber, || Telemetry { _private: () }.fail(exit::FAILURE, &error));
+        tracing::subscriber::with_default(subscriber, || Telemetry { _buffering: None }.fail(exit::FAILURE, &error));
 
         let lines = output.take();
         assert_eq!(lines.lines().count(), 1, "{lines}");

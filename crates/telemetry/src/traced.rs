@@ -18,7 +18,7 @@ use tracing_subscriber::{
     Layer, filter::Targets, layer::SubscriberExt as _, registry::LookupSpan, util::SubscriberInitExt as _,
 };
 
-use crate::{Args, Format, Telemetry, chain::Chain, exporter, use_colours};
+use crate::{Args, Format, Telemetry, chain::Chain, exporter, output::LogWriter, use_colours};
 
 /// Timeout for flushing the remaining spans at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ pub fn init_traced(args: &Args, service: &'static str) -> Traced {
     }
     match provider(service) {
         Ok(provider) => {
-            let lines = log_layer(args).with_filter(args.log.to_env_filter());
+            let lines = log_layer(args).and_then(crate::recent::Recorder).with_filter(args.log.to_env_filter());
             let subscriber = tracing_subscriber::registry().with(lines).with(span_layer(&provider, service));
             let telemetry = Telemetry::new(subscriber.try_init().is_err());
             Traced { telemetry, provider: Some(provider) }
@@ -115,8 +115,7 @@ fn log_layer<S>(args: &Args) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    // As in `crate::init`, drop lines that cannot be written.
-    let layer = tracing_subscriber::fmt::layer().with_writer(stderr).log_internal_errors(false);
+    let layer = tracing_subscriber::fmt::layer().with_writer(LogWriter::default()).log_internal_errors(false);
     match args.format(stderr().is_terminal()) {
         Format::Text => layer.with_ansi(use_colours()).boxed(),
         Format::Json => layer.json().flatten_event(true).boxed(),

@@ -34,7 +34,11 @@ pub fn assert_documented(program: &str, scrape: &str) {
     // Tests in other threads and processes may update the page at the same time.
     let lock = File::open(&path).expect("the metrics reference exists");
     lock.lock().expect("the metrics reference can be locked");
-    let page = fs::read_to_string(&path).expect("the metrics reference is readable");
+    let mut page = fs::read_to_string(&path).expect("the metrics reference is readable");
+    let heading = format!("\n## {program}\n");
+    if !page.contains(&heading) {
+        page = format!("{page}{heading}\n{TABLE_HEADER}");
+    }
     let (before, table, after) = split_page(&page, program);
     let mut documented = parse_table(table);
     let outdated = merge(&mut documented, scraped);

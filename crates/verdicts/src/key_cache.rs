@@ -6,6 +6,7 @@ use std::{
 };
 
 use corpus::Manifest;
+use service::budget;
 use store::Store;
 use tokio::sync::OnceCell;
 use types::{FileOrdinal, SegmentDescriptor, WeightedCache};
@@ -16,6 +17,10 @@ use crate::{READ_TIMEOUT, ReadError};
 const GENERATION_BYTES: usize = 64 << 20;
 /// Approximate memory of an empty entry.
 const ENTRY_BYTES: usize = 256;
+/// Approximate size of a file in a stored manifest.
+const FILE_BYTES: usize = 64;
+/// The owner of the charges for manifests. No tenant can have this name.
+const OWNER: &str = "(keys)";
 
 /// The hash and the ordinal of each key, sorted. Concurrent calls share one read.
 type Keys = Arc<OnceCell<Vec<(u64, FileOrdinal)>>>;
@@ -42,6 +47,8 @@ impl KeyCache {
             keys
         };
         let load = || async {
+            let account = budget::process().account(OWNER).without_refusals();
+            let _memory = account.charge(segment.files as usize * FILE_BYTES).await;
             objects::manifest(segment.manifest).map(hash_keys).read_within(store, READ_TIMEOUT).await?.map_err(|_| None)
         };
         let bytes = ENTRY_BYTES + segment.files as usize * size_of::<(u64, FileOrdinal)>();

@@ -10,8 +10,8 @@ use std::{
 use findings::Matcher;
 use futures::future::try_join_all;
 use scheduling::{Corpus, Gate};
+use service::budget::{self, MIB};
 use store::{Store, opaque_etag};
-use tokio::sync::Semaphore;
 use types::{Cause, Digest, FileOrdinal, FileVerdict, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
 
 use crate::{
@@ -24,8 +24,8 @@ use crate::{
 };
 
 const CONCURRENT_MANIFESTS: usize = 64;
-/// Maximum number of segments whose objects are in memory for answers, at a few megabytes each.
-const CONCURRENT_ANSWERS: usize = 32;
+/// Memory for the stored objects of one segment. The default budget allows 32 answers at once for each tenant.
+const ANSWER_BYTES: usize = MIB;
 
 /// The position of a stored file.
 pub type Place = (SegmentOrdinal, FileOrdinal);
@@ -60,7 +60,6 @@ pub struct Queries {
     keys: KeyCache,
     reads: SharedReads,
     matchers: Mutex<BTreeMap<Tenant, Arc<Matcher>>>,
-    answers: Semaphore,
 }
 
 impl Wanted {
@@ -88,13 +87,7 @@ impl Answer {
 
 impl Queries {
     pub fn new(store: Store) -> Self {
-        Self {
-            store,
-            keys: KeyCache::default(),
-            reads: SharedReads::default(),
-            matchers: Mutex::default(),
-            answers: Semaphore::new(CONCURRENT_ANSWERS),
-        }
+        Self { store, keys: KeyCache::default(), reads: SharedReads::default(), matchers: Mutex::default() }
     }
 
     /// Returns the places in `segments` that may hold a version of `key`, including gone ones.
@@ -122,8 +115,11 @@ impl Queries {
     ) -> Result<Answer, ReadError> {
         let ticket = self.reads.ticket();
         let (matcher, mut answers) = (self.matcher(gate, now).await, Vec::new());
+        // Uploads wait for verdicts, so these have their own share, which the tenant's other calls cannot use up.
+        let owner = format!("(verdicts of {})", gate.corpus.key.tenant);
+        let account = budget::process().account(&owner).without_refusals();
         for &place in places {
-            let _permit = self.answers.acquire().await;
+            let _memory = account.charge(ANSWER_BYTES).await;
             let shared = self.reads.read(&self.store, gate, place.0, ticket).await?;
             answers.extend(self.answer_at(gate, &matcher, place, &shared.objects, wanted).await?);
         }

@@ -62,6 +62,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let up::Args {
         dir,
         storage: _,
+        restore: _,
         orchestrators,
         cells: _,
         scanners,
@@ -82,6 +83,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         demo: _,
         examples,
         corpus_dirs,
+        metrics: _,
     } = args;
     if out.is_json() {
         return Err(UsageError("the demo does not support --json".to_owned()).into());

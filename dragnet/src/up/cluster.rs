@@ -11,6 +11,7 @@ use super::{
     group::ProcessGroup,
     kv::{self, KvConfig},
     layout::{Layout, Settings},
+    metrics::Targets,
     process::StatusCallback,
     site,
     specs::{self, Member, StartMode, Worker},
@@ -93,7 +94,7 @@ impl LocalCluster {
         let ClusterConfig { layout, settings, .. } = &self.config;
         let worker =
             Worker { name: WORKER_PROCESS.to_owned(), home: layout, index: 0, addresses: &settings.addresses() };
-        self.processes.spawn(specs::worker(&self.config, worker));
+        self.processes.spawn(specs::worker(&self.config, worker)?);
         self.processes.wait_for(wait_worker(self.config.settings.addresses()), WORKER_PROCESS).await
     }
 
@@ -134,6 +135,10 @@ impl LocalCluster {
     /// Returns the IDs of the running processes by name.
     pub(crate) fn pids(&self) -> BTreeMap<String, u32> {
         self.processes.pids()
+    }
+
+    pub(super) fn metrics_targets(&self) -> Targets {
+        self.processes.metrics_targets()
     }
 
     /// Kills a member with SIGKILL and returns its PID. The member is not restarted until [`Self::restart_member`] is

@@ -10,7 +10,10 @@ use tokio::{
     time::sleep,
 };
 
-use super::process::{self, DesiredState, ProcessSpec, StatusCallback};
+use super::{
+    metrics::Targets,
+    process::{self, DesiredState, ProcessSpec, StatusCallback},
+};
 
 /// Startup timeout. Allows for a first start, including fsyncs and elections, on a slow and busy disk.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -106,6 +109,10 @@ impl ProcessGroup {
     pub(super) fn pids(&self) -> BTreeMap<String, u32> {
         let running = self.handles.iter().filter_map(|(name, handle)| Some((name.clone(), (*handle.pid.borrow())?)));
         running.collect()
+    }
+
+    pub(super) fn metrics_targets(&self) -> Targets {
+        self.handles.iter().map(|(name, handle)| (name.clone(), handle.spec.metrics.clone())).collect()
     }
 
     /// Kills a process with SIGKILL and suspends its restart until [`Self::resume`]. Returns its PID.

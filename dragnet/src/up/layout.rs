@@ -11,6 +11,7 @@
 //! D/keyring/                  the keys that encrypt the secrets of alert destinations and rule feeds
 //! D/web/                      the web server's key and findings index
 //! D/uploads/TENANT/           files uploaded through the web server
+//! D/metrics/                  the address of the metrics port, and the token for the processes' own ports
 //! D/logs/NAME.log             output of each process
 //! ```
 //!
@@ -284,6 +285,10 @@ impl Layout {
     /// Returns the directory with the keys that encrypt secrets. All members and cells share it.
     pub(crate) fn keyring(&self) -> PathBuf {
         self.root.join("keyring")
+    }
+
+    pub(crate) fn metrics(&self) -> PathBuf {
+        self.root.join("metrics")
     }
 
     pub(crate) fn uploads(&self) -> PathBuf {

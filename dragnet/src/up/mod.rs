@@ -13,15 +13,18 @@ mod dark_reads;
 mod group;
 pub(crate) mod kv;
 pub(crate) mod layout;
+mod metrics;
 mod permissions;
 mod ports;
 mod process;
+mod restore;
 mod site;
 mod specs;
 mod storage;
 pub(crate) mod web;
 
 use std::{
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -43,6 +46,7 @@ use self::{
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, MEMBER_COUNTS, Settings},
+    metrics::MetricsServer,
     web::{LocalWeb, WebAccess},
 };
 
@@ -64,6 +68,7 @@ Examples:
   dragnet up --cells 2                        two cells behind a router, with tenants that can move
   dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
   dragnet up --storage s3://bucket/dragnet    keep rulesets and findings in a bucket
+  dragnet up --restore file:///srv/backups    restore the newest backup in a directory
   dragnet up --retention 90d                  forget deleted files and old rules after 90 days
   dragnet up --group analysts                 also allow the members of a group
   dragnet up --dataset file:///srv/packages   serve a dataset for lookups by file hash
@@ -77,6 +82,10 @@ pub(crate) struct Args {
     /// directory]
     #[arg(long, value_name = "URL", conflicts_with_all = ["cells", "demo"])]
     pub(crate) storage: Option<String>,
+    /// Create the cluster from the backup at this URL or path, or from the newest one under it. Needs the old cluster's
+    /// --storage, or its `objects` in the data directory, and its `keyring`. Never replaces an existing cluster
+    #[arg(long, value_name = "URL", conflicts_with_all = ["cells", "demo"])]
+    pub(crate) restore: Option<String>,
     /// Number of orchestrators, 1 or 3; with 3 the cluster tolerates one failure [default: 3]
     #[arg(long, value_name = "N", value_parser = parse_member_count)]
     pub(crate) orchestrators: Option<u16>,
@@ -144,6 +153,8 @@ pub(crate) struct Args {
     /// programs and libraries, 128 MiB at most]
     #[arg(long = "corpus-dir", alias = "place", value_name = "DIR", requires = "demo")]
     pub(crate) corpus_dirs: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) metrics: metrics::Args,
 }
 
 fn parse_member_count(text: &str) -> Result<u16, String> {
@@ -173,6 +184,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args {
         dir,
         storage,
+        restore,
         orchestrators,
         cells,
         scanners: requested_scanners,
@@ -193,6 +205,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         demo: _,
         examples: _,
         corpus_dirs: _,
+        metrics,
     } = args;
     let root = match dir {
         Some(dir) => dir,
@@ -207,10 +220,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
     let settings = settings.with_storage_profiles(storage_profiles, no_storage_profiles)?;
     let settings = settings.with_retention(retention);
-    let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
+    let mut settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
     let kv = KvConfig::from_settings(&settings).await?;
     settings.dark_reads.check(&kv)?;
-    let is_new_storage = settings.storage != remembered_storage;
+    let mut metrics = MetricsServer::new(metrics, &layout)?;
+    let is_new_storage = settings.storage != remembered_storage && restore.is_none();
+    if let Some(backup) = &restore {
+        Box::pin(restore::run(backup, &layout, &settings)).await?;
+        settings.bootstrapped = true;
+    }
     check_storage(&settings, is_new_storage).await?;
     prepare(&layout, &settings, &kv).await?;
     if is_new_storage {
@@ -224,13 +242,15 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     }
     let mut stop = StopSignals::listen()?;
     let config = ClusterConfig { layout, settings, scanners: scanner_count(requested_scanners), kv, web_url: None };
+    telemetry::output::limit_waits(); // children may exit during the start too
     let mut cluster = LocalCluster::new(config, Arc::new(print_status));
     let mut web = LocalWeb::new(web, Arc::new(print_status));
     let start = async {
         let web_url = web.start(cluster.config()).await;
         cluster.set_web_url(web_url);
         cluster.start().await?;
-        anyhow::Ok(web.access(&cluster.config().layout))
+        let metrics_address = metrics.start([cluster.metrics_targets(), web.metrics_targets()].concat())?;
+        anyhow::Ok((web.access(&cluster.config().layout), metrics_address))
     };
     let started = tokio::select! {
         started = start => Some(started),
@@ -239,7 +259,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let result = match started {
         None => Ok(()),
         Some(Err(error)) => Err(error),
-        Some(Ok(access)) => match print_summary(cluster.config(), access.as_ref(), out) {
+        Some(Ok((access, metrics))) => match print_summary(cluster.config(), access.as_ref(), metrics, out) {
             Ok(()) => serve(&cluster, &web, &mut stop, out).await,
             Err(error) => Err(error),
         },
@@ -261,7 +281,7 @@ async fn check_storage(settings: &Settings, is_new: bool) -> Result<()> {
     Ok(())
 }
 
-/// Runs preflight checks, and creates the directories and the keyring.
+/// Runs preflight checks, and creates the directories, the keyring and the token for metrics.
 pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
@@ -269,12 +289,14 @@ pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig)
     ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped).await?;
     permissions::create_dirs(layout, settings)?;
     Keyring::create(&layout.keyring())?;
-    Ok(())
+    metrics::create_token(layout)
 }
 
 /// Flushes the output, and waits for a signal or for the cluster to fail.
 pub(crate) async fn serve(cluster: &LocalCluster, web: &LocalWeb, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
     out.flush()?;
+    // A blocked log must not keep a child from being restarted or stopped.
+    telemetry::output::limit_waits();
     tokio::select! {
         error = cluster.failed() => Err(error),
         never = web.monitor() => match never {},
@@ -305,7 +327,7 @@ pub(crate) fn print_status(line: &str) {
     eprint_line(format!("dragnet up: {line}"));
 }
 
-fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out) -> Result<()> {
+fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: SocketAddr, out: &mut Out) -> Result<()> {
     let ClusterConfig { layout, settings, scanners, kv, web_url: _ } = config;
     let (addresses, cells) = (settings.addresses(), settings.local_cells());
     if out.is_json() {
@@ -314,6 +336,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out)
             "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
             "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port().map(|port| format!("127.0.0.1:{port}"))
         });
+        summary["all_metrics"] = metrics.to_string().into();
         if let Some(url) = &settings.storage {
             summary["storage"] = url.as_str().into();
         }
@@ -339,6 +362,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out)
     if let Some(url) = &settings.storage {
         out.line(format!("storage {url}"))?;
     }
+    out.line(format!("metrics at {metrics}/metrics"))?;
     out.line(format!("data {}, logs {}\n", layout.root().display(), layout.logs().display()))?;
     if kv.servers() > 0 {
         let servers = plural(kv.servers().into(), "key-value server");

@@ -92,10 +92,11 @@ fn has_only_cluster_files(root: &Path, is_site: bool) -> Result<bool> {
     for entry in fs::read_dir(root).with_context(failed)? {
         let name = entry.with_context(failed)?.file_name();
         let name = name.to_string_lossy();
-        let is_cluster_dir = matches!(&*name, "objects" | "logs" | "worked-out" | "web" | "uploads" | "keyring")
-            || name.starts_with("orchestrator-")
-            || name.starts_with("kv-server-")
-            || (is_site && SITE_ENTRIES.contains(&&*name));
+        let is_cluster_dir =
+            matches!(&*name, "objects" | "logs" | "worked-out" | "web" | "uploads" | "keyring" | "metrics")
+                || name.starts_with("orchestrator-")
+                || name.starts_with("kv-server-")
+                || (is_site && SITE_ENTRIES.contains(&&*name));
         if !is_cluster_dir && !FILES.contains(&&*name) {
             return Ok(false);
         }

@@ -22,6 +22,8 @@ use tokio::{
 };
 use types::Backoff;
 
+use super::metrics::MetricsPort;
+
 /// Size above which a log is rotated when its process next starts.
 const MAX_LOG_BYTES: u64 = 16 << 20;
 /// Maximum number of bytes from the end of a log to include in an error.
@@ -30,6 +32,8 @@ const TAIL_LINES: usize = 12;
 
 /// Delay before a slow shutdown prints a message. Without the message, the shutdown would appear to be stuck.
 const SLOW_SHUTDOWN_NOTICE: Duration = Duration::from_secs(1);
+/// Time to wait for a killed process to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The exit code of clap for a usage error.
 const CLAP_USAGE: i32 = 2;
@@ -44,6 +48,7 @@ pub(super) struct ProcessSpec {
     pub(super) log: PathBuf,
     /// The grace period between SIGTERM and SIGKILL.
     pub(super) grace_period: Duration,
+    pub(super) metrics: MetricsPort,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +131,9 @@ fn start(spec: &ProcessSpec) -> Result<Child> {
     let failed = || format!("failed to start {}", spec.name);
     let log = open_log(&spec.log).with_context(|| format!("failed to open {}", spec.log.display()))?;
     let err = log.try_clone().with_context(failed)?;
-    Command::from(parent_death::command(spec.program, &spec.args))
+    let mut command = Command::from(parent_death::command(spec.program, &spec.args));
+    spec.metrics.configure(&mut command);
+    command
         // Ctrl-C signals the whole process group. Only `up` should receive it, so that it can stop its children in
         // order.
         .process_group(0)
@@ -188,7 +195,12 @@ async fn stop(
         () = kill_requested => {}
         () = slow_notice => {}
     }
-    child.kill().await.with_context(|| format!("failed to kill {name}"))
+    // A process in uninterruptible sleep on a dead mount exits only when the mount answers.
+    let Ok(killed) = timeout(KILL_TIMEOUT, child.kill()).await else {
+        on_status(&format!("{name} was killed, but still waits for storage that does not answer; check the mounts"));
+        return Ok(());
+    };
+    killed.with_context(|| format!("failed to kill {name}"))
 }
 
 fn describe_exit(status: ExitStatus) -> String {

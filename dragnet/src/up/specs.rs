@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use anyhow::Result;
 
-use super::{cluster::ClusterConfig, kv, layout::Layout, process::ProcessSpec};
+use super::{cluster::ClusterConfig, kv, layout::Layout, metrics::MetricsPort, process::ProcessSpec};
 
 /// Shutdown grace period for the worker, which commits or returns its jobs within 20 s.
 const WORKER_GRACE_PERIOD: Duration = Duration::from_secs(25);
@@ -73,7 +73,8 @@ pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: Sta
         }
     }
     let log = layout.log(&name);
-    Ok(ProcessSpec { name, program: "orchestrator", args, log, grace_period: ORCHESTRATOR_GRACE_PERIOD })
+    let metrics = MetricsPort::private("DRAGNET_HTTP_LISTEN", layout)?;
+    Ok(ProcessSpec { name, program: "orchestrator", args, log, grace_period: ORCHESTRATOR_GRACE_PERIOD, metrics })
 }
 
 /// Writes the topology file, and returns the process specifications of the key-value servers.
@@ -82,15 +83,16 @@ pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: Sta
 pub(super) fn kv_servers(config: &ClusterConfig) -> Result<Vec<ProcessSpec>> {
     let ClusterConfig { layout, kv, .. } = config;
     kv.write_topology(layout)?;
-    let spec = |server| {
+    let spec = |(server, address)| {
         let name = kv::server_name(server + 1);
         let (args, log) = (kv.server_args(layout, server), layout.log(&name));
-        ProcessSpec { name, program: "kv-server", args, log, grace_period: KV_SERVER_GRACE_PERIOD }
+        let metrics = MetricsPort::public(address);
+        ProcessSpec { name, program: "kv-server", args, log, grace_period: KV_SERVER_GRACE_PERIOD, metrics }
     };
-    Ok((0..kv.servers()).map(spec).collect())
+    Ok((0_u16..).zip(kv.admin_addresses()).map(spec).collect())
 }
 
-pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec {
+pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> Result<ProcessSpec> {
     let ClusterConfig { layout, settings, scanners, kv, web_url: _ } = config;
     let Worker { name, home, index, addresses } = worker;
     let mut args: Vec<OsString> = Vec::new();
@@ -110,12 +112,16 @@ pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec 
     if let Some(path) = &settings.storage_profiles {
         flag("--storage-profiles", path.into());
     }
-    if let Some(port) = kv.metrics_port() {
-        flag("--metrics-listen", format!("127.0.0.1:{}", port + index).into());
+    let metrics = if let Some(port) = kv.metrics_port() {
+        let address = format!("127.0.0.1:{}", port + index);
+        flag("--metrics-listen", address.as_str().into());
         flag("--local-auth", layout.objects().into());
-    }
+        MetricsPort::public(address)
+    } else {
+        MetricsPort::private("DRAGNET_METRICS_LISTEN", layout)?
+    };
     args.extend(kv.worker_args());
     args.extend(settings.dark_reads.worker_args(kv));
     let log = layout.log(&name);
-    ProcessSpec { name, program: "scan-worker", args, log, grace_period: WORKER_GRACE_PERIOD }
+    Ok(ProcessSpec { name, program: "scan-worker", args, log, grace_period: WORKER_GRACE_PERIOD, metrics })
 }

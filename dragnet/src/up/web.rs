@@ -16,6 +16,7 @@ use super::{
     cluster::{ClusterConfig, POLL_INTERVAL},
     group::ProcessGroup,
     layout::Layout,
+    metrics::{MetricsPort, Targets},
     process::{ProcessSpec, StatusCallback},
 };
 
@@ -85,6 +86,10 @@ impl LocalWeb {
         Some(WebAccess { url, login_link: link.inspect_err(|error| self.warn(error)).ok()? })
     }
 
+    pub(super) fn metrics_targets(&self) -> Targets {
+        self.processes.metrics_targets()
+    }
+
     fn warn(&self, error: &anyhow::Error) {
         self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
     }
@@ -133,7 +138,9 @@ fn spec(config: &ClusterConfig, dir: &StateDir, port: u16) -> Result<ProcessSpec
     flag("--state-dir", dir.path().into());
     flag("--key-file", dir.key_file().into());
     flag("--uploads", uploads.as_str().into());
-    Ok(ProcessSpec { name: NAME.to_owned(), program: "web", args, log: layout.log(NAME), grace_period: GRACE_PERIOD })
+    let log = layout.log(NAME);
+    let metrics = MetricsPort::private("DRAGNET_HTTP_LISTEN", layout)?;
+    Ok(ProcessSpec { name: NAME.to_owned(), program: "web", args, log, grace_period: GRACE_PERIOD, metrics })
 }
 
 async fn wait_url(dir: &StateDir) -> Url {

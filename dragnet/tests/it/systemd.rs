@@ -132,3 +132,10 @@ fn each_service_runs_as_its_own_fixed_user_and_sees_tmp() {
         assert_eq!((setting("DynamicUser"), setting("PrivateTmp")), (None, None));
     }
 }
+
+#[test]
+fn killed_scanner_does_not_stop_a_service() {
+    for unit in ["dragnet.service", "dragnet-worker.service"] {
+        assert!(fs::read_to_string(packaged().join(unit)).unwrap().contains("\nOOMPolicy=continue\n"), "{unit}");
+    }
+}

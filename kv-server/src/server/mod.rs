@@ -287,7 +287,6 @@ impl Server {
         self.pool.stop();
         wait_for_threads(readers, deadline + THREAD_EXIT_TIMEOUT).await;
         wait_for_threads(self.manager_thread.take().into_iter().collect(), manager_deadline).await;
-        self.shared.events.stop();
         Ok(())
     }
 }

@@ -58,9 +58,10 @@ pub(super) fn server_config(certificate: &[u8], key: &[u8], location: &str) -> R
         .with_safe_default_protocol_versions()
         .map_err(unusable)?
         .with_no_client_auth()
-        .with_single_cert(chain, key)
+        .with_single_cert(chain.clone(), key)
         .map_err(unusable)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    auth::expiry::register_in_memory("webhook", &chain);
     Ok(Arc::new(config))
 }
 

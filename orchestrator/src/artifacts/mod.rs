@@ -215,10 +215,15 @@ fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
 
 /// Reads the stored artifact whose sources have this digest.
 pub(crate) async fn read_stored(store: &Store, digest: Digest) -> Result<RulesetArtifact, Status> {
-    let stored = store.get(&keys::ruleset(&digest)).await.map_err(|error| {
+    let failed = |error: store::Error| {
         tracing::warn!(%error, "failed to read a ruleset");
         Status::unavailable(format!("failed to read the ruleset from the object storage: {}", error.summary()))
-    })?;
+    };
+    let key = keys::ruleset(&digest);
+    let bytes = store.size(&key).await.map_err(failed)?.unwrap_or(0);
+    // The object, its decoded form, and the caller's copy.
+    admission::reserve(usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(3)).await?;
+    let stored = store.get(&key).await.map_err(failed)?;
     decoding(stored.len(), move || read(&stored)).await?
 }
 

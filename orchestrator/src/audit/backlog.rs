@@ -113,7 +113,7 @@ impl Backlog {
 
 fn log(action: &AuditAction) {
     let AuditAction { caller, call, denied, coalesced, .. } = action;
-    tracing::warn!(caller, call, reason = denied.as_deref(), calls = coalesced.max(&1), "call denied");
+    tracing::warn!(audit = true, caller, call, reason = denied.as_deref(), calls = coalesced.max(&1), "call denied");
 }
 
 #[cfg(test)]

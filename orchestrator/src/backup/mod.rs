@@ -11,6 +11,7 @@
 pub(crate) mod file;
 mod hold;
 mod location;
+pub mod offline;
 mod restore;
 pub(crate) mod search;
 

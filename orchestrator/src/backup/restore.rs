@@ -14,7 +14,10 @@ use crate::{
         identity::{self, Identity, Origin},
     },
     raft::{LogId, SnapshotMeta, StoredMembership, Vote, clock, log_store::LogStore, snapshot},
-    storage::revocations::{self, Revocations},
+    storage::{
+        revocations::{self, Revocations},
+        successor,
+    },
 };
 
 /// Alignment of the first Raft log index after a restore.
@@ -90,6 +93,12 @@ pub(crate) async fn restore(
     let disk = |source| Error::Disk { dir: dir.to_owned(), source };
     write(dir, advertise, &identity, (header.term, index), &state).await.map_err(disk)?;
     identity.save(dir)?;
+    // This comes last, so that a restore that fails stops no cluster.
+    if !options.home_tenant.is_empty()
+        && let Err(error) = Box::pin(successor::record(options.storage_url, &identity.cluster_id, advertise)).await
+    {
+        tracing::warn!(%error, "failed to mark the previous cluster as replaced; make sure that it stays stopped");
+    }
     tracing::info!(
         url = backup.url,
         backed_up = header.cluster_id,

@@ -43,7 +43,6 @@ pub(crate) struct Cell {
     proposer: Arc<Proposer>,
     log_versions: Arc<LogVersions>,
     store: Store,
-    write_budget: objects::WriteBudget,
     pub(crate) deletions: Arc<Deletions>,
     pub(crate) ledger: Arc<LedgerKeeper>,
     pub(crate) prefilter_misses: MissTracker,
@@ -59,7 +58,6 @@ impl Cell {
     ) -> Self {
         let rescans = Rescans::new(replica.clone(), proposer.clone(), log_versions.clone());
         Self {
-            write_budget: objects::WriteBudget::default(),
             deletions: Arc::new(Deletions::new(replica.clone())),
             ledger: Arc::new(LedgerKeeper::new(replica.clone(), proposer.clone(), store.clone())),
             prefilter_misses: MissTracker::new(replica.clone(), store.clone(), rescans),

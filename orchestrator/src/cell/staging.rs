@@ -41,13 +41,19 @@ impl Cell {
         let (manifest, mut chunks) = exported.map_err(|rejection| rejection_status(&rejection))?;
         check_size(chunks.iter().map(|chunk| chunk.bytes().len()).sum())?;
         chunks.retain(|chunk| known.insert(chunk.digest()));
+        // The size is known only now. A frozen tenant must not wait.
+        let memory =
+            service::budget::Account::current().charge_now(chunks.iter().map(|chunk| chunk.bytes().len()).sum());
         let manifest = Part::Manifest(v1::StateManifest {
             source_index: manifest.source_index,
             chunks: to_bytes(&manifest.chunks),
             digest: manifest.digest().as_bytes().to_vec(),
             frozen: manifest.frozen,
         });
-        let chunks = chunks.into_iter().map(|chunk| Part::Chunk(chunk.bytes().to_vec()));
+        let chunks = chunks.into_iter().map(move |chunk| {
+            let _memory = &memory;
+            Part::Chunk(chunk.bytes().to_vec())
+        });
         let parts = [manifest].into_iter().chain(chunks);
         Ok(stream::iter(parts.map(|part| v1::StatePart { part: Some(part) }).map(Ok)).boxed())
     }

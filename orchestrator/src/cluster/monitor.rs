@@ -149,6 +149,9 @@ impl Monitor {
             polls.push(self.poll(voter));
         }
         let reports: Vec<Report> = join_all(polls).await.into_iter().flatten().collect();
+        for Report { status, .. } in &reports {
+            self.observations.peers.set_member(status.node_id, &status.certificates);
+        }
         self.hand_over_if_unreachable(&reports).await;
         let workers = self.observations.worker_votes();
         if (reports.len() + 1) * 2 > voters.len() {

@@ -11,6 +11,7 @@ use std::{
 use protocol::v1;
 use types::Timestamp;
 
+use super::peer_reports::PeerReports;
 use crate::raft::{
     clock::{Offset, Reading, Source},
     machine::StateView,
@@ -22,6 +23,7 @@ const READING_LIFETIME_MS: u64 = 2_500;
 const STRANDED_LIFETIME_MS: u64 = 3_000;
 
 pub(crate) struct Observations {
+    pub(crate) peers: PeerReports,
     view: StateView,
     has_worker_contact: AtomicBool,
     inner: Mutex<Inner>,
@@ -44,7 +46,12 @@ struct WorkerClock {
 
 impl Observations {
     pub(crate) fn new(view: StateView) -> Self {
-        Self { view, has_worker_contact: AtomicBool::new(false), inner: Mutex::default() }
+        Self {
+            peers: PeerReports::default(),
+            view,
+            has_worker_contact: AtomicBool::new(false),
+            inner: Mutex::default(),
+        }
     }
 
     /// Records that a message from a worker has arrived.

@@ -15,6 +15,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use outbound::{Keyring, Proxy};
 use protocol::client::{is_failing, is_worker_starting, worker_starting};
 use scheduling::{AuditAction, Feed, Rejection, State};
+use service::budget;
 use store::Store;
 use tokio::{
     sync::Semaphore,
@@ -40,8 +41,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Timeout for one poll of a feed, including the time spent queued behind other polls.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const TIMED_OUT: &str = "timed out polling the feed; try again later";
-/// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls. Each poll
-/// uses about 5 times the size of its rules in memory.
+/// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls.
 const MAX_POLLS: usize = 4;
 /// Maximum number of concurrent scheduled polls per tenant. Keeps one tenant's slow feeds from delaying the feeds of
 /// all other tenants.
@@ -170,7 +170,9 @@ impl Feeds {
             self.dispatcher.wake(&key.tenant);
             Err(worker_starting())
         } else {
-            poll.run(keyring, &mut cache.download).boxed().await
+            // A requested poll waits for memory like a scheduled one, instead of being refused after its download.
+            let account = budget::process().background();
+            account.scope(poll.run(keyring, &mut cache.download).boxed()).await
         };
         if outcome.as_ref().is_err_and(is_worker_starting) {
             turn.defer(self.replica.view.time(), is_scheduled);

@@ -13,11 +13,15 @@ use scheduling::{
     AuditAction, BlockKind, BlockedRevision, Command, Event, FEED_DETAILS_FORMAT, Feed, FeedCommand, FeedUpdate,
     HELD_REVIEW_FORMAT, HeldReview, MAX_FEED_REASON_CHARS, Ruleset, RulesetState, State,
 };
+use service::budget;
 use tonic::Status;
 use tracing::{info, warn};
 use types::{Conventions, Digest, FeedReport, RulesetArtifact, RulesetKey, Timestamp};
 
 use super::{Feeds, review::Hold, worker};
+
+/// Memory of a poll, per byte of its rules. It covers the download, the orders and the parsed artifact.
+const BYTES_PER_SOURCE_BYTE: usize = 5;
 
 /// The cause of a poll.
 pub(super) enum Trigger {
@@ -96,6 +100,7 @@ impl<'a> Poll<'a> {
             Content::Files { rules, includes } => worker::files_order(rules, includes),
             Content::Zip(zip) => v1::CompileFeedOrder { zip, ..v1::CompileFeedOrder::default() },
         };
+        let _charge = budget::charge(self.memory_for(&order)).await;
         let order = v1::CompileFeedOrder { running: self.running_artifact().boxed().await?, ..order };
         let (json, report, lost_rules) =
             match worker::compile(&self.feeds.dispatcher, &self.key.tenant, &self.feed.spec, order).boxed().await? {
@@ -117,6 +122,16 @@ impl<'a> Poll<'a> {
         let report =
             report.map(|it| FeedReport { skipped: it.skipped.into_iter().map(mask).collect(), ..it }.bounded());
         self.apply(revision, artifact, report).boxed().await
+    }
+
+    /// Returns the memory for compiling, checking and storing the rules in `order`.
+    fn memory_for(&self, order: &v1::CompileFeedOrder) -> usize {
+        /// The usual ratio of rules to their compressed size.
+        const ZIP_RATIO: usize = 5;
+        let files: usize = order.files.iter().chain(&order.includes).map(|file| file.content.len()).sum();
+        let running = self.feeds.replica.view.read(|state| Some(self.ruleset(state)?.current().source_bytes));
+        let running = usize::try_from(running.unwrap_or(0)).unwrap_or(usize::MAX);
+        running.max(files + order.zip.len() * ZIP_RATIO).saturating_mul(BYTES_PER_SOURCE_BYTE)
     }
 
     async fn fetch(

@@ -168,6 +168,11 @@ impl cluster_server::Cluster for Service {
         self.0.consistency_check.run(Duration::from_millis(within_ms)).await.map(Response::new)
     }
 
+    async fn diagnose(&self, request: Request<v1::DiagnoseRequest>) -> Result<Response<v1::DiagnoseResponse>, Status> {
+        let diagnostics = super::diagnostics::collect(&self.0, &request.into_inner().worker).await?;
+        Ok(Response::new(v1::DiagnoseResponse { diagnostics: Some(diagnostics) }))
+    }
+
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<v1::BackupResponse>, Status> {
         let (caller, v1::BackupRequest { url, keep }) = admit(request)?;
         let failed = |error: backup::Error| bootstrap::backup_status(&error);

@@ -11,11 +11,9 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _, stream};
 use protocol::{ConvertError, client, v1};
 use scheduling::{Pin, ScanAttempt, State};
+use service::budget::{self, Account, Charge};
 use store::Store;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::timeout,
-};
+use tokio::{sync::Semaphore, time::timeout};
 use tonic::Status;
 use types::{CorpusId, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
@@ -29,11 +27,6 @@ const RANGE_BYTES: u32 = 8 << 20;
 /// Maximum number of concurrent storage requests for all clients. Limits the leader's load.
 const MAX_CONCURRENT_READS: usize = 64;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
-/// The bytes that all streams together may hold in ranges that are larger than a chunk. While they are taken, streams
-/// read single chunks instead of waiting, so a stalled client cannot block the others.
-static RANGE_BUDGET: Semaphore = Semaphore::const_new(4 * RANGE_BYTES as usize);
-/// Limits how many objects are in memory at once to change their version.
-static COPY_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -161,8 +154,8 @@ struct Chunks {
     fetched: u64,
     /// The rest of the latest range.
     unsent: Bytes,
-    /// That range's part of [`RANGE_BUDGET`].
-    reserved: Option<SemaphorePermit<'static>>,
+    /// The memory of a range that is larger than a chunk.
+    reserved: Option<Charge>,
 }
 
 impl Chunks {
@@ -176,23 +169,21 @@ impl Chunks {
     /// unchanged findings by their current version, and drop the rows of any other.
     async fn of_copy(store: Store, key: String, version: RulesetVersion) -> Result<Self, Status> {
         let mut stored = Self::start(store, key).await?;
+        // The object, its last range and the copy.
+        let bytes = usize::try_from(stored.object_bytes).unwrap_or(usize::MAX).saturating_mul(3);
+        let mut memory = budget::charge(bytes).await.map_err(admission::busy)?;
         let mut object = stored.unsent.to_vec();
-        let permit = COPY_PERMITS.acquire().await; // the semaphore is never closed
         if stored.fetched < stored.object_bytes {
-            let bytes = u32::try_from(stored.object_bytes).unwrap_or(u32::MAX).min(RANGE_BYTES);
-            let busy = |_| client::failing("too many large findings objects are being read; try again".to_owned());
-            stored.reserved = timeout(READ_TIMEOUT, RANGE_BUDGET.acquire_many(bytes)).await.map_err(busy)?.ok();
             let rest = stored.store.get_range(&stored.key, stored.fetched..stored.object_bytes);
             object.extend_from_slice(&with_permit(&stored.key, rest).await?);
         }
         let object = Bytes::from(object);
         let weight = objects::pool::weigh(&object, findings::decoded_size).await;
-        let copy = move || {
-            let _permit = permit;
-            // The client reports a corrupt object itself.
-            with_version(object.clone(), version).unwrap_or(object)
-        };
+        // The client reports a corrupt object itself.
+        let copy = move || with_version(object.clone(), version).unwrap_or(object);
         let unsent = objects::pool::run(weight, copy).await.map_err(|error| Status::internal(error.to_string()))?;
+        memory.set(unsent.len());
+        stored.reserved = Some(memory);
         Ok(Self { object_bytes: unsent.len() as u64, fetched: unsent.len() as u64, unsent, ..stored })
     }
 
@@ -211,7 +202,8 @@ impl Chunks {
         let (key, from) = (&self.key, self.fetched);
         let wanted = u32::try_from(self.object_bytes - from).unwrap_or(u32::MAX).min(RANGE_BYTES);
         (self.unsent, self.reserved) = (Bytes::new(), None); // frees the previous range
-        self.reserved = RANGE_BUDGET.try_acquire_many(wanted).ok();
+        // A busy server reads single chunks, which the call's declaration covers.
+        self.reserved = Account::current().charge_if_idle(wanted as usize);
         let length = if self.reserved.is_some() { wanted } else { wanted.min(CHUNK_BYTES) };
         self.fetched += u64::from(length);
         self.unsent = with_permit(key, self.store.get_range(key, from..self.fetched)).await?;

@@ -36,6 +36,9 @@ pub(super) async fn list(
     let selected = spawn_blocking(move || (select(&node, &state, &request), state)).await;
     let (Selection { start, results, kept, storage_url }, state) =
         selected.map_err(|error| Status::internal(error.to_string()))?;
+    // The call's declaration covers the selection while it is built.
+    let kept_bytes: usize = kept.iter().map(|object| size_of_val(object) + object.kept.len()).sum();
+    admission::reserve(size_of_val(results.as_slice()) + kept_bytes).await?;
     let start = start.map(|start| v1::FindingsObject { start: Some(start), ..Default::default() });
     let results =
         results.into_iter().map(move |id| views::findings(&state, &storage_url, id).unwrap_or_else(|| removal(id)));

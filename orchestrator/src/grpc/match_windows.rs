@@ -6,16 +6,16 @@ use auth::identity::Role;
 use findings::Finding;
 use protocol::{client, files::HEAD, v1};
 use scheduling::State;
+use service::budget;
 use store::keys;
-use tokio::sync::Semaphore;
 use tonic::Status;
 use types::{CorpusKey, Digest, SegmentOrdinal, Tenant};
 
 use super::findings::with_timeout;
 use crate::{auth::Caller, node::Node};
 
-/// Limits the leader's memory use, because each check holds the findings of one segment.
-static CHECKS: Semaphore = Semaphore::const_new(2);
+/// The size of a large findings object. A check holds one at a time.
+const OBJECT_BYTES: usize = 16 << 20;
 
 /// Fails unless the caller may read any bytes, or each window is at the start of the content or around a match in it.
 pub(super) async fn check(
@@ -37,11 +37,12 @@ pub(super) async fn check(
     }
     let store = &node.storage.store;
     for key in findings_keys(state, tenant, file).unwrap_or_default() {
-        let permit = CHECKS.acquire().await; // the semaphore is never closed
+        let mut memory = budget::charge(OBJECT_BYTES).await.map_err(admission::busy)?;
         let Some(bytes) = Box::pin(with_timeout(&key, store.get_optional(&key))).await? else { continue };
+        memory.set(bytes.len());
         let weight = objects::pool::weigh(&bytes, findings::decoded_size).await;
         let checked = objects::pool::run(weight, move || {
-            let _permit = permit;
+            let _memory = memory;
             // A corrupt object allows nothing, and the scrub repairs it.
             let rows = objects::findings(key).decode(Some(bytes)).unwrap_or_default();
             remove_matched(&mut unmatched, &rows, sha256, member);

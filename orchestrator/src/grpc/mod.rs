@@ -3,6 +3,7 @@
 
 mod alerts;
 mod approvals;
+mod attention;
 mod author;
 mod batch;
 pub(crate) mod bootstrap;
@@ -11,6 +12,7 @@ mod catch_up;
 mod cluster;
 mod corpora;
 mod coverage;
+mod diagnostics;
 mod discovery;
 mod earlier;
 mod effects;
@@ -18,6 +20,7 @@ mod feeds;
 mod files;
 mod findings;
 mod findings_list;
+mod footprint;
 mod gate;
 mod hosts;
 mod kept_findings;

@@ -158,6 +158,7 @@ impl Service {
 
     /// Converts a policy to a response, and remembers its digest. A policy may have several megabytes.
     async fn encode(&self, tenant: Tenant, policy: Arc<FindingPolicy>) -> Result<v1::GetPolicyResponse, Status> {
+        admission::reserve(super::footprint::policy(&policy)).await?;
         let shared = Arc::clone(&policy);
         let response = spawn_blocking(move || v1::GetPolicyResponse::from(shared.as_ref())).await;
         let response = response.map_err(|error| Status::internal(error.to_string()))?;

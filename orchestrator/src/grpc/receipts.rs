@@ -18,6 +18,7 @@ use futures::{Stream, StreamExt as _, future::join_all, stream};
 use objects::pool;
 use protocol::v1::{self, receipts_server};
 use scheduling::State;
+use service::budget::Account;
 use store::{Store, keys};
 use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 use tonic::{Request, Response, Status};
@@ -25,7 +26,7 @@ use tracing::Instrument as _;
 use types::LeaseId;
 
 use super::{
-    gate,
+    footprint, gate,
     redact::Redactor,
     views::{self, HuntFilter, ResultId},
 };
@@ -74,6 +75,9 @@ impl receipts_server::Receipts for Service {
         }
         results.sort_unstable_by_key(|&(corpus, segment, ruleset)| (corpus, ruleset, segment));
         results.dedup();
+        // The objects of the hunts are listed to find their rule failures.
+        let listings = if with_gaps { footprint::segments(results.len()) } else { 0 };
+        admission::reserve(size_of_val(results.as_slice()) + listings).await?;
         let segments = Reader::new(self.0.storage.store.clone(), with_gaps).into_stream(state.clone(), results);
         let segments = segments.map(move |mut message| {
             message.segment = message.segment.map(|segment| Redactor::new(&caller).exceptions(&state, segment));
@@ -112,6 +116,15 @@ struct Candidate {
     gap_list: Result<Option<GapList>, String>,
 }
 
+impl Candidate {
+    /// Estimates the memory for the segment's rule failures, as text and as messages, and for the names of its files.
+    fn memory(&self) -> usize {
+        let list = self.gap_list.as_ref().ok().and_then(Option::as_ref);
+        let list_bytes = usize::try_from(list.map_or(0, |list| list.bytes.min(MAX_GAP_BYTES))).unwrap_or_default();
+        3 * list_bytes + 256 * (self.segment.files.len() + self.segment.archives.len())
+    }
+}
+
 struct Reader {
     store: Store,
     with_gaps: bool,
@@ -137,19 +150,28 @@ impl Reader {
         results: Vec<ResultId>,
     ) -> impl Stream<Item = v1::ReadExceptionsResponse> + Send {
         let read_batch = |(mut reader, state, mut results): (Self, State, std::vec::IntoIter<ResultId>)| async move {
+            let batch = reader.next_batch(&state, &mut results).await;
             let mut reads = Vec::new();
-            for candidate in reader.next_batch(&state, &mut results).await {
+            // The stream has started, so it waits instead of failing.
+            let account = Account::current().without_refusals();
+            let memory = account.charge(batch.iter().map(Candidate::memory).sum()).await;
+            for candidate in batch {
                 reads.push(Box::pin(reader.segment(&state, candidate)));
             }
             let messages = join_all(reads).await;
-            (!messages.is_empty()).then_some((messages, (reader, state, results)))
+            (!messages.is_empty()).then_some(((messages, memory), (reader, state, results)))
         };
         let batches = stream::unfold((self, state, results.into_iter()), move |rest| {
             let mut task = JoinSet::new();
-            task.spawn(read_batch(rest).in_current_span());
+            task.spawn(Account::current().scope(read_batch(rest)).in_current_span());
             async move { task.join_all().await.pop().flatten() }
         });
-        batches.flat_map(|messages| stream::iter(messages.into_iter().flatten()))
+        // The closure keeps the batch's charge until its last message has been taken.
+        batches.flat_map(|(messages, memory)| {
+            stream::iter(messages.into_iter().flatten()).inspect(move |_| {
+                let _memory = &memory;
+            })
+        })
     }
 
     /// Takes the next segments that have something to read or report. Returns none at the end of `results`.

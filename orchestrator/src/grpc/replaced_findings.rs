@@ -16,7 +16,7 @@ use store::{Store, keys};
 use tonic::Status;
 use types::{CorpusId, RulesetId, RulesetVersion};
 
-use super::{findings, views::HuntFilter};
+use super::{findings, footprint, views::HuntFilter};
 
 /// Number of hunts that are listed at once.
 const CONCURRENT_LISTINGS: usize = 8;
@@ -43,6 +43,10 @@ pub(super) async fn list(
         }
     }
     hunts.sort_unstable_by_key(|(order, _)| *order);
+    // Each listed object becomes a message of about twice its size.
+    let sizes = hunts.iter().filter_map(|(_, ((corpus, _), _))| state.corpus(*corpus)).map(footprint::segment_count);
+    let largest = sizes.max().unwrap_or(0);
+    admission::reserve(3 * footprint::segments(largest) * hunts.len().min(CONCURRENT_LISTINGS)).await?;
     let state = Arc::new(state);
     Ok(stream::iter(hunts)
         .map(move |(_, hunt)| objects_of(state.clone(), store.clone(), hunt))

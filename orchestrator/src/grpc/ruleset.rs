@@ -123,6 +123,8 @@ pub(super) async fn read(
     };
     let chunks = Box::pin(findings::read(store.clone(), keys::ruleset(&digest)));
     let (costs, chunks) = try_join(costs, chunks).await.map_err(explain)?;
+    // The costs are parsed into a map, and copied into the first message.
+    admission::reserve(costs.as_ref().map_or(0, |costs| 3 * costs.len() + size_of_val(units.as_slice()))).await?;
     let first = v1::ReadRulesetResponse {
         version: Some(v1::VersionRef { number: number.0, digest: digest.as_bytes().to_vec() }),
         costs: costs.map(|costs| costs_of(&units, &costs)).unwrap_or_default(),

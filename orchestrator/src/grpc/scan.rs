@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
+use admission::reserve;
 use auth::identity::Role;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -10,12 +11,13 @@ use protocol::{
     v1::{self, scan_server},
 };
 use scheduling::{AUTHORS_FORMAT, Command, Event, Priority, RescanScope, RulesetState, location};
+use service::budget::{self, UNMETERED_BYTES};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
-    author, catch_up::Behind, corpora::Change, earlier, findings, findings_list, gate, redact::Redactor,
+    author, catch_up::Behind, corpora::Change, earlier, findings, findings_list, footprint, gate, redact::Redactor,
     replaced_findings, rules_role, ruleset, segments, views,
 };
 use crate::{
@@ -29,6 +31,8 @@ use crate::{
 const DEFAULT_WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which an idle watch checks that this node is still the leader, and that [`Unlogged`] is current.
 const WATCH_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a watch delays a message while the memory budget is full.
+const WATCH_MEMORY_WAIT: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 86_400_000;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -38,13 +42,16 @@ type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// The inputs of a watch's last message that can change without a log entry.
 struct Unlogged {
     datasets_revision: u64,
+    stalls_revision: u64,
     progress: ProgressSnapshot,
 }
 
 impl Unlogged {
     fn is_current(&self, node: &Node) -> bool {
         let sessions = &node.metrics.sessions;
-        sessions.datasets_revision() == self.datasets_revision && sessions.progress.is_current(&self.progress)
+        sessions.datasets_revision() == self.datasets_revision
+            && sessions.stalls.revision() == self.stalls_revision
+            && sessions.progress.is_current(&self.progress)
     }
 }
 
@@ -94,6 +101,7 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::ListCorporaResponse>, Status> {
         let (_, v1::ListCorporaRequest { tenant }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        reserve(footprint::corpora(&state, &tenant)).await?;
         let corpora = state.corpora().filter(|(_, corpus)| gate::is_listed(&state, &tenant, &corpus.key.tenant));
         let corpora = corpora.map(|(id, corpus)| views::corpus(&self.0, &state, id, corpus)).collect();
         Ok(Response::new(v1::ListCorporaResponse { corpora }))
@@ -111,6 +119,7 @@ impl scan_server::Scan for Service {
         // tenant's corpora as deleted.
         let followed = if caller.role() == Some(Role::Worker) { "" } else { &request.tenant };
         let (_, state) = gate::read_snapshot(&self.0, followed).await?;
+        reserve(segments::memory(&state, &request)?).await?;
         Ok(Response::new(stream::iter(segments::list(&state, request)?.into_iter().map(Ok)).boxed()))
     }
 
@@ -143,6 +152,7 @@ impl scan_server::Scan for Service {
         let with_left_out = if is_viewer { String::new() } else { with_left_out };
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         rules_role::check(&caller, &state, self.0.replica.view.cluster_time())?;
+        reserve(footprint::rulesets(&state, &tenant)).await?;
         let rulesets = state.rulesets().filter(|(_, ruleset)| gate::is_listed(&state, &tenant, &ruleset.key.tenant));
         let rulesets =
             rulesets.filter(|(_, ruleset)| !ruleset.is_hidden() && !rules_role::hides(&caller, &state, &ruleset.key));
@@ -236,13 +246,18 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListHuntsRequest>,
     ) -> Result<Response<v1::ListHuntsResponse>, Status> {
-        let (caller, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
+        let (caller, v1::ListHuntsRequest { tenant, include_superseded, count_without_action }) = admit(request)?;
         let (index, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        reserve(footprint::hunts(&state, &tenant)).await?;
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
         super::overrides::flag_hunts_without_rules(&self.0, &state, &mut response.hunts).await;
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
+        super::attention::flag_overdue_listings(&self.0.metrics.sessions.stalls, &mut response.hunts);
+        if count_without_action {
+            super::attention::count_without_action(&state, &mut response.hunts);
+        }
         self.0.read_budgets.explain(&mut response.hunts);
         self.0.metrics.sessions.progress.add_to(&state, &mut response.hunts);
         Redactor::new(&caller).hunts(&state, &mut response.hunts);
@@ -277,19 +292,31 @@ impl scan_server::Scan for Service {
                     {}
                 }
                 let datasets_revision = node.metrics.sessions.datasets_revision();
+                let stalls_revision = node.metrics.sessions.stalls.revision();
                 applied.borrow_and_update();
                 let (index, state) = match gate::read_snapshot(&node, &tenant).await {
                     Ok(snapshot) => snapshot,
                     Err(status) => return Some((Err(status), (node, applied, seen))),
                 };
+                // The message is charged by its size once it is encoded.
+                let bytes = footprint::hunts(&state, &tenant);
+                let account = budget::Account::current().with_max_wait(WATCH_MEMORY_WAIT);
+                let _memory = match account.charge(if bytes > UNMETERED_BYTES { bytes } else { 0 }).await {
+                    Ok(charge) => charge,
+                    Err(busy) => return Some((Err(admission::busy(busy)), (node, applied, seen))),
+                };
                 let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
+                super::attention::flag_overdue_listings(&node.metrics.sessions.stalls, &mut hunts.hunts);
                 node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
                 redactor.hunts(&state, &mut hunts.hunts);
                 let behind = if expedite_caught_up { Behind::new(&state, &hunts.hunts) } else { Behind::default() };
-                Some((Ok(hunts), (node, applied, Some((Unlogged { datasets_revision, progress }, behind)))))
+                Some((
+                    Ok(hunts),
+                    (node, applied, Some((Unlogged { datasets_revision, stalls_revision, progress }, behind))),
+                ))
             }
         });
         Ok(Response::new(hunts.take_until(stop.cancelled_owned()).boxed()))
@@ -334,6 +361,7 @@ impl scan_server::Scan for Service {
         let store = self.0.storage.store.clone();
         let mut ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
         ids.retain(|(.., id)| !Redactor::new(&caller).withholds(&state, *id));
+        reserve(size_of_val(ids.as_slice())).await?;
         let segments = ids.into_iter().filter_map(move |id| {
             Some(Redactor::new(&caller).exceptions(&state, views::exceptions(&state, store.url(), id, false)?))
         });

@@ -7,11 +7,30 @@ use scheduling::{Corpus, State};
 use tonic::Status;
 use types::SegmentOrdinal;
 
-use super::lookup;
+use super::{footprint, lookup};
 use crate::leader::job;
 
 /// Maximum number of segments per stream message.
 const SEGMENTS_PER_MESSAGE: usize = 1_000;
+
+/// Estimates the memory of [`list`].
+pub(super) fn memory(state: &State, request: &v1::ListSegmentsRequest) -> Result<usize, Status> {
+    let id = lookup::corpus(state, &request.tenant, &request.corpus, request.corpus_id)?;
+    let Some(corpus) = id.and_then(|id| state.corpus(id)) else { return Ok(0) };
+    let listed = if request.ordinals.is_empty() {
+        let later = corpus.next_ordinal().0.saturating_sub(request.from_ordinal);
+        footprint::segment_count(corpus).min(later as usize)
+    } else {
+        request.ordinals.len()
+    };
+    // Listing the gone files of a few segments is cheap, so the call must not count those of all others.
+    let gone = if request.omit_gone || !request.ordinals.is_empty() {
+        0
+    } else {
+        corpus.gone().map(|(_, files)| usize::try_from(files.len()).unwrap_or_default()).sum()
+    };
+    Ok(footprint::segments(listed + request.scanned_of.len()) + 2 * size_of::<u32>() * gone)
+}
 
 /// Builds the response messages for `ListSegments`. The messages list the current segments and their deleted or changed
 /// files. They also report which segments were removed and which were scanned.

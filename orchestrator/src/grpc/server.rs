@@ -37,7 +37,8 @@ pub(crate) async fn serve(
     listener: TcpListener,
 ) -> Result<(), tonic::transport::Error> {
     let roster = Arc::new(LocalRoster::new(Arc::clone(&node.replica), Arc::clone(&node.ledger)));
-    let routes = audit::record_denials(Arc::clone(&node.audit), auth::authorize_with(routes(&node), roster));
+    let routes = auth::authorize_with(routes(&node), roster, admission::Handling::Answer);
+    let routes = audit::record_denials(Arc::clone(&node.audit), routes);
     let router = auth::server().trace_fn(|request| call_span(request.uri().path())).add_routes(routes);
     router.serve_with_incoming_shutdown(authenticator.incoming(listener), node.stop.clone().cancelled_owned()).await
 }
@@ -53,7 +54,6 @@ fn routes(node: &Arc<Node>) -> Routes {
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
         };
     }
-    let tenancies = service!(TenanciesServer, tenancies).max_decoding_message_size(super::tenancies::MAX_REQUEST_BYTES);
     let search = service!(SearchServer, super::search::Service::new(Arc::clone(node)));
     let policy = service!(PolicyServer, super::policy::Service::new(Arc::clone(node)));
     let addressee = || {
@@ -84,7 +84,7 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(QueriesServer, queries), addressee()))
         .add_service(InterceptedService::new(search, addressee()))
         .add_service(InterceptedService::new(service!(DiscoveryServer, discovery), addressee()))
-        .add_service(InterceptedService::new(tenancies, addressee()))
+        .add_service(InterceptedService::new(service!(TenanciesServer, tenancies), addressee()))
         .add_service(service!(WorkerServer, worker))
 }
 

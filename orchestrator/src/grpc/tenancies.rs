@@ -10,8 +10,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{cell::WorkerProbe, node::Node};
 
-/// Maximum size of a request message. Leaves room for 1 MiB of state chunks, plus the largest manifest.
-pub(super) const MAX_REQUEST_BYTES: usize = (2 << 20) + 34 * scheduling::MAX_MANIFEST_CHUNKS;
 /// Timeout between two messages of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 

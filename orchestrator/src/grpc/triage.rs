@@ -1,6 +1,6 @@
 //! The `Triage` service: sets and reads the triage decisions for findings.
 
-use std::{cmp::Reverse, sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc};
 
 use futures::{
     StreamExt as _,
@@ -13,30 +13,20 @@ use protocol::{
 use scheduling::{
     ASSIGNEES_FORMAT, AuditAction, Command, Decision, SetTriage, State, Triage, TriageState, UpdateTriage,
 };
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::timeout,
-};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use types::{Digest, Tenant, lifecycle::Chain};
 
 use super::{approvals::parse_tenant, gate, kept_findings};
 use crate::{
+    audit,
     auth::{Caller, admit},
     backup::first_index_since_restore,
-    low_priority::blocking,
+    low_priority::{blocking, run_blocking},
     node::Node,
 };
 
 /// Target size of each message in a response stream. Further data goes into the next message.
 const MESSAGE_BYTES: usize = 256 << 10;
-/// Maximum number of streams that send triage changes concurrently. Each keeps all its messages in memory, which takes
-/// 16 MB for 1,000,000 findings.
-const MAX_CONCURRENT_READS: usize = 16;
-static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
-/// Maximum duration of a stream, so that a stalled client cannot keep one of the `MAX_CONCURRENT_READS` slots.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -155,20 +145,9 @@ impl triage_server::Triage for Service {
         if after == latest {
             return Ok(Response::new(stream::iter([Ok(header)]).boxed()));
         }
-        let busy = |_| Status::resource_exhausted("too many clients are reading triage states; try again");
-        let permit = READ_PERMITS.try_acquire().map_err(busy)?;
-        let read = move || (messages(&state, &tenant, after, &header), permit);
-        let (messages, permit) = blocking(read).await?;
-        let (sender, receiver) = mpsc::channel(1);
-        let send = timeout(STREAM_TIMEOUT, async move {
-            let _permit = permit;
-            for message in messages {
-                sender.send(Ok(message)).await.ok()?;
-            }
-            Some(())
-        });
-        self.0.tasks.spawn(self.0.stop.clone().run_until_cancelled_owned(send));
-        Ok(Response::new(ReceiverStream::new(receiver).boxed()))
+        admission::reserve(run_blocking(|| memory(&state, &tenant, after))).await?;
+        let messages = blocking(move || messages(&state, &tenant, after, &header)).await?;
+        Ok(Response::new(audit::until_stopped(stream::iter(messages).map(Ok), self.0.stop.clone()).boxed()))
     }
 }
 
@@ -246,6 +225,13 @@ fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> S
     let epoch = state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch);
     let started_at = state.triage(tenant).map_or(0, |triage| triage.started_at().0);
     Digest::of(format!("{cluster_id} {restored_at} {tenant} {epoch} {started_at}").as_bytes()).short()
+}
+
+/// Estimates the memory of [`messages`]. The IDs are collected, looked up in the history, and copied into messages.
+fn memory(state: &State, tenant: &Tenant, after: Revisions) -> usize {
+    let decisions = state.triage(tenant).map_or(0, |triage| triage.bytes_after(after.decisions));
+    let chains: usize = state.chains_after(tenant, after.chains).iter().map(|chain| 64 + 128 * chain.links.len()).sum();
+    3 * decisions + chains
 }
 
 /// Splits the changes after a position into response messages. Always returns at least one message.

@@ -14,13 +14,14 @@ use protocol::v1::{self, CoverageGapKind as Kind};
 use scheduling::{Corpus, State, UnsearchedFile};
 use store::Store;
 use tokio::time::{Instant, timeout_at};
-use types::{Cause, CorpusId, Digest, FileOrdinal, RulesetId, SegmentDescriptor, SegmentOrdinal, WeightedCache};
+use types::{Cause, CorpusId, Digest, FileOrdinal, RulesetId, SegmentDescriptor, SegmentOrdinal};
 
 use crate::{
     cell::path_of,
     leader::job,
     node::Node,
     records::{Record, Subject},
+    storage::cache::SharedCache,
 };
 
 const MAX_MANIFESTS: usize = 256;
@@ -31,7 +32,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const UPDATE_WAIT: Duration = Duration::from_secs(2);
 const MAX_HOSTS: usize = 1_000;
 const HOSTS_IN_DETAIL: usize = 5;
-const CACHE_BYTES: usize = 16 << 20;
 /// Approximate memory of a cached file without its key.
 const ENTRY_BYTES: usize = 192;
 
@@ -39,7 +39,7 @@ const ENTRY_BYTES: usize = 192;
 type Entries = Arc<Vec<FileEntry>>;
 
 /// Entries by the digest of their manifest and ordinals. Manifests are immutable, so none is ever stale.
-static CACHE: LazyLock<WeightedCache<Entries, CACHE_BYTES>> = LazyLock::new(WeightedCache::default);
+static CACHE: LazyLock<SharedCache<Entries>> = LazyLock::new(SharedCache::default);
 
 /// The unsearched files of one segment.
 struct Part<'s> {
@@ -73,16 +73,25 @@ pub(super) async fn add(
 ) {
     response.scanning_bytes = node.metrics.sessions.progress.bytes_of(state, ruleset, corpora);
     let Some(subject) = Subject::new(state, ruleset) else { return };
+    // Reading the record first keeps it in memory, so that the update does not depend on what was evicted.
+    let mut record = read_record(node, subject).await;
     if !response.searching && node.records.cached(subject).is_some_and(|it| it.may_lack_replacements(subject)) {
         node.records.request(&node.jobs, ruleset);
         _ = timeout_at(Instant::now() + UPDATE_WAIT, node.records.wait_for(&[ruleset])).await;
+        record = read_record(node, subject).await;
     }
-    let record = timeout_at(Instant::now() + READ_TIMEOUT, Box::pin(node.records.get(subject))).await;
-    let record = record.ok().and_then(Result::ok).unwrap_or_else(|| {
+    let record = record.unwrap_or_else(|| {
         response.gaps.get_or_insert_default().add(v1::CoverageGap::new(Kind::Unfinished, "", 0));
         Arc::default()
     });
+    response.recorded_hits = record.is_settled.then(|| record.hit_count());
     Box::pin(add_hosts(&node.storage.store, state, (ruleset, &*record), corpora, response)).await;
+}
+
+/// Returns a report's record, or `None` if it cannot be read in time.
+async fn read_record(node: &Node, subject: Subject<'_>) -> Option<Arc<Record>> {
+    let record = timeout_at(Instant::now() + READ_TIMEOUT, Box::pin(node.records.get(subject))).await;
+    record.ok().and_then(Result::ok)
 }
 
 async fn add_hosts(
@@ -111,6 +120,9 @@ async fn add_hosts(
         }
     }
     parts.sort_by_cached_key(|part| part.surely_unopened() == 0);
+    // The answer must not depend on the load, so this is not refused. It makes later calls wait.
+    let files: usize = parts.iter().take(MAX_MANIFESTS).map(|part| part.files.len()).sum();
+    let _memory = service::budget::Account::current().charge_now(3 * ENTRY_BYTES * files);
     let (deadline, mut entries) = (Instant::now() + READ_TIMEOUT, Vec::new());
     for batch in parts[..parts.len().min(MAX_MANIFESTS)].chunks(CONCURRENT_READS) {
         let reads: Vec<_> = batch.iter().map(|part| part.entries(store, deadline)).collect();

@@ -79,6 +79,7 @@ pub(crate) async fn status(
         has_stranded_workers: node.observations.has_stranded_workers(),
         autoscaled: node.on_demand.is_autoscaled(),
         jobs: node.job_health(tenant.as_ref()),
+        certificates: super::diagnostics::certificates(&node, is_leader, tenant.as_ref()),
         held_tenants: state.held_tenants().map(ToString::to_string).collect(),
         ..v1::StatusResponse::default()
     };
@@ -191,7 +192,23 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         dropped_segments: u32::try_from(corpus.dropped().len()).unwrap_or(u32::MAX),
         merging_into_segments: state.merged_segment_count(id).unwrap_or(0),
         gate_problems: node.verdicts.gates.problems(state, id),
+        outlived_scan: outlived_scan(state, id, corpus),
+        stalls: super::attention::stalls_of(&node.metrics.sessions.stalls, id, node.replica.view.time()),
     }
+}
+
+fn outlived_scan(state: &State, id: CorpusId, corpus: &Corpus) -> Option<v1::OutlivedScan> {
+    let scans = state.outlived_scans(id);
+    let worst = scans.iter().max_by_key(|scan| scan.returned)?;
+    let segment = corpus.segment(worst.segment)?;
+    Some(v1::OutlivedScan {
+        segment: worst.segment.0,
+        files: segment.files,
+        bytes: segment.bytes,
+        returned: worst.returned,
+        longest_ms: worst.longest_ms,
+        other_segments: u32::try_from(scans.len() - 1).unwrap_or(u32::MAX),
+    })
 }
 
 fn discovery(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::DiscoveryStatus {
@@ -408,6 +425,8 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         awaited_datasets: Vec::new(),
         uncommitted_files: 0,
         uncommitted_bytes: 0,
+        listing_overdue_since_ms: None,
+        unscanned_without_action: 0,
         index_excluded: hunt.index_excluded,
         reused_files: hunt.reused_files,
         bucket_requests: hunt.bucket_reads.requests,

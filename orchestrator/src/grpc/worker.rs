@@ -19,7 +19,7 @@ use types::Tenant;
 use super::first_message;
 use crate::{
     auth::{Caller, RequestContext},
-    cluster::Replica,
+    cluster::{Replica, WorkerReports},
     leader::Registration,
     node::Node,
 };
@@ -64,7 +64,8 @@ impl worker_server::Worker for Service {
         let (to_worker, from_driver) = mpsc::channel(QUEUE_CAPACITY);
         let attached =
             node.driver.attach(worker, to_worker).await.map_err(|error| node.proposer.driver_status(&error))?;
-        let responses = responses(Arc::clone(&node.replica), from_driver, wants_ticks);
+        let reports = node.observations.peers.add_worker(name.clone(), tenant.clone());
+        let responses = responses(Arc::clone(&node.replica), Arc::clone(&reports), from_driver, wants_ticks);
         let stop = node.stop.clone();
         let tasks = node.tasks.clone();
         tasks.spawn(async move {
@@ -86,6 +87,10 @@ impl worker_server::Worker for Service {
                         node.observations.record_worker_clock(&name, *clock, may_vote);
                         continue;
                     }
+                    worker_message::Message::Report(report) => {
+                        reports.receive(std::mem::take(report));
+                        continue;
+                    }
                     worker_message::Message::SurveyedDatasets(surveyed) => warnings.replace(surveyed),
                     worker_message::Message::Settle(settle) => node.log_versions.downgrade_result(settle),
                     _ => {}
@@ -103,17 +108,23 @@ impl worker_server::Worker for Service {
 /// driver drops its sender.
 fn responses(
     replica: Arc<Replica>,
+    reports: Arc<WorkerReports>,
     from_driver: mpsc::Receiver<Box<v1::LeaderMessage>>,
     wants_ticks: bool,
 ) -> impl Stream<Item = v1::LeaderMessage> + Send {
     let mut ticks = interval_at(Instant::now() + TICK_INTERVAL, TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    stream::unfold((replica, from_driver, ticks), move |(replica, mut from_driver, mut ticks)| async move {
+    let state = (replica, reports, from_driver, ticks);
+    stream::unfold(state, move |(replica, reports, mut from_driver, mut ticks)| async move {
         let mut message = tokio::select! {
             biased;
             message = from_driver.recv() => *message?,
             _ = ticks.tick(), if wants_ticks => {
-                let tick = v1::Tick { cluster_time_ms: replica.view.cluster_time().0, members: addresses(&replica) };
+                let tick = v1::Tick {
+                    cluster_time_ms: replica.view.cluster_time().0,
+                    members: addresses(&replica),
+                    report: reports.next_request().into(),
+                };
                 v1::LeaderMessage { message: Some(leader_message::Message::Tick(tick)) }
             }
         };
@@ -121,7 +132,7 @@ fn responses(
             welcome.cluster_time_ms = replica.view.cluster_time().0;
             welcome.members = addresses(&replica);
         }
-        Some((message, (replica, from_driver, ticks)))
+        Some((message, (replica, reports, from_driver, ticks)))
     })
 }
 

@@ -16,6 +16,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use protocol::v1;
+use service::budget;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
@@ -134,7 +135,7 @@ impl Jobs {
         };
         let mut pass = Pass::default();
         let result = {
-            let mut step = job.step(&mut pass);
+            let mut step = Box::pin(budget::process().background().scope(job.step(&mut pass)));
             match timeout(spec.stuck_after, &mut step).await {
                 Ok(result) => result,
                 Err(_) => {

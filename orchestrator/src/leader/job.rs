@@ -2,11 +2,11 @@
 
 use protocol::v1;
 use scheduling::{
-    Clearance, Command, CompactionCommand, CompactionResult, IndexResult, ListingResult, RangeView, Ruleset, State,
-    Target, Work,
+    Clearance, Command, CompactionCommand, CompactionResult, IndexResult, ListingResult, RETURNS_FORMAT, RangeView,
+    ReturnedJobs, Ruleset, State, Target, Work,
 };
 use store::keys;
-use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
+use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
 
 use super::identities;
 
@@ -36,6 +36,29 @@ pub(crate) fn grant(state: &State, id: LeaseId) -> Option<v1::Grant> {
         is_live_scan: state.is_live_scan(&lease.work),
         in_live_slot: false,
     })
+}
+
+/// Returns the command that makes a job pending again without a failure. Before log format 15, it is [`release`].
+pub(super) fn give_back(state: &State, lease: LeaseId, reason: &str) -> Command {
+    if state.format() >= RETURNS_FORMAT {
+        Command::ReturnJobs(ReturnedJobs::Lease(lease))
+    } else {
+        release(state, lease, reason.to_owned())
+    }
+}
+
+/// Returns the commands that end the session of a worker that shuts down.
+///
+/// Before log format 15, its compactions and index jobs count as lost. That only delays their next attempt.
+pub(super) fn give_back_all(state: &State, session: SessionId) -> Vec<Command> {
+    if state.format() >= RETURNS_FORMAT {
+        return vec![Command::ReturnJobs(ReturnedJobs::Session(session))];
+    }
+    let leases = state.session(session).into_iter().flat_map(|session| &session.leases).copied();
+    let scans = leases.filter(|lease| state.lease(*lease).is_some_and(|job| matches!(job.work, Work::Scan { .. })));
+    let mut commands: Vec<_> = scans.map(|lease| Command::SettleAttempt { lease, results: Vec::new() }).collect();
+    commands.push(Command::EndSessions { sessions: vec![session] });
+    commands
 }
 
 /// Returns the command that ends a lease without a result. For a scan, this does not count as a failed attempt. Other

@@ -31,6 +31,7 @@ mod proposal;
 mod replaced;
 mod rescan_backoff;
 mod sessions;
+mod stalls;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,14 @@ pub(crate) mod watches;
 mod wire;
 mod work_stealing;
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::{AsyncRuntime as _, WatchReceiver};
@@ -216,6 +224,8 @@ pub struct Driver {
     paused_in: Option<Term>,
     in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     next_stream: u64,
+    /// See [`Self::pulse`].
+    pulse: Arc<AtomicU64>,
     /// The latest Raft term that was stored on disk when this process started. The process never acts as leader in that
     /// term.
     startup_term: Option<Term>,
@@ -243,11 +253,18 @@ impl Driver {
             paused_in: None,
             in_flight: FuturesUnordered::new(),
             next_stream: 0,
+            pulse: Arc::default(),
             startup_term,
             format,
             metrics,
         };
         (driver, Handle { inputs: sender })
+    }
+
+    /// Returns a counter that grows as long as the event loop advances. A leader's loop that waits for its log entries
+    /// advances only when one completes. The counter is dropped when the loop ends.
+    pub(crate) fn pulse(&self) -> Weak<AtomicU64> {
+        Arc::downgrade(&self.pulse)
     }
 
     /// Runs until `stop` is cancelled. On exit, dropping the leader state closes all worker streams.
@@ -273,11 +290,13 @@ impl Driver {
                     self.rewind_if_ahead().await;
                     if let Some(leader_state) = &mut self.leader_state {
                         leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
+                        leader_state.take_back_jobs(&self.view);
                         leader_state.split_jobs(&self.view);
                         leader_state.recheck(&self.view);
                         leader_state.look_up_postponed(&self.view);
                         leader_state.update_watches(&self.view);
                         leader_state.abort_stalled_moves(&self.view);
+                        leader_state.report_stalls(&self.view);
                     }
                 }
                 Some(input) = self.inputs.recv() => {
@@ -287,6 +306,9 @@ impl Driver {
                         self.handle_input(input);
                     }
                 }
+            }
+            if self.in_flight.is_empty() || self.leader_state.is_none() {
+                self.pulse.fetch_add(1, Ordering::Relaxed);
             }
             self.propose().await; // propose before flushing, because the log is the critical path
             if let Some(leader_state) = &mut self.leader_state {
@@ -370,6 +392,7 @@ impl Driver {
     }
 
     fn on_completed(&mut self, completed: Completed) {
+        self.pulse.fetch_add(1, Ordering::Relaxed);
         let Some(leader_state) = self.leader_state.as_mut().filter(|leader_state| leader_state.term == completed.term)
         else {
             return completed.abandon();

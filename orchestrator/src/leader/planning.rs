@@ -26,8 +26,6 @@ const COMPACT_FORMAT: u32 = 4;
 pub(super) struct Planning {
     planner: Planner,
     reservations: Reservations,
-    /// The reserved grants that take live slots.
-    in_live_slots: Vec<Grant>,
     rechecks: Rechecks,
     archive_rescans: ArchiveRescans,
     identities: IdentityWriters,
@@ -55,7 +53,6 @@ impl Planning {
             archive_rescans,
             identities,
             format,
-            in_live_slots: Vec::new(),
             replan: true,
             is_lifecycle_proposed: false,
             are_effects_proposed: false,
@@ -276,13 +273,12 @@ impl Planning {
             sessions.take_credit(grant.session);
         }
         let mut commands = self.encode(state, grants);
-        if self.planner.may_have_live_work(at) {
+        if self.planner.may_have_live_work(state, at) {
             let grants = self.planner.plan_live(state, &self.reservations, at, &sessions.free_live_slots());
             for grant in &grants {
                 self.reservations.reserve(&grant.work);
                 sessions.add_live_credits(grant.session, -1);
             }
-            self.in_live_slots.extend_from_slice(&grants);
             commands.extend(self.encode(state, grants));
         }
         commands
@@ -298,10 +294,42 @@ impl Planning {
         }
     }
 
-    /// Returns whether `grant` was planned for a live slot. Call this once, when the grant has been applied.
-    pub(super) fn take_live_slot(&mut self, grant: &Grant) -> bool {
-        let position = self.in_live_slots.iter().position(|planned| planned == grant);
-        position.map(|position| self.in_live_slots.swap_remove(position)).is_some()
+    /// Returns whether `grant` was planned for a live slot. Call this before [`Self::on_grant_applied`].
+    pub(super) fn is_for_live_slot(&self, grant: &Grant) -> bool {
+        self.planner.is_for_live_slot(grant)
+    }
+
+    /// See [`Planner::record_activity`].
+    pub(super) fn record_activity(&mut self, state: &State, session: SessionId, activity: &v1::Activity) {
+        let report = |job: &v1::JobActivity| {
+            Some(scheduling::JobReport { lease: job.lease?.into(), steps: job.steps, in_live_slot: job.in_live_slot })
+        };
+        let jobs: Vec<_> = activity.jobs.iter().filter_map(report).collect();
+        self.planner.record_activity(state, session, &jobs, activity.max_quiet_ms);
+    }
+
+    /// See [`Planner::record_progress`].
+    pub(super) fn record_progress(&mut self, state: &State, session: SessionId, progress: &v1::Progress) {
+        for job in &progress.jobs {
+            let Some(lease) = job.lease else { continue };
+            self.planner.record_progress(state, session, lease.into(), job.bytes.wrapping_add(job.files.into()));
+        }
+    }
+
+    /// Starts the backoff for a job that its worker gives up. Ignores another session's lease.
+    pub(super) fn record_stall(&mut self, state: &State, session: SessionId, stall: v1::JobStalled, now: Timestamp) {
+        let Some(lease) = stall.lease.map(LeaseId::from) else { return };
+        let Some(job) = state.lease(lease).filter(|job| job.session == session) else { return };
+        let corpus = job.work.corpus();
+        let reason = super::wire::truncate(stall.reason);
+        let worker = state.session(session).map(|session| session.worker.as_str());
+        tracing::warn!(%lease, %corpus, worker, reason, "job stalled; the corpus backs off on its worker");
+        self.planner.record_stall(state, lease, now);
+    }
+
+    /// See [`Planner::jobs_to_take_back`].
+    pub(super) fn jobs_to_take_back(&mut self, state: &State, now: Timestamp) -> Vec<(LeaseId, &'static str)> {
+        self.planner.jobs_to_take_back(state, now)
     }
 
     /// Returns the command that keeps new files apart from backlogs, if every member can read it and one of `grants` may

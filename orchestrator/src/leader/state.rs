@@ -24,6 +24,7 @@ use super::{
     planning::Planning,
     proposal::{Batch, Origin, Proposal},
     sessions::Sessions,
+    stalls::StallReporter,
     unverified::Check,
     wire::{self, refusal},
     work_stealing::StealCoordinator,
@@ -51,6 +52,7 @@ pub(crate) struct LeaderState {
     changed: ChangedFiles,
     work_stealing: StealCoordinator,
     stalled_moves: StalledMoves,
+    stalls: StallReporter,
     queue: VecDeque<(Command, Origin)>,
     metrics: Arc<Metrics>,
 }
@@ -61,8 +63,9 @@ impl LeaderState {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
         let (work_stealing, stalled_moves, queue) = Default::default();
+        let stalls = StallReporter::default();
         let (events, changed) = (view.read(Events::new), ChangedFiles::default());
-        Self { term, sessions, planning, events, changed, work_stealing, stalled_moves, queue, metrics }
+        Self { term, stalls, sessions, planning, events, changed, work_stealing, stalled_moves, queue, metrics }
     }
 
     /// Applies the settings that the planner needs.
@@ -165,15 +168,35 @@ impl LeaderState {
         let holding: BTreeSet<LeaseId> = holding.iter().copied().map(LeaseId::from).filter(may_keep).collect();
         for lease in leases.difference(&holding) {
             // Either the grant was lost with the previous stream, or the worker may not keep the lease.
-            self.release_lease(view, *lease);
+            self.release_lease(view, *lease, "the grant was lost with the worker's connection");
         }
         self.start_stream(config, Attached { session, stream }, registration, to_worker, reply);
     }
 
-    fn release_lease(&mut self, view: &StateView, lease: LeaseId) {
-        let reason = "the grant was lost with the worker's connection".to_owned();
-        let command = view.read(|state| job::release(state, lease, reason));
+    fn release_lease(&mut self, view: &StateView, lease: LeaseId, reason: &str) {
+        let command = view.read(|state| job::give_back(state, lease, reason));
         self.queue.push_back((command, Origin::Driver));
+    }
+
+    /// Takes back the jobs that hang, or that keep short jobs from a worker's live slots.
+    pub(crate) fn take_back_jobs(&mut self, view: &StateView) {
+        let now = view.time();
+        for (lease, reason) in view.read(|state| self.planning.jobs_to_take_back(state, now)) {
+            let Some(job) = view.read(|state| state.lease(lease).cloned()) else { continue };
+            let worker = view.read(|state| state.session(job.session).map(|session| session.worker.clone()));
+            tracing::warn!(%lease, corpus = %job.work.corpus(), worker, reason, "taking back a job");
+            self.release_lease(view, lease, reason);
+            let revoke = v1::Revoke { lease: Some(lease.into()) };
+            self.sessions.send(job.session, leader_message::Message::Revoke(revoke));
+        }
+    }
+
+    /// Ends the session of a worker that shuts down, and returns its jobs.
+    fn close_session(&mut self, view: &StateView, session: SessionId) {
+        if self.sessions.mark_ending(session) {
+            let commands = view.read(|state| job::give_back_all(state, session));
+            self.queue.extend(commands.into_iter().map(|command| (command, Origin::Driver)));
+        }
     }
 
     /// Attaches a stream to its session, sends `Welcome`, and replies to the gRPC service.
@@ -234,6 +257,7 @@ impl LeaderState {
         if !self.sessions.record_contact(from, Instant::now()) {
             return;
         }
+        self.stalls.on_message(view, from.session, &message);
         match message {
             worker_message::Message::Ask(v1::Ask { jobs }) => self.add_credits(from.session, jobs),
             worker_message::Message::AskLive(v1::AskLive { jobs, withdraw }) => {
@@ -241,13 +265,21 @@ impl LeaderState {
                 self.sessions.add_live_credits(from.session, jobs);
                 self.planning.wake();
             }
-            worker_message::Message::Goodbye(v1::Goodbye {}) => self.end_sessions([from.session]),
+            worker_message::Message::Goodbye(v1::Goodbye {}) => self.close_session(view, from.session),
+            worker_message::Message::JobStalled(stall) => {
+                let now = view.time();
+                view.read(|state| self.planning.record_stall(state, from.session, stall, now));
+            }
+            worker_message::Message::Activity(activity) => {
+                view.read(|state| self.planning.record_activity(state, from.session, &activity));
+            }
             worker_message::Message::Unpacker(unpacker) => {
                 self.metrics.sessions.set_archive_formats(from.session, unpacker.formats_version);
                 self.planning.announce(from.session, unpacker.into());
             }
             worker_message::Message::SurveyedDatasets(surveyed) => self.set_datasets(from.session, surveyed.states),
             worker_message::Message::Progress(report) => {
+                view.read(|state| self.planning.record_progress(state, from.session, &report));
                 view.read(|state| self.metrics.sessions.progress.report(state, from.session, &report));
             }
             worker_message::Message::PieceOffer(offer) => {
@@ -411,6 +443,11 @@ impl LeaderState {
         self.queue.extend(relists.into_iter().map(|command| (command, Origin::Driver)));
     }
 
+    /// Finds the work that is due and has not advanced.
+    pub(crate) fn report_stalls(&mut self, view: &StateView) {
+        self.stalls.tick(view, self.events.ready(), &self.metrics.sessions.stalls);
+    }
+
     /// Aborts the moves that have kept a tenant frozen or draining for too long.
     pub(crate) fn abort_stalled_moves(&mut self, view: &StateView) {
         let now = view.time();
@@ -477,6 +514,7 @@ impl LeaderState {
     ) {
         self.planning.wake();
         view.read(|state| applied.events.iter().flatten().for_each(|event| self.planning.on_event(state, event)));
+        self.stalls.on_events(view, applied.events.iter().flatten());
         let grants = origins.iter().any(|origin| matches!(origin, Origin::Grants(_)));
         self.metrics.record_applied(submitted_at.elapsed(), grants);
         for (origin, events) in origins.into_iter().zip(applied.events) {
@@ -491,7 +529,10 @@ impl LeaderState {
                 self.on_event(view, event);
             }
             let moves_tenants = matches!(origin, Origin::Caller { .. }) && view.read(|state| state.site().is_some());
-            if moves_tenants || events.iter().any(|event| matches!(event, Event::RulesetPut { .. })) {
+            let ends_jobs = |event: &Event| {
+                matches!(event, Event::RulesetPut { .. } | Event::CorpusDeleted { .. } | Event::CorpusSuspended { .. })
+            };
+            if moves_tenants || events.iter().any(ends_jobs) {
                 self.revoke_ended_leases(&events);
             }
             match origin {
@@ -544,7 +585,7 @@ impl LeaderState {
                 Some(Event::LeaseGranted { lease, .. }) => Some(*lease),
                 _ => None,
             };
-            let in_live_slot = self.planning.take_live_slot(grant);
+            let in_live_slot = self.planning.is_for_live_slot(grant);
             let message = view.read(|state| {
                 self.planning.on_grant_applied(state, grant, lease);
                 let lease = lease?;

@@ -33,6 +33,8 @@ use crate::{
 pub(crate) const AUDIT_CALL: &str = "Cluster/Backup";
 /// Retry delay after a failed backup. Recovers quickly without overloading storage that is down.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Memory for writing a backup, per byte of the previous one. It covers the encoded state before its compression.
+const BYTES_PER_STORED_BYTE: usize = 5;
 
 #[derive(Clone, Debug)]
 pub(crate) struct LastBackup {
@@ -136,6 +138,9 @@ impl BackupRunner {
         let location = BackupLocation::open(url)?;
         let is_own = |backup: &Backup| backup.cluster_id == self.replica.identity.cluster_id;
         let mut backups: Vec<_> = location.list().await?.into_iter().filter(is_own).collect();
+        let previous = backups.first().map_or(0, |newest| usize::try_from(newest.bytes).unwrap_or(usize::MAX));
+        let _charge =
+            service::budget::process().background().charge(previous.saturating_mul(BYTES_PER_STORED_BYTE)).await;
         let (last_applied, state) = self.replica.view.clone_state_with_id();
         let (index, term) = last_applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let newest = match backups.first() {

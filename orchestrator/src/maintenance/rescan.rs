@@ -98,12 +98,15 @@ impl Rescans {
         Some(rescans)
     }
 
-    /// Retries the unreadable and abandoned files that are due. Waits for `delay` before a file's first retry. Later
-    /// retries use exponential backoff.
+    /// Retries the unreadable and abandoned files that are due, and the containers that lacked temporary space. Waits for
+    /// `delay` before a file's first retry. Later retries use exponential backoff.
     pub(crate) async fn retry_failed_files(&self, delay: Duration, timers: &mut RetryTimers) -> Result<(), Failure> {
         self.replica.ensure_leader().await?;
         let (now, (_, state)) = (self.replica.view.time(), self.replica.view.clone_state());
         let (hunts, scope) = timers.due(&state, now, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+        for command in state.container_retries(&hunts) {
+            self.proposer.propose(command, None).await?;
+        }
         self.request(hunts, scope, None).await?;
         Ok(())
     }

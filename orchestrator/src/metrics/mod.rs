@@ -4,6 +4,7 @@
 mod events;
 mod progress;
 mod sessions;
+mod stalls;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use scheduling::Event;
 pub(crate) use events::{EventStatus, EventStatuses, Received};
 pub(crate) use progress::ProgressSnapshot;
 pub(crate) use sessions::{Sessions, WorkerFeature};
+pub(crate) use stalls::Stalls;
 
 /// Histogram buckets for proposal and grant latency. They cover everything from a commit on a fast disk to a commit
 /// delayed by an election.

@@ -13,7 +13,7 @@ use scheduling::{State, WorkerDatasets};
 use tokio::time::Instant;
 use types::{ARCHIVE_FORMATS_VERSION, CorpusId, Lock as _, Name, SessionId, Tenant};
 
-use super::progress::JobProgress;
+use super::{Stalls, progress::JobProgress};
 
 /// Time window for averaging a worker's throughput. The window is much longer than one segment scan, but short enough
 /// to show changes.
@@ -33,6 +33,7 @@ pub(crate) struct Sessions {
     datasets: Mutex<BTreeMap<SessionId, WorkerDatasets>>,
     datasets_revision: AtomicU64,
     pub(crate) progress: JobProgress,
+    pub(crate) stalls: Stalls,
 }
 
 /// A feature that the workers of older releases lack.
@@ -183,6 +184,7 @@ impl Sessions {
         self.outdated.locked().clear();
         self.datasets.locked().clear();
         self.progress.clear();
+        self.stalls.set(Vec::new());
     }
 
     pub(crate) fn throughput(&self, session: SessionId) -> Throughput {

@@ -4,23 +4,25 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use objects::Object;
 use scheduling::{RECORDS_FORMAT, RulesetState, State};
+use service::budget;
 use store::keys;
 use tokio::{
     sync::{Mutex, Notify, OwnedMutexGuard, Semaphore},
     task::JoinSet,
     time::Instant,
 };
-use types::{Backoff, Digest, Lock as _, RulesetArtifact, RulesetId, Tenant, WeightedCache};
+use types::{Backoff, Digest, Lock as _, RulesetArtifact, RulesetId, Tenant};
 
 use super::{
     Record, Records, Subject,
     definition::Definition,
     saved_digest,
-    update::{Skipped, Update},
+    update::{self, Skipped, Update},
 };
 use crate::{
     jobs::{Failure, Pass},
     low_priority::run_blocking,
+    storage::cache::SharedCache,
 };
 
 /// Time after which a turn starts no more work, and a task no more turns.
@@ -35,9 +37,8 @@ const SAVE_DELAY: Duration = Duration::from_secs(600);
 const MAX_FINDINGS_LAG: Duration = Duration::from_secs(3600);
 /// Number of tenants whose turns run at once. Each holds a copy of one record.
 const CONCURRENT_TENANTS: usize = 8;
-const DEFINITION_BYTES: usize = 16 << 20;
 
-type Definitions = WeightedCache<Arc<Definition>, DEFINITION_BYTES>;
+type Definitions = SharedCache<Arc<Definition>>;
 type Requests = BTreeMap<RulesetId, u64>;
 type Schedules = BTreeMap<RulesetId, Schedule>;
 type IdleTenants = BTreeMap<Tenant, OwnedMutexGuard<Schedules>>;
@@ -181,7 +182,7 @@ impl Turns {
         for id in due {
             let Some((subject, schedule)) = Subject::new(&self.state, id).zip(schedules.get_mut(&id)) else { continue };
             let turn = schedule.turn(&self.records, &self.definitions, subject, self.requests.contains_key(&id));
-            let failure = Box::pin(turn).await.err();
+            let failure = Box::pin(budget::process().background().scope(turn)).await.err();
             if failure.is_some() {
                 (schedule.is_in_round, schedule.next_round) = (false, Some(Instant::now() + INTERVAL.initial));
             }
@@ -244,6 +245,7 @@ impl Schedule {
         self.is_in_round = false;
         if self.has_work(records, subject, &record) {
             let definition = read_definition(records, definitions, subject).await?;
+            let _charge = budget::charge(run_blocking(|| update::memory_for(subject, &record))).await;
             let (copy, deadline) = (run_blocking(|| Record::clone(&record)), Instant::now() + TURN_TIME);
             let mut update =
                 Update { records, subject, definition, record: copy, skipped: &mut self.skipped, deadline };

@@ -11,6 +11,7 @@ mod look_up;
 mod prefilter;
 mod record;
 mod replacements;
+mod saved;
 mod stamps;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -27,15 +28,15 @@ use objects::Object;
 use scheduling::{Command, Report, ReportChange, ReportCommand, ReportRecord, Ruleset, State};
 use store::{Store, keys};
 use tokio::{sync::watch, time::timeout};
-use types::{Digest, Lock as _, RulesetId, Tenant, WeightedCache};
+use types::{Digest, Lock as _, RulesetId, Tenant};
 
-use self::stamps::StampCache;
 pub(crate) use self::{
     backlog::{Backlog, Subject},
     hit::{Hit, Place},
     job::Recorder,
     record::Record,
 };
+use self::{saved::SavedRecords, stamps::StampCache};
 use crate::{
     cluster::Replica,
     jobs::{Failure, Jobs},
@@ -47,8 +48,10 @@ use crate::{
 /// The name of the background job.
 pub(crate) const JOB: &str = "report_records";
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Memory for the unsaved records, and for each of the two generations of saved ones.
-const CACHE_BYTES: usize = 96 << 20;
+/// Memory of unsaved records beyond which they are saved at once, and no other record is updated.
+const MAX_UNSAVED_BYTES: usize = 96 << 20;
+/// Number of saved records that may be read from storage at once.
+const CONCURRENT_LOADS: usize = 8;
 
 /// The records of all reports.
 pub(crate) struct Records {
@@ -56,8 +59,11 @@ pub(crate) struct Records {
     proposer: Arc<Proposer>,
     dispatcher: Arc<Dispatcher>,
     store: Store,
-    saved: WeightedCache<Arc<Record>, CACHE_BYTES>,
+    saved: SavedRecords,
+    /// Records whose changes exist nowhere else. They cannot be evicted, so they are outside the limit of the caches.
     unsaved: Mutex<BTreeMap<RulesetId, Unsaved>>,
+    /// Locked while a saved record is read, so that concurrent readers share one copy. Its digest selects the lock.
+    loading: [tokio::sync::Mutex<()>; CONCURRENT_LOADS],
     stamps: StampCache,
     /// The number of unanswered requests to update each record.
     requests: watch::Sender<BTreeMap<RulesetId, u64>>,
@@ -77,8 +83,8 @@ impl Records {
         dispatcher: Arc<Dispatcher>,
         store: Store,
     ) -> Self {
-        let (saved, unsaved, stamps, requests) = Default::default();
-        Self { replica, proposer, dispatcher, store, saved, unsaved, stamps, requests }
+        let (saved, unsaved, loading, stamps, requests) = Default::default();
+        Self { replica, proposer, dispatcher, store, saved, unsaved, loading, stamps, requests }
     }
 
     /// Frees the memory of a former leader.
@@ -135,6 +141,13 @@ impl Records {
         if let Some(record) = self.saved.get(digest) {
             return Ok(record);
         }
+        // Without a timeout, each waiting reader would add its own to the next one's during a storage outage.
+        let lock = &self.loading[usize::from(digest.as_bytes()[0]) % CONCURRENT_LOADS];
+        let turn = timeout(STORAGE_TIMEOUT, lock.lock()).await;
+        let _turn = turn.map_err(|_| "timed out waiting for the record of a report to be read")?;
+        if let Some(record) = self.saved.get(digest) {
+            return Ok(record);
+        }
         let object = Object::new(keys::report_record(tenant, &digest), move |bytes| Record::decode(digest, &bytes));
         let read = self.read(object.map(|record| (record.memory(), Arc::new(record)))).await?;
         Ok(read.map(|(bytes, record)| self.saved.get_or_insert(digest, record, bytes)).unwrap_or_default())
@@ -162,7 +175,7 @@ impl Records {
     }
 
     fn is_full(&self) -> bool {
-        self.unsaved.locked().values().map(|it| it.bytes).sum::<usize>() > CACHE_BYTES
+        self.unsaved.locked().values().map(|it| it.bytes).sum::<usize>() > MAX_UNSAVED_BYTES
     }
 
     async fn write(&self, key: &str, content: Vec<u8>) -> Result<(), Failure> {

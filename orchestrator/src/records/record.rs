@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{BufReader, Read as _},
+    io::{BufReader, BufWriter, Read as _},
 };
 
 use scheduling::Corpus;
@@ -78,9 +78,11 @@ pub(super) fn key_of(corpus: &Corpus) -> (String, String) {
 impl Record {
     pub(super) fn encode(&self) -> Result<(Digest, Vec<u8>), String> {
         let failed = |error: &dyn std::error::Error| format!("failed to encode the record of a report: {error}");
-        let plain = rmp_serde::to_vec_named(self).map_err(|error| failed(&error))?;
-        let mut content = vec![VERSION];
-        zstd::stream::copy_encode(plain.as_slice(), &mut content, 0).map_err(|error| failed(&error))?;
+        // Uncompressed, the encoding would be larger than the record.
+        let mut plain = BufWriter::new(zstd::Encoder::new(vec![VERSION], 0).map_err(|error| failed(&error))?);
+        rmp_serde::encode::write_named(&mut plain, self).map_err(|error| failed(&error))?;
+        let encoder = plain.into_inner().map_err(|error| failed(error.error()))?;
+        let content = encoder.finish().map_err(|error| failed(&error))?;
         Ok((Digest::of(&content), content))
     }
 
@@ -108,6 +110,10 @@ impl Record {
         1_024 + unopened + stamps * 160 + self.indicators.values().map(String::len).sum::<usize>() + self.hit_bytes()
     }
 
+    pub(crate) fn hit_count(&self) -> u64 {
+        self.corpora.values().map(|part| part.hits.len() as u64).sum()
+    }
+
     fn hit_bytes(&self) -> usize {
         self.corpora.values().flat_map(|part| part.hits.keys()).map(|(place, _)| place.memory()).sum()
     }
@@ -125,16 +131,24 @@ impl Record {
         all.sort_by_key(|(.., hit)| (hit.grade, hit.first_seen_ms.unwrap_or(u64::MAX), hit.position.segment));
         let roots: Vec<_> = corpora.iter().map(|corpus| path_of(&corpus.spec.url, b"")).collect();
         let mut seen = BTreeSet::new();
-        let (first, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(at, (place, indicator), _)| {
+        // Positions are ranked instead of hits, which would take a second copy of them.
+        let (first, others): (Vec<usize>, Vec<usize>) = (0..all.len()).partition(|position| {
+            let (at, (place, indicator), _) = &all[*position];
             let (pattern, key) =
                 (corpora[*at].spec.host_pattern.as_ref(), place.path.strip_prefix(roots[*at].as_slice()));
             let host = pattern.zip(key).and_then(|(pattern, key)| pattern.host_of(key));
             seen.insert((*indicator, host.map(<[u8]>::to_vec)))
         });
-        let (mut bytes, mut omitted) = (0, BTreeMap::<(usize, u32), u64>::new());
-        for (at, key, hit) in first.into_iter().chain(others) {
-            bytes += key.0.memory();
-            if bytes <= max_bytes / 10 * 9 {
+        let mut bytes = 0;
+        let mut is_kept = vec![false; all.len()];
+        for position in first.into_iter().chain(others) {
+            let (_, (place, _), _) = &all[position];
+            bytes += place.memory();
+            is_kept[position] = bytes <= max_bytes / 10 * 9;
+        }
+        let mut omitted = BTreeMap::<(usize, u32), u64>::new();
+        for ((at, key, hit), is_kept) in all.into_iter().zip(is_kept) {
+            if is_kept {
                 self.part_mut(corpora[at]).hits.insert(key, hit);
             } else {
                 *omitted.entry((at, block_of(hit.position.segment))).or_default() += 1;

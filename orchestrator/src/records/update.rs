@@ -29,6 +29,10 @@ use super::{
 use crate::{leader::job, low_priority::run_blocking};
 
 const CONCURRENT_READS: usize = 8;
+/// Number of findings at which no further object is read at the same time.
+const CONCURRENT_FINDINGS: u32 = 32_000;
+/// Approximate memory of a hit with a short path.
+const HIT_BYTES: usize = 400;
 
 type Hits = Vec<((Place, u32), Hit)>;
 
@@ -55,6 +59,36 @@ pub(super) struct Update<'a> {
     pub(super) deadline: Instant,
 }
 
+/// Returns the memory that an update of `record` needs: for its copy with the new hits, and for those on their way.
+pub(super) fn memory_for(subject: Subject<'_>, record: &Record) -> usize {
+    let mut unread = 0_usize;
+    for (id, corpus) in subject.corpora() {
+        let Some(hunt) = subject.state.coverage(id, subject.id) else { continue };
+        for (segment, object) in hunt.findings() {
+            let stamp = record.part(corpus).and_then(|part| part.findings.get(&segment.0));
+            if stamp.is_none_or(|stamp| stamp.lease != object.lease) {
+                unread = unread.saturating_add(object.findings as usize);
+            }
+        }
+    }
+    let new = unread.saturating_mul(HIT_BYTES).min(MAX_HIT_BYTES);
+    (record.memory() + new).min(MAX_HIT_BYTES) + new
+}
+
+/// Returns how many objects to read at once, given their numbers of findings. That is at least one, if there is any.
+fn batch_length(findings: impl Iterator<Item = u32>) -> usize {
+    let mut length = 0;
+    let mut total = 0_u32;
+    for count in findings.take(CONCURRENT_READS) {
+        total = total.saturating_add(count);
+        if length > 0 && total > CONCURRENT_FINDINGS {
+            break;
+        }
+        length += 1;
+    }
+    length
+}
+
 impl Update<'_> {
     /// Reads the new findings, and runs the look-ups if `with_look_ups` is set. Returns false if the time ran out.
     pub(super) async fn run(&mut self, with_look_ups: bool) -> Result<bool, String> {
@@ -73,7 +107,12 @@ impl Update<'_> {
         for backlog in self.records.backlog(self.subject, &self.record).corpora {
             let Some((corpus, hunt)) = state.corpus(backlog.id).zip(state.coverage(backlog.id, id)) else { continue };
             let objects = self.findings_objects(corpus, hunt, &backlog.findings);
-            for batch in objects.chunks(CONCURRENT_READS) {
+            let mut rest = objects.as_slice();
+            while !rest.is_empty() {
+                let counts =
+                    rest.iter().map(|(segment, _)| hunt.findings_of(*segment).map_or(0, |found| found.findings));
+                let batch;
+                (batch, rest) = rest.split_at(batch_length(counts));
                 if has_worked && Instant::now() >= self.deadline {
                     return Ok(false);
                 }
@@ -118,10 +157,10 @@ impl Update<'_> {
         self.records.read(object).await
     }
 
-    fn add_findings(&mut self, corpus: &Corpus, hunt: &Coverage, segment: SegmentOrdinal, hits: Hits) {
+    fn add_findings(&mut self, corpus: &Corpus, hunt: &Coverage, segment: SegmentOrdinal, mut hits: Hits) {
         let carried = carried(corpus, hunt, segment);
-        let (superseded, hits): (Hits, Hits) =
-            hits.into_iter().partition(|(_, hit)| carried.binary_search(&hit.position.file).is_ok());
+        let superseded: Hits =
+            hits.extract_if(.., |(_, hit)| carried.binary_search(&hit.position.file).is_ok()).collect();
         self.add(corpus, hits);
         let part = self.record.part_mut(corpus);
         superseded.iter().for_each(|(key, hit)| part.remove_carried(corpus, key, hit));
@@ -291,5 +330,17 @@ impl Update<'_> {
             record.corpora.insert(key, part);
         }
         self.record
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_objects_are_read_alone() {
+        assert_eq!(batch_length([1; 20].into_iter()), CONCURRENT_READS);
+        assert_eq!(batch_length([100_000, 1].into_iter()), 1);
+        assert_eq!(batch_length([10_000, 20_000, 10_000].into_iter()), 2);
     }
 }

@@ -5,6 +5,7 @@ use std::{fmt::Display, io, net::SocketAddr, path::PathBuf};
 use crate::{
     backup,
     cluster::{identity, join},
+    storage::successor::Replaced,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +22,8 @@ pub(crate) enum Error {
     Storage { url: String, source: store::Error },
     #[error(transparent)]
     Identity(#[from] identity::Error),
+    #[error(transparent)]
+    Replaced(#[from] Replaced),
     #[error(
         "{dir} does not belong to a cluster yet; start the first node with --bootstrap, and the \
          others with --join HOST:PORT of a running member"

@@ -1,6 +1,7 @@
 //! HTTP endpoints for health checks and metrics, available as soon as the ports are bound.
 //!
-//! `/readyz` succeeds if the node is in contact with a leader and has caught up.
+//! `/healthz` succeeds unless the event loop has stalled. `/readyz` also needs the node to be in contact with a leader,
+//! and to have caught up.
 
 use std::{
     fmt,
@@ -11,12 +12,15 @@ use axum::Router;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 use service::routes;
 
-use super::metrics;
+use super::{metrics, watchdog::Watchdog};
 use crate::{grpc::bootstrap::waiting::WAITING, node::Node};
 
 /// State of the HTTP endpoints. Empty until the node has an identity.
 #[derive(Clone, Default)]
-pub(super) struct Health(Arc<OnceLock<Running>>);
+pub(super) struct Health {
+    running: Arc<OnceLock<Running>>,
+    pub(super) watchdog: Watchdog,
+}
 
 struct Running {
     node: Arc<Node>,
@@ -28,26 +32,37 @@ impl Health {
         let mut registry = Registry::default();
         node.metrics.register(registry.sub_registry_with_prefix("dragnet_orchestrator"));
         metrics::register(Arc::clone(node), &mut registry);
-        let started = self.0.set(Running { node: Arc::clone(node), registry });
+        let started = self.running.set(Running { node: Arc::clone(node), registry });
         assert!(started.is_ok(), "a process must start only one node");
     }
 
     /// Returns the routes for `/healthz`, `/readyz` and `/metrics`.
     pub(super) fn router(&self) -> Router {
-        let (health, metrics) = (self.clone(), self.clone());
-        routes::health(move || health.readiness()).merge(routes::metrics(move |text| metrics.encode(text)))
+        let health = self.clone();
+        let metrics = self.clone();
+        let watchdog = self.watchdog.clone();
+        routes::probe("/healthz", move || watchdog.check())
+            .merge(routes::probe("/readyz", move || health.readiness()))
+            .merge(routes::metrics(move |text| metrics.encode(text)))
     }
 
     fn readiness(&self) -> Result<&'static str, String> {
-        match self.0.get() {
+        self.watchdog.check()?;
+        match self.running.get() {
             None => Err(WAITING.to_owned()),
             Some(running) if running.node.stop.is_cancelled() => Err("stopping".to_owned()),
             Some(running) => running.node.readiness.check().map(|()| "ready"),
         }
     }
 
+    /// Makes the metrics part of diagnostic bundles, even without an HTTP port.
+    pub(super) fn metrics_source(&self) -> service::diagnostics::MetricsSource {
+        let metrics = self.clone();
+        service::diagnostics::MetricsSource::register(move |text| metrics.encode(text))
+    }
+
     fn encode(&self, text: &mut String) -> fmt::Result {
-        match self.0.get() {
+        match self.running.get() {
             Some(running) => encode(text, &running.registry),
             None => encode(text, &Registry::default()),
         }

@@ -2,11 +2,13 @@
 
 mod error;
 mod http;
+mod job_memory;
 mod jobs;
 mod metrics;
 mod remote;
 mod startup;
 mod tasks;
+mod watchdog;
 
 use std::{collections::BTreeMap, fs::File, sync::Arc, time::Duration};
 
@@ -22,6 +24,7 @@ use crate::{
     config::{Config, Start},
     grpc,
     node::Node,
+    storage::successor,
 };
 pub(crate) use error::Error;
 use tasks::Tasks;
@@ -32,6 +35,7 @@ pub(crate) struct Server {
     tasks: Tasks,
     /// Exclusive lock on the directory.
     _lock: File,
+    _metrics: service::diagnostics::MetricsSource,
 }
 
 impl Server {
@@ -53,6 +57,10 @@ impl Server {
         let (listener, bootstrap_listener) = startup::duplicate_listener(listener).map_err(listen_error)?;
         let authenticator = auth::authenticator(&config).map_err(|source| Error::Credentials { source })?;
         let identity = startup::load_or_create_identity(&config, &authenticator, bootstrap_listener).await?;
+        if !config.home_tenant.is_empty() {
+            Box::pin(successor::check(&store, &identity.cluster_id)).await?;
+            tasks.spawn_successor_watch(store.clone(), &identity.cluster_id, config.storage_heartbeat, stop.clone());
+        }
         let store = store.requiring_marker(&store::keys::marker(&identity.cluster_id));
         let last_write = startup::last_log_write(&config);
         let (replica, startup_term) = startup::start_replica(&config, identity, authenticator.dialer()).await?;
@@ -62,7 +70,9 @@ impl Server {
         health.set_node(&node);
         let serving = grpc::serve(Arc::clone(&node), authenticator, listener);
         tasks.spawn_fallible(serving.map_err(move |source| Error::Serve { address, source }));
+        health.watchdog.start(driver.pulse()).map_err(|error| Error::Task { reason: error.to_string() })?;
         tasks.spawn(driver.run(stop));
+        tasks.spawn_loop(&node, |node| health.watchdog.clone().step_down_while_stalled(Arc::clone(&node.replica)));
         tasks.spawn_monitor(&node, last_write);
         tasks.spawn_snapshots(&node, &config);
         jobs::spawn(&mut tasks, &node, &config);
@@ -70,7 +80,7 @@ impl Server {
             tracing::info!(proxy, "using a proxy for alerts and feeds");
         }
 
-        let mut server = Self { node, tasks, _lock: lock };
+        let mut server = Self { node, tasks, _lock: lock, _metrics: health.metrics_source() };
         server.enter_cluster(&config).await?;
         tracing::info!(node_id = server.node.replica.identity.node_id, %address, "orchestrator listening");
         Ok(server)

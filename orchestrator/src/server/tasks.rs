@@ -75,6 +75,24 @@ impl Tasks {
         });
     }
 
+    /// Spawns the task that ends the process once a restored cluster has replaced this one.
+    pub(super) fn spawn_successor_watch(
+        &mut self,
+        store: store::Store,
+        cluster_id: &str,
+        interval: Duration,
+        stop: tokio_util::sync::CancellationToken,
+    ) {
+        let cluster_id = cluster_id.to_owned();
+        self.spawn_fallible(async move {
+            let watch = Box::pin(crate::storage::successor::wait_until_replaced(&store, &cluster_id, interval));
+            match stop.run_until_cancelled(watch).await {
+                Some(replaced) => Err(Error::Replaced(replaced)),
+                None => Ok(()),
+            }
+        });
+    }
+
     /// Waits until a task fails or panics, and returns its error.
     pub(super) async fn failure(&mut self) -> Error {
         loop {

@@ -11,6 +11,7 @@
 
 mod adoption;
 pub(crate) mod audited_revocations;
+pub(crate) mod cache;
 pub(crate) mod damage;
 mod health;
 pub(crate) mod heartbeat;
@@ -18,6 +19,7 @@ pub(crate) mod ledger;
 pub(crate) mod object;
 pub(crate) mod repair;
 pub(crate) mod revocations;
+pub(crate) mod successor;
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -265,7 +265,7 @@ async fn tenants_are_isolated() {
             .map(drop),
         red.list_corpora(v1::ListCorporaRequest { tenant: blue() }).await.map(drop),
         red.list_rulesets(v1::ListRulesetsRequest { tenant: blue(), with_left_out: String::new() }).await.map(drop),
-        red.list_hunts(v1::ListHuntsRequest { tenant: blue(), include_superseded: false }).await.map(drop),
+        red.list_hunts(v1::ListHuntsRequest { tenant: blue(), ..Default::default() }).await.map(drop),
         red.watch_hunts(v1::WatchHuntsRequest { tenant: blue(), ..v1::WatchHuntsRequest::default() }).await.map(drop),
         red.list_findings(v1::ListFindingsRequest { tenant: blue(), ..v1::ListFindingsRequest::default() })
             .await

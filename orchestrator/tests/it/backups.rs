@@ -101,6 +101,35 @@ async fn cluster_lost_during_a_sweep_is_restored_with_correct_receipts() {
     assert_eq!(cluster.node(0).join(request).await.unwrap_err().code(), Code::AlreadyExists);
 }
 
+#[tokio::test]
+async fn cluster_that_outlives_its_restore_stops_until_its_record_is_deleted() {
+    let mut cluster = Cluster::not_started(2, &["--home-tenant", "red", "--storage-heartbeat-s", "1"]);
+    let flags = ["--await-bootstrap", "--advertise", "main-0.main.red.invalid:7601"];
+    for index in [0, 1] {
+        cluster.spawn(index, &flags);
+        cluster.wait_for_status(index).await;
+    }
+    cluster.init(0, "blue").await;
+    let storage = store::Store::open(&cluster.storage_url()).unwrap();
+    eventually("blue has a heartbeat", async || storage.get_optional("clusters/blue").await.unwrap()).await;
+    cluster.node(0).backup(v1::BackupRequest { url: backup_url(&cluster), keep: 0 }).await.unwrap();
+
+    cluster.node(1).restore(restore(backup_url(&cluster), "green")).await.unwrap();
+
+    assert!(!cluster.wait_for_exit(0).await.success());
+    cluster.spawn(0, &flags);
+    assert!(!cluster.wait_for_exit(0).await.success());
+    let log = cluster.log(0);
+    let last_line = log.lines().last().unwrap();
+    assert!(last_line.contains("was replaced by green") && last_line.contains("/successors/blue"), "{log}");
+    eventually("green runs", async || cluster.status(1).await.filter(|status| status.ready)).await;
+
+    cluster.kill(1);
+    storage.remove("successors/blue").await.unwrap();
+    cluster.spawn(0, &flags);
+    eventually("blue runs again", async || cluster.status(0).await.filter(|status| status.ready)).await;
+}
+
 /// Uses the operator's configuration: no schedule, but a default location for on-demand backups.
 #[tokio::test]
 async fn on_demand_backup_uses_the_default_url() {

@@ -358,7 +358,7 @@ impl Cluster {
 
     pub(crate) async fn hunts(&self) -> Vec<v1::Hunt> {
         let list = |channel| async move {
-            let request = v1::ListHuntsRequest { tenant: String::new(), include_superseded: true };
+            let request = v1::ListHuntsRequest { include_superseded: true, ..Default::default() };
             ScanClient::new(channel).list_hunts(request).await
         };
         self.client().call(TIMEOUT, list).await.unwrap().into_inner().hunts

@@ -85,6 +85,7 @@ impl Call {
             members: vec![member],
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             access: self.router.auth_mode.to_owned(),
+            certificates: v1::Certificate::in_use("the router"),
             ..v1::StatusResponse::default()
         }
     }
@@ -105,6 +106,11 @@ fn add(site: &mut v1::StatusResponse, name: &Name, cell: v1::StatusResponse) {
     site.log_ahead_ms = site.log_ahead_ms.max(cell.log_ahead_ms);
     site.backlog.extend(cell.backlog);
     site.jobs.extend(cell.jobs.into_iter().map(|job| v1::BackgroundJob { cell: name.to_string(), ..job }));
+    for certificate in cell.certificates {
+        let holder = format!("{} of cell {name}", certificate.holder);
+        site.certificates.push(v1::Certificate { holder, ..certificate });
+    }
+    v1::Certificate::deduplicate(&mut site.certificates);
     for session in cell.open_sessions {
         site.open_sessions.push(v1::SessionInfo { worker: format!("{name}/{}", session.worker), ..session });
     }

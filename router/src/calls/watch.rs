@@ -62,8 +62,9 @@ impl Call {
     /// Returns the hunts of all tenants in the form used by `WatchHunts`, which omits `retries` and `worker_share`.
     async fn poll_hunts(&self, request: &v1::WatchHuntsRequest) -> Result<(Bytes, Missing), Status> {
         let include_superseded = request.include_superseded;
-        let request =
-            |tenant: &Tenant| encode(&v1::ListHuntsRequest { tenant: tenant.to_string(), include_superseded });
+        let request = |tenant: &Tenant| {
+            encode(&v1::ListHuntsRequest { tenant: tenant.to_string(), include_superseded, ..Default::default() })
+        };
         let tenants = match self.router.directory.age() {
             Some(_) => self.router.directory.cached_tenants_by_cell(),
             None => self.router.directory.tenants_by_cell().await?,

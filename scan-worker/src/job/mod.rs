@@ -121,10 +121,12 @@ impl Runner {
             }
         };
         let source = unwritten.scanned.files.source.clone();
+        let manifest = Arc::clone(&unwritten.scanned.files.manifest);
         let _memory = std::mem::take(&mut unwritten.scanned.memory); // held until the output is written
         let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
         bucket_reads::charge(&source, &mut results);
+        reasons::report_hung_files(&manifest, &mut results);
         results
     }
 
@@ -204,9 +206,9 @@ impl Runner {
         Ok(Some(Unwritten { scanned, index, hashes, identities }))
     }
 
-    /// Reserves a findings budget, unless the job scans nothing or is live. Live jobs never share a slot.
+    /// Reserves a findings budget, unless the job scans nothing, is live or has a live slot. Such jobs share no slot.
     async fn reserve_findings(&self, job: &ScanJob, passes: &[Pass], meter: &Meter) -> Option<MemoryPermit> {
-        if passes.is_empty() || self.pool.is_prioritized(job.lease) {
+        if passes.is_empty() || self.pool.is_prioritized(job.lease) || self.pool.is_in_live_slot(job.lease) {
             return None;
         }
         let since = Instant::now();

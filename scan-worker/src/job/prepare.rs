@@ -6,7 +6,7 @@ use corpus::Manifest;
 use protocol::v1::{self, ruleset_result::Verdict};
 use scanner::wire::Unpack;
 use telemetry::chain;
-use tokio::task::spawn_blocking;
+use tokio::runtime::Handle;
 use types::{ArchiveLimits, RulesetKey};
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     identities,
     origin::{Origin, unmounted},
-    pool::{AnalyzedRules, SegmentFiles, TargetRules, plan::TargetWork},
+    pool::{AnalyzedRules, SegmentFiles, TargetRules, TempAccess, plan::TargetWork},
 };
 
 /// An opened segment, with what earlier jobs stored about its files.
@@ -85,7 +85,11 @@ impl Runner {
         let list = Arc::clone(&self.passwords.borrow());
         files.password_id = list.id(self.inputs.store().marker().unwrap_or_default()).await;
         let unpack = Unpack::new(limits, files.max_file_bytes, Arc::clone(&list.passwords));
-        files.unpack = Some(Unpack { min_free_bytes: self.buckets.temp_space().min_free_bytes(), ..unpack });
+        let space = self.buckets.temp_space();
+        if unpack.has_containers() {
+            files.temp_access = Some(TempAccess { space: space.clone(), runtime: Handle::current() });
+        }
+        files.unpack = Some(Unpack { min_free_bytes: space.min_free_bytes(), ..unpack });
     }
 
     /// Loads the manifest and opens the corpus.
@@ -94,17 +98,13 @@ impl Runner {
             Ok(manifest) => manifest,
             Err(error) => return Err(self.handle_missing_manifest(job, &error).await),
         };
-        let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
-        let approved = job.corpus.approved_urls.clone();
-        let tenant = job.corpus.key.tenant.clone();
-        match spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await {
-            Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
+        match self.buckets.open_corpus(&job.corpus).await {
+            Ok(source) => match unmounted::check_root(&job.corpus.mounts, &source).await {
                 Ok(()) => Ok((manifest, source)),
                 Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),
             },
-            Ok(Err(error)) if error.is_permanent() => Err(Verdict::Failed(chain(&error))),
+            Err(error) if error.is_permanent() => Err(Verdict::Failed(chain(&error))),
             // An unmounted directory does not mean that its files are gone.
-            Ok(Err(error)) => Err(transient_failure(job, "failed to open the corpus", &error)),
             Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),
         }
     }

@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use protocol::{LOOKUP_FAILED, v1};
+use corpus::Manifest;
+use protocol::{
+    LOOKUP_FAILED,
+    v1::{self, ruleset_result::Verdict},
+};
 use types::{Exception, FileOrdinal};
 
 use super::merge::SegmentContext;
-use crate::origin::Origin;
+use crate::{origin::Origin, stall};
+
+const HUNG: &str = "the file did not answer within the stall timeout, although other files on its storage did";
 
 /// Groups the unreadable files by their error: a failed dataset lookup, or a bucket's read error. Read errors in a
 /// directory are not recorded.
@@ -27,4 +33,23 @@ pub(super) fn unreadable_reasons(
         }
     }
     by_reason.into_iter().map(|(reason, files)| v1::FileReason { reason, files }).collect()
+}
+
+/// Adds the reason for the files that a scan has skipped because they [hang](stall::is_hung).
+pub(super) fn report_hung_files(manifest: &Manifest, results: &mut [v1::RulesetResult]) {
+    // Each file is looked up once, because the worker may forget it as soon as it is reported.
+    let mut is_hung = BTreeMap::new();
+    for result in results {
+        let Some(Verdict::Done(done)) = &mut result.verdict else { continue };
+        let unreadable = done.excepted.iter().filter(|excepted| excepted.exception() == v1::FileException::Unreadable);
+        let mut files: Vec<u32> = unreadable.map(|excepted| excepted.file).collect();
+        files.retain(|file| {
+            let report = || manifest.files.get(*file as usize).is_some_and(stall::report_hung);
+            *is_hung.entry(*file).or_insert_with(report)
+                && !done.reasons.iter().any(|reason| reason.files.contains(file))
+        });
+        if !files.is_empty() {
+            done.reasons.push(v1::FileReason { reason: HUNG.to_owned(), files });
+        }
+    }
 }

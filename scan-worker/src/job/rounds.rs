@@ -3,11 +3,14 @@
 use std::{collections::BTreeSet, mem, sync::Arc};
 
 use telemetry::chain;
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::time::Instant;
 use types::FileOrdinal;
 
 use super::{prepare::PreparedTarget, scan::ScanError};
-use crate::pool::{self, MemoryPermit, Round, SegmentFiles, Task, TaskOwner, TaskResult, plan::Pass};
+use crate::{
+    pool::{self, MemoryPermit, Round, SegmentFiles, Task, TaskOwner, TaskResult, plan::Pass},
+    stall::{self, Queueing},
+};
 
 /// The state that all of a job's rounds share.
 pub(super) struct PoolScan<'a> {
@@ -79,7 +82,7 @@ async fn plan(
     if !may_block {
         return Ok(plan());
     }
-    spawn_blocking(plan).await.map_err(|error| ScanError::Transient(chain(&error)))
+    stall::blocking(plan).await.map_err(|error| ScanError::Transient(chain(&error)))
 }
 
 /// Guard that removes a task from the pool's queue when its job ends.
@@ -87,11 +90,12 @@ pub(super) struct CancelOnDrop {
     pool: pool::Handle,
     task: Arc<Task>,
     since: Instant,
+    _queueing: Queueing,
 }
 
 impl CancelOnDrop {
     pub(super) fn new(pool: &pool::Handle, task: &Arc<Task>) -> Self {
-        Self { pool: pool.clone(), task: Arc::clone(task), since: Instant::now() }
+        Self { pool: pool.clone(), task: Arc::clone(task), since: Instant::now(), _queueing: Queueing::start() }
     }
 }
 

@@ -238,6 +238,10 @@ impl Ledger {
         hints.map(|(number, _)| number).collect()
     }
 
+    pub(super) fn has_leases(&self) -> bool {
+        !self.holding.is_empty()
+    }
+
     pub(super) fn session_ended(&mut self) {
         self.clear_session();
         self.session = None;

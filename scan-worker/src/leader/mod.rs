@@ -13,6 +13,7 @@ mod clock;
 mod connect;
 mod ledger;
 mod light_jobs;
+mod self_report;
 mod session;
 
 pub use clock::cluster_time;

@@ -40,6 +40,8 @@ const MAX_SILENCE: Duration = Duration::from_millis(2_500);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to close the stream after `Goodbye`.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a worker with leases looks for a leader to send `Goodbye` to. The leader may be restarting too.
+const GOODBYE_RECONNECT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Capacity of the queue that carries requests from jobs to the session task.
 ///
 /// A small queue is enough, because jobs wait for their responses: a scan has about one request queued, and a listing a
@@ -191,6 +193,17 @@ impl Handle {
         let _ = self.commands.try_send(Command::Send(Message::Progress(progress)));
     }
 
+    /// Like [`Self::report_progress`], for the activity of all jobs.
+    pub fn report_activity(&self, activity: v1::Activity) {
+        let _ = self.commands.try_send(Command::Send(Message::Activity(activity)));
+    }
+
+    /// Announces that a job has stalled. Its result must follow.
+    pub async fn report_stall(&self, lease: LeaseId, reason: String) {
+        let stalled = v1::JobStalled { lease: Some(lease.into()), reason };
+        let _ = self.commands.send(Command::Send(Message::JobStalled(stalled))).await;
+    }
+
     pub async fn offer_piece(&self, offer: v1::PieceOffer) {
         let _ = self.commands.send(Command::Send(Message::PieceOffer(offer))).await;
     }
@@ -218,6 +231,9 @@ impl Handle {
     }
 
     async fn request(&self, request: Request) -> RequestOutcome {
+        if !matches!(request, Request::Append { .. } | Request::Hints { .. }) {
+            crate::stall::begin_settling();
+        }
         let (reply, outcome) = oneshot::channel();
         // The session task exits only after `Goodbye`, which released all leases.
         if self.commands.send(Command::Request(request, reply)).await.is_err() {
@@ -254,6 +270,8 @@ pub struct Session {
     storage_url: String,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
+    /// A `Goodbye` that waits for a stream, with its deadline.
+    goodbye: Option<(oneshot::Sender<()>, Instant)>,
 }
 
 /// The reason for leaving a stream.
@@ -304,6 +322,7 @@ impl Session {
             salt: None,
             storage_url: String::new(),
             announced: None,
+            goodbye: None,
         };
         (session, Handle { commands: command_tx }, event_rx)
     }
@@ -315,6 +334,11 @@ impl Session {
                 ControlFlow::Continue(stream) => stream,
                 ControlFlow::Break(()) => return,
             };
+            if let Some((ack, _)) = self.goodbye.take() {
+                send_goodbye(stream.outbox, stream.inbox).await;
+                let _ = ack.send(());
+                return;
+            }
             self.metrics.set_connected(true);
             let disconnect = self.serve(stream).await;
             self.metrics.set_connected(false);
@@ -403,6 +427,10 @@ impl Session {
 
     /// Waits for the next round of connection attempts. Keeps accepting commands, so that jobs do not block.
     async fn wait_to_reconnect(&mut self) -> ControlFlow<()> {
+        if let Some((ack, _)) = self.goodbye.take_if(|(_, deadline)| *deadline <= Instant::now()) {
+            let _ = ack.send(());
+            return ControlFlow::Break(());
+        }
         let delay = sleep(RECONNECT_DELAY);
         tokio::pin!(delay);
         loop {
@@ -417,6 +445,9 @@ impl Session {
                     Some(Command::Send(_)) => {}
                     Some(Command::Release(lease)) => drop(self.ledger.release(lease)), // the next stream requests jobs
                     Some(Command::Drain) => self.ledger.drain(),
+                    Some(Command::Goodbye(ack)) if self.ledger.has_leases() => {
+                        self.goodbye = Some((ack, Instant::now() + GOODBYE_RECONNECT_TIMEOUT));
+                    }
                     Some(Command::Goodbye(ack)) => {
                         let _ = ack.send(());
                         return ControlFlow::Break(());
@@ -555,10 +586,13 @@ impl Session {
         outbox: &mpsc::Sender<WorkerMessage>,
     ) -> Result<(), Disconnect> {
         match message.message {
-            Some(leader_message::Message::Tick(v1::Tick { cluster_time_ms, members })) => {
+            Some(leader_message::Message::Tick(v1::Tick { cluster_time_ms, members, report })) => {
                 clock::set(cluster_time_ms);
                 self.set_members(members).await;
                 send(outbox, Message::Clock(clock::reading())).await?;
+                if let Some(report) = super::self_report::build(report) {
+                    send(outbox, Message::Report(report)).await?;
+                }
             }
             Some(leader_message::Message::Grant(grant)) => {
                 if let Some(ask) = self.handle_grant(grant).await {

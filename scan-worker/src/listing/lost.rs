@@ -4,7 +4,7 @@
 //! listing creates new segments for the files that still exist. It reports every file of the old segment as gone. The
 //! leader records the loss, so that the new segments inherit first-seen times and repeat no alerts.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use corpus::{CatalogEntry, Change};
 use protocol::v1::{self, storage_client::StorageClient};
@@ -107,13 +107,14 @@ impl Lister {
     /// Walks the corpus once to reconstruct lost manifests, and writes them to storage. Returns the number of manifests
     /// rebuilt.
     async fn rebuild(&self, corpus: &Corpus, index: CorpusIndex, cancel: &CancellationToken) -> Result<usize, Error> {
-        let (corpus, excluded_dirs, buckets) = (corpus.clone(), self.excluded_dirs.clone(), Arc::clone(&self.buckets));
+        let origin = self.buckets.open_corpus(corpus).await?;
+        let corpus = corpus.clone();
+        let excluded_dirs = self.excluded_dirs.clone();
         let (store, runtime, stop) = (self.store.clone(), Handle::current(), cancel.child_token());
         let _stop = stop.clone().drop_guard();
         let walk = move || {
             let mut rebuilder = Rebuilder::new(index.lost.values().copied(), corpus.scope);
             let (mut diff, mut rebuilt) = (index.files.diff(), 0);
-            let origin = buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls)?;
             let mut listing = origin.exclude(excluded_dirs, store.url()).list();
             while let Some(entry) = listing.next() {
                 if stop.is_cancelled() {
@@ -124,12 +125,13 @@ impl Lister {
                     && let Some(manifest) = rebuilder.push(entry, listing.last_ctime().map(|ctime| ctime.ns))
                 {
                     let (digest, bytes) = manifest.encode();
-                    runtime.block_on(store.put(&keys::manifest(&digest), bytes))?;
+                    crate::stall::block_on(&runtime, store.put(&keys::manifest(&digest), bytes))
+                        .ok_or(Error::Dropped)??;
                     rebuilt += 1;
                 }
             }
             Ok(rebuilt)
         };
-        tokio::task::spawn_blocking(walk).await?
+        crate::stall::blocking(walk).await?
     }
 }

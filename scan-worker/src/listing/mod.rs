@@ -228,10 +228,7 @@ impl Lister {
     }
 
     async fn open_origin(&self, job: &Job<'_>) -> Result<Origin, Error> {
-        let (buckets, url, approved) =
-            (Arc::clone(&self.buckets), job.corpus.url.clone(), job.corpus.approved_urls.clone());
-        let tenant = job.corpus.key.tenant.clone();
-        let mut origin = tokio::task::spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await??;
+        let mut origin = self.buckets.open_corpus(job.corpus).await?;
         if job.corpus.is_gated {
             origin.track_uploads(crate::leader::cluster_time());
         }

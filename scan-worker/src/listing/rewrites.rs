@@ -12,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile, ended};
+use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile, ended, heartbeat::BeatingReader};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, SegmentOrdinal, lifecycle::Ended};
 
@@ -239,7 +239,7 @@ impl Check<'_> {
             }
             Ok(compared)
         };
-        spawn_blocking(compare).await?
+        crate::stall::blocking(compare).await?
     }
 
     async fn compare_objects(
@@ -269,7 +269,7 @@ fn compare_file(origin: &Origin, entry: &FileEntry, expected: Digest, max_bytes:
         Err(OpenError::Transient(reason)) => return Err(Error::Compare(reason)),
     };
     // Allow reading past the listed size, because some file systems under-report file sizes.
-    let mut content = (&*file).take(entry.size.max(max_bytes));
+    let mut content = BeatingReader((&*file).take(entry.size.max(max_bytes)));
     Ok(match Digest::of_stream(|hasher| io::copy(&mut content, hasher).map(drop)) {
         _ if !origin.is_unchanged(entry, &file) => Content::Gone,
         Ok(found) if found == expected => Content::Same,

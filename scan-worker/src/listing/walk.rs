@@ -12,7 +12,10 @@ use super::{
     index::CorpusIndex,
     packer::{NewSegment, SegmentPacker},
 };
-use crate::origin::{self, Origin, unmounted::Unmounted};
+use crate::{
+    origin::{self, Origin, unmounted::Unmounted},
+    stall,
+};
 
 /// The way in which a walk ended.
 #[derive(Debug)]
@@ -90,7 +93,7 @@ pub(super) fn walk(
             }
         };
         let full = if is_stored { packer.push(entry, ctime) } else { None };
-        if full.is_some_and(|full| segments.blocking_send(full).is_err()) {
+        if full.is_some_and(|full| stall::excused(|| segments.blocking_send(full).is_err())) {
             return Ok(WalkEnd::Stopped);
         }
     }
@@ -99,7 +102,7 @@ pub(super) fn walk(
     }
     // The files found so far exist even if the walk was incomplete.
     let listed = listing.finish();
-    if packer.finish().is_some_and(|last| segments.blocking_send(last).is_err()) {
+    if packer.finish().is_some_and(|last| stall::excused(|| segments.blocking_send(last).is_err())) {
         return Ok(WalkEnd::Stopped);
     }
     let mut listed = listed?;

@@ -81,9 +81,8 @@ impl Lister {
         let (owned_index, source, stop) = (std::mem::take(index), origin.clone(), cancel.child_token());
         // Stop the walk on every exit path.
         let _stop = stop.clone().drop_guard();
-        let walk = tokio::task::spawn_blocking(move || {
-            (walk::walk(&source, scope, &owned_index, &segments, &stop), owned_index)
-        });
+        let walk =
+            crate::stall::blocking(move || (walk::walk(&source, scope, &owned_index, &segments, &stop), owned_index));
         let mut summary = Summary::default();
         let published = self.publish_segments(job, found, &stored, &mut summary).await;
         let (walked, returned) = walk.await?;

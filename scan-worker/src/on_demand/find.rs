@@ -2,7 +2,7 @@
 //!
 //! Segments are searched from newest to oldest: the candidates that the leader has selected, or else all of them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use corpus::{FileEntry, Hashes, Identities, Manifest, Presence};
 use futures::{StreamExt as _, stream};
@@ -10,7 +10,6 @@ use objects::Loss;
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use telemetry::chain;
-use tokio::task::spawn_blocking;
 use types::{ContentHashes, Digest, FileOrdinal};
 
 use super::look_up::paths::root_of;
@@ -126,6 +125,10 @@ async fn find_in(
         FileQuery::Sha256(sha256) => return Box::pin(find_copy(runner, leader, corpus, *sha256, candidates)).await,
         FileQuery::Path(path) => path,
     };
+    // Leave other directories unopened, because one may be on a dead mount.
+    if corpus.url.starts_with("file:") && !path.starts_with(&root_of(&corpus.url)) {
+        return Ok(None);
+    }
     let source = match open_origin(runner, &corpus).await {
         Ok(source) => source,
         Err(reason) if path.starts_with(&root_of(&corpus.url)) => return inaccessible(&corpus, reason),
@@ -247,10 +250,7 @@ async fn search_one_segment(runner: &Runner, corpus: &Corpus, ordinal: u32, key:
 }
 
 async fn open_origin(runner: &Runner, corpus: &Corpus) -> Result<Origin, String> {
-    let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&runner.buckets));
-    let tenant = corpus.key.tenant.clone();
-    let opened = spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await.map_err(|error| chain(&error))?;
-    opened.map_err(|error| chain(&error))
+    runner.buckets.open_corpus(corpus).await.map_err(|error| chain(&error))
 }
 
 /// Converts a path to its key in the corpus. Returns `None` if `path` is outside `source`.

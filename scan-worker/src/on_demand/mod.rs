@@ -47,6 +47,7 @@ use crate::{
     origin::{Buckets, Origin, Upload},
     passwords::CurrentPasswords,
     pool,
+    stall::Watchdog,
 };
 
 /// The kinds of on-demand request that this worker supports besides scans.
@@ -97,6 +98,7 @@ pub(crate) struct Server {
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) passwords: CurrentPasswords,
     pub(crate) metrics: Metrics,
+    pub(crate) watchdog: Watchdog,
 }
 
 /// The cached runner, with the storage URL that it was created for.
@@ -163,7 +165,8 @@ impl Server {
         mut orders: Streaming<v1::ScanOrder>,
         cached: &mut CachedRunner,
     ) {
-        let (mut work, budget) = (Work::new(reports.clone()), look_up::Budget::for_look_ups());
+        let mut work = Work::new(reports.clone(), self.watchdog.clone());
+        let budget = look_up::Budget::for_look_ups();
         // The leader runs at most one upload, download, inspection and background order at a time.
         let (mut chunks, mut inspection, mut background) = (None, None, None);
         let (mut download, mut credits) = (0, Arc::new(Semaphore::new(0)));

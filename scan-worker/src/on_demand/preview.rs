@@ -1,10 +1,10 @@
 //! Lists the first levels of a location, so that a user can try host patterns before adding a corpus.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use protocol::v1::{self, scan_done_report::Result as Outcome};
 use telemetry::chain;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 
 use crate::job::{Corpus, Runner};
 
@@ -21,11 +21,9 @@ pub(super) async fn execute(
     let v1::PreviewOrder { storage_url, storage_marker: _, corpus } = order;
     let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
     excluded_dirs.extend(runner.inputs.store().local_root());
-    let buckets = Arc::clone(&runner.buckets);
     let mut keys: Vec<Vec<u8>> = Vec::new();
     let list = Box::pin(async {
-        let origin = spawn_blocking(move || buckets.open(&corpus.key.tenant, &corpus.url, &corpus.approved_urls));
-        let origin = origin.await??.exclude(excluded_dirs, &storage_url);
+        let origin = runner.buckets.open_corpus(&corpus).await?.exclude(excluded_dirs, &storage_url);
         origin.list_levels(LEVELS, MAX_KEYS, &mut keys).await
     });
     let failure = match timeout(TIME_LIMIT, list).await {

@@ -2,7 +2,7 @@
 //! the expected SHA-256.
 
 use std::{
-    fs::File,
+    fs::Metadata,
     ops::Range,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     sync::Arc,
@@ -17,16 +17,14 @@ use protocol::{
 use scanner::{Launcher, content::MAX_UNSIZED_BYTES, inspector};
 use sha2::{Digest as _, Sha256};
 use telemetry::chain;
-use tokio::{
-    sync::{Semaphore, mpsc},
-    task::spawn_blocking,
-};
+use tokio::sync::{Semaphore, mpsc};
 use types::{ArchiveProblem, ArchiveReport, ContentHashes, Digest, Exception};
 
 use super::find::{find_hashes, find_member_path, find_path};
 use crate::{
     job::{Corpus, Runner},
     origin::{OpenError, Origin, require_container},
+    stall::{self, CorpusFile},
 };
 
 /// Maximum number of segments that are searched for the path of a member.
@@ -147,7 +145,7 @@ struct OpenFile {
     corpus: Corpus,
     source: Origin,
     entry: FileEntry,
-    file: Arc<File>,
+    file: Arc<CorpusFile>,
     /// The expected hash, which has not been verified yet.
     sha256: Digest,
     /// The segments that probably list the file.
@@ -160,17 +158,19 @@ async fn open_entry(
     corpus: &Corpus,
     source: &Origin,
     entry: &FileEntry,
-) -> Result<(Arc<File>, Option<Allocation>), OpenError> {
+) -> Result<(Arc<CorpusFile>, Option<Allocation>), OpenError> {
     let is_oversized = corpus.oversized().contains(&entry.size);
     if is_oversized && let Origin::Bucket(bucket) = source {
-        return bucket.download_container(entry).await.map(|(file, allocation)| (Arc::new(file), Some(allocation)));
+        let (file, allocation) = bucket.download_container(entry).await?;
+        return Ok((CorpusFile::new(Arc::new(file)), Some(allocation)));
     }
     let (source, entry, max_bytes) = (source.clone(), entry.clone(), corpus.max_stored_bytes());
-    let opened = spawn_blocking(move || {
+    let opened = stall::blocking(move || {
         let open = source.opener(max_bytes)(&entry)?;
-        if is_oversized { require_container(open) } else { Ok(open) }
+        let open = if is_oversized { require_container(open)? } else { open };
+        Ok((CorpusFile::new(open.file), None))
     });
-    opened.await.map_err(|error| OpenError::Transient(chain(&error)))?.map(|open| (open.file, None))
+    opened.await.map_err(|error| OpenError::Transient(chain(&error)))?
 }
 
 /// Finds out whether a file that no longer matches its listing was changed or deleted.
@@ -213,8 +213,8 @@ impl OpenFile {
         let member_path = Box::pin(self.member_path(runner, member)).await.unwrap_or_default();
         let recorded = if member.is_none() { Box::pin(self.recorded_hashes(runner)).await } else { None };
         let request = inspector::Request { recorded, member_path, ..self.request(runner, launcher, parts) };
-        let report = self.report_of(inspector::inspect(launcher, &self.file, &request).await)?;
-        let modified_at_ms = if member.is_none() { self.modified_at_ms() } else { None };
+        let report = self.report_of(inspector::inspect(launcher, self.file.file(), &request).await).await?;
+        let modified_at_ms = if member.is_none() { self.modified_at_ms().await } else { None };
         Ok(Outcome::Inspected(v1::InspectFileResponse { modified_at_ms, ..response(report) }))
     }
 
@@ -242,9 +242,15 @@ impl OpenFile {
     }
 
     /// Returns the report of an inspector that has just finished.
-    fn report_of(&self, outcome: Result<inspector::Outcome, inspector::Error>) -> Result<inspector::Report, Failure> {
+    async fn report_of(
+        &self,
+        outcome: Result<inspector::Outcome, inspector::Error>,
+    ) -> Result<inspector::Report, Failure> {
         // The file could have changed after the inspector verified its hash, so check it again.
-        if !self.source.is_unchanged(&self.entry, &self.file) {
+        let source = self.source.clone();
+        let entry = self.entry.clone();
+        let file = Arc::clone(&self.file);
+        if !stall::blocking(move || source.is_unchanged(&entry, file.file())).await.map_err(|error| chain(&error))? {
             return Err(Failure::changed());
         }
         if self.is_oversized() && matches!(outcome, Err(inspector::Error::TimedOut)) {
@@ -255,6 +261,11 @@ impl OpenFile {
             inspector::Outcome::Changed => Err(Failure::changed()),
             inspector::Outcome::NoSuchMember(report) => Err(self.missing_member(&report)),
         }
+    }
+
+    async fn metadata(&self) -> Option<Metadata> {
+        let file = Arc::clone(&self.file);
+        stall::blocking(move || file.file().metadata()).await.ok()?.ok()
     }
 
     fn is_oversized(&self) -> bool {
@@ -272,7 +283,7 @@ impl OpenFile {
         if !self.is_oversized() {
             return None;
         }
-        let metadata = self.file.metadata().ok()?;
+        let metadata = self.metadata().await?;
         let ctime = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
         let ctime = matches!(self.source, Origin::Directory(_)).then_some(ctime);
         find_hashes(runner, &self.corpus, self.likely_segments.clone(), &self.entry, ctime).await
@@ -292,9 +303,9 @@ impl OpenFile {
     }
 
     /// Returns the modification time of a file in a directory. An object's local copy has only the download's time.
-    fn modified_at_ms(&self) -> Option<i64> {
+    async fn modified_at_ms(&self) -> Option<i64> {
         let Origin::Directory(_) = self.source else { return None };
-        let metadata = self.file.metadata().ok()?;
+        let metadata = self.metadata().await?;
         metadata.mtime().checked_mul(1000)?.checked_add(metadata.mtime_nsec() / 1_000_000)
     }
 
@@ -319,17 +330,18 @@ impl OpenFile {
         let request = inspector::Request { member_path: member.path, ..self.request(runner, launcher, parts) };
         let file = memfd::create(request.max_member_bytes).map_err(|error| chain(&error))?;
         let destination = file.try_clone().map_err(|error| chain(&error))?;
-        let size = self.report_of(inspector::extract(launcher, &self.file, &request, destination).await)?.size;
+        let outcome = inspector::extract(launcher, self.file.file(), &request, destination).await;
+        let size = self.report_of(outcome).await?.size;
         if size > request.max_member_bytes {
             return Err(Failure::Missing(missing::MEMBER_TOO_LARGE.to_owned()));
         }
-        Content { file: Arc::new(file), sha256, listed_size: size }.send(sender, size).await
+        Content { file: CorpusFile::new(Arc::new(file)), sha256, listed_size: size }.send(sender, size).await
     }
 }
 
 /// The bytes of a download.
 struct Content {
-    file: Arc<File>,
+    file: Arc<CorpusFile>,
     /// The expected hash, which has not been verified yet.
     sha256: Digest,
     listed_size: u64,
@@ -374,9 +386,9 @@ impl Content {
 
     async fn read_chunk(&self, offset: u64) -> Result<Vec<u8>, String> {
         let file = Arc::clone(&self.file);
-        let read = spawn_blocking(move || {
+        let read = stall::blocking(move || {
             let mut data = vec![0; DOWNLOAD_CHUNK_BYTES];
-            let length = file.read_at(&mut data, offset).map_err(|error| chain(&error))?;
+            let length = file.file().read_at(&mut data, offset).map_err(|error| chain(&error))?;
             data.truncate(length);
             Ok(data)
         });

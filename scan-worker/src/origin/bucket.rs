@@ -151,6 +151,13 @@ impl Bucket {
         !matches!(downloaded, Ok(_) | Err(Failure::Transient(_)))
     }
 
+    /// Returns whether the bucket returns the first byte of an object. Records no read.
+    pub(crate) async fn returns_content(&self, entry: &FileEntry) -> bool {
+        let key = String::from_utf8_lossy(&entry.key).into_owned();
+        let listed = Entry { key, bytes: entry.size, etag: entry.etag.clone(), modified_secs: 0 };
+        Box::pin(self.downloader.read_head(&listed, 1, &self.usage)).await.is_ok()
+    }
+
     pub(crate) fn record_reads(&self, entry: &FileEntry, more: ObjectReads) {
         let mut all = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
         let reads = all.entry(entry.key.clone()).or_default();
@@ -229,7 +236,7 @@ pub struct Listing {
     runtime: Handle,
     storage_prefix: Option<String>,
     skipped: Skipped,
-    failed: Option<store::Error>,
+    failed: Option<super::Error>,
     tracks_uploads_since: Option<Timestamp>,
     pub(super) last_ctime: Option<Ctime>,
 }
@@ -242,10 +249,14 @@ impl Iterator for Listing {
             if self.failed.is_some() {
                 return None;
             }
-            let entry = match self.runtime.block_on(self.entries.next())? {
+            let Some(next) = crate::stall::block_on(&self.runtime, self.entries.next()) else {
+                self.failed = Some(super::Error::Ended);
+                return None;
+            };
+            let entry = match next? {
                 Ok(entry) => entry,
                 Err(error) => {
-                    self.failed = Some(error);
+                    self.failed = Some(error.into());
                     return None;
                 }
             };
@@ -285,7 +296,7 @@ pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut
 }
 
 impl Listing {
-    pub(super) fn finish(mut self) -> Result<ListingSummary, store::Error> {
+    pub(super) fn finish(mut self) -> Result<ListingSummary, super::Error> {
         self.by_ref().for_each(drop);
         match self.failed {
             Some(error) => Err(error),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use types::Tenant;
 
 use super::{Bucket, Error, Origin};
-use crate::profiles::CurrentProfiles;
+use crate::{job::Corpus, profiles::CurrentProfiles, stall};
 
 /// Time after which an unused bucket is closed when another is opened. Only a worker that lists a corpus learns of its
 /// removal.
@@ -55,6 +55,16 @@ impl Buckets {
     /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
     pub fn release(&self, url: &str) {
         self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(url);
+    }
+
+    /// Like [`Self::open`], on a blocking thread. The current job's later accesses to directories count for this corpus.
+    pub(crate) async fn open_corpus(self: &Arc<Self>, corpus: &Corpus) -> Result<Origin, Error> {
+        let tenant = corpus.key.tenant.clone();
+        let url = corpus.url.clone();
+        let approved = corpus.approved_urls.clone();
+        stall::open_corpus(&tenant, &url);
+        let buckets = Arc::clone(self);
+        stall::blocking(move || buckets.open(&tenant, &url, &approved)).await?
     }
 
     /// Opens a corpus's directory or bucket. Blocks, and must be called within a Tokio runtime.

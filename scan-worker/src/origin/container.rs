@@ -3,7 +3,7 @@
 use std::{fs::File, os::unix::fs::FileExt as _};
 
 use corpus::FileEntry;
-use download::{Allocation, Failure};
+use download::{AllSpace, Allocation, Failure};
 use scanner::{CONTAINER_HEAD_BYTES, driver::WatchedFile, may_be_container};
 use store::Entry;
 use types::Exception;
@@ -23,17 +23,31 @@ pub(crate) fn require_container(open: WatchedFile) -> Result<WatchedFile, OpenEr
 }
 
 impl Bucket {
+    #[cfg(test)]
+    pub(crate) fn temp_space(&self) -> &download::TempSpace {
+        &self.temp_space
+    }
+
     /// Downloads an object to the temporary directory if it may be a container. Any other costs one small request.
     pub(crate) async fn download_container(&self, entry: &FileEntry) -> Result<(File, Allocation), OpenError> {
         let listed = self.listed_entry(entry)?;
         self.fetch_container(entry, &listed).await.map_err(|failure| self.record_failure(entry, failure))
     }
 
+    /// Downloads a known container again, for a scan that has the whole temporary directory.
+    pub(crate) async fn download_container_into(&self, entry: &FileEntry, space: &AllSpace) -> Result<File, OpenError> {
+        let listed = self.listed_entry(entry)?;
+        let failed = |failure| self.record_failure(entry, failure);
+        let file = space.create_file(entry.size).await.map_err(failed)?;
+        let downloaded = Box::pin(self.downloader.download_into(&listed, file, &self.usage)).await.map_err(failed)?;
+        Ok(self.record_download(entry, downloaded))
+    }
+
     async fn fetch_container(&self, entry: &FileEntry, listed: &Entry) -> Result<(File, Allocation), Failure> {
         if !may_be_container(&Box::pin(self.downloader.read_head(listed, CONTAINER_HEAD_BYTES, &self.usage)).await?) {
             return Err(Failure::TooLarge);
         }
-        let (file, allocation) = self.temp_space.allocate(entry.size).await?;
+        let (file, allocation) = crate::stall::pause_download(entry, self.temp_space.allocate(entry.size)).await?;
         let downloaded = Box::pin(self.downloader.download_into(listed, file, &self.usage)).await?;
         Ok((self.record_download(entry, downloaded), allocation))
     }

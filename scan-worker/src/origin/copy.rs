@@ -6,13 +6,14 @@ use std::{
     io::{self, Read as _},
 };
 
-use corpus::{FileEntry, Source};
+use corpus::{FileEntry, Source, heartbeat::BeatingReader};
 use download::{Downloaded, memfd};
 use futures::{StreamExt as _, stream};
 use tracing::debug;
 use types::ContentEncoding;
 
 use super::{Bucket, Origin};
+use crate::stall;
 
 /// Number of changed objects that one scanner thread downloads at once.
 const CONCURRENT_COPIES: usize = 32;
@@ -34,7 +35,8 @@ impl Origin {
             Self::Directory(source) => files.iter().map(|entry| copy_file(source, entry, max_bytes)).collect(),
             Self::Bucket(bucket) => {
                 let copies = stream::iter(files).map(|entry| copy_object(bucket, entry, max_bytes));
-                bucket.runtime.block_on(copies.buffered(CONCURRENT_COPIES).collect())
+                let copies = stall::block_on(&bucket.runtime, copies.buffered(CONCURRENT_COPIES).collect::<Vec<_>>());
+                copies.unwrap_or_else(|| files.iter().map(|_| Err(io::ErrorKind::Interrupted.into())).collect())
             }
             Self::Uploaded(_) => files.iter().map(|_| Err(io::ErrorKind::NotFound.into())).collect(),
         };
@@ -50,7 +52,7 @@ fn copy_file(source: &Source, entry: &FileEntry, max_bytes: u64) -> io::Result<(
     }
     let mut copy = memfd::create(size)?;
     // The file may still grow or shrink.
-    let size = io::copy(&mut file.take(size), &mut copy)?;
+    let size = io::copy(&mut BeatingReader(file.take(size)), &mut copy)?;
     Ok((memfd::seal(copy), Copied { size, is_same_file, encoding: ContentEncoding::default() }))
 }
 

@@ -1,7 +1,6 @@
 //! Lists the first levels of a location breadth-first, so that one large directory does not hide its siblings.
 
 use futures::future::join_all;
-use tokio::task::spawn_blocking;
 
 use super::{Error, Origin};
 
@@ -36,7 +35,7 @@ impl Origin {
     /// Returns all entries of a directory, or at least `limit`.
     async fn children(&self, dir: Vec<u8>, limit: usize) -> Result<Vec<Vec<u8>>, Error> {
         match self.clone() {
-            Self::Directory(source) => Ok(spawn_blocking(move || source.children(&dir, limit)).await??),
+            Self::Directory(source) => Ok(crate::stall::blocking(move || source.children(&dir, limit)).await??),
             Self::Bucket(bucket) => {
                 // One of the keys may be Dragnet's own storage.
                 let mut keys = bucket.store.children(&String::from_utf8_lossy(&dir), limit + 1).await?;

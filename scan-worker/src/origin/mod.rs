@@ -25,8 +25,9 @@ use std::{fs::File, path::PathBuf, sync::Arc};
 use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
 use download::Usage;
 use scanner::driver::WatchedFile;
-use tokio::task::spawn_blocking;
 use types::{Exception, Mount, Timestamp};
+
+use crate::stall;
 
 pub(crate) use bucket::CONCURRENT_HEADS;
 pub use bucket::{Bucket, ObjectReads};
@@ -46,6 +47,8 @@ pub enum Error {
     Denied(#[from] store::profiles::Denied),
     #[error("the corpus is a directory, but this worker reads buckets only; use a URL such as s3://bucket/prefix")]
     BucketsOnly,
+    #[error("the job ended during the listing")]
+    Ended,
     #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -118,7 +121,7 @@ impl Origin {
     /// Lists the first `limit` entries of `span`. See [`Source::list_span`].
     pub async fn list_span(&self, span: KeySpan, limit: usize, mounts: Vec<Mount>) -> Result<SpanListing, Error> {
         match self.clone() {
-            Self::Directory(source) => Ok(spawn_blocking(move || source.list_span(&span, limit, &mounts)).await??),
+            Self::Directory(source) => Ok(stall::blocking(move || source.list_span(&span, limit, &mounts)).await??),
             Self::Bucket(bucket) => Ok(Box::pin(bucket.list_span(&span, limit)).await?),
             Self::Uploaded(_) => Ok(SpanListing::default()),
         }
@@ -127,7 +130,7 @@ impl Origin {
     /// Returns what a listing would find at each key. See [`Source::look_up`].
     pub async fn look_up(&self, keys: Vec<Vec<u8>>, mounts: Vec<Mount>) -> Result<Vec<Presence>, Error> {
         match self.clone() {
-            Self::Directory(source) => Ok(spawn_blocking(move || source.look_up(&keys, &mounts)).await??),
+            Self::Directory(source) => Ok(stall::blocking(move || source.look_up(&keys, &mounts)).await??),
             Self::Bucket(bucket) => Ok(Box::pin(bucket.look_up(keys)).await?),
             Self::Uploaded(_) => Ok(vec![Presence::Absent; keys.len()]),
         }
@@ -145,9 +148,10 @@ impl Origin {
                         .map(|(file, opened)| WatchedFile { file: Arc::new(file), opened })
                 })
             }
-            Self::Bucket(bucket) => {
-                Box::new(move |entry| bucket.runtime.block_on(bucket.download(entry, max_bytes)).and_then(watch))
-            }
+            Self::Bucket(bucket) => Box::new(move |entry| {
+                let downloaded = stall::block_on(&bucket.runtime, Box::pin(bucket.download(entry, max_bytes)));
+                watch(downloaded.ok_or_else(|| OpenError::Transient("the job has ended".to_owned()))??)
+            }),
             Self::Uploaded(upload) => Box::new(|_| upload.open().and_then(watch)),
         }
     }
@@ -236,7 +240,7 @@ impl Listing {
     pub fn finish(self) -> Result<ListingSummary, Error> {
         match self {
             Self::Directory(listing) => Ok(listing.finish()?),
-            Self::Bucket(listing) => Ok(listing.finish()?),
+            Self::Bucket(listing) => listing.finish(),
             Self::Empty => Ok(ListingSummary::default()),
         }
     }

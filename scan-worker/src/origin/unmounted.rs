@@ -1,10 +1,10 @@
 //! Reports corpus directories that appear to be unmounted.
 
 use corpus::{FileEntry, Presence, display_key};
-use tokio::task::spawn_blocking;
 use types::Mount;
 
 use super::Origin;
+use crate::stall;
 
 /// Error for a directory that appears to be unmounted.
 ///
@@ -32,7 +32,7 @@ impl Unmounted {
 pub(crate) async fn check_root(mounts: &[Mount], origin: &Origin) -> Result<(), Unmounted> {
     let (Origin::Directory(source), Some(root)) = (origin, mounts.first()) else { return Ok(()) };
     let (source, root) = (source.clone(), root.clone());
-    match spawn_blocking(move || source.seems_unmounted(&root)).await {
+    match stall::blocking(move || source.seems_unmounted(&root)).await {
         Ok(true) => Err(Unmounted::at(origin, b"")),
         Ok(false) | Err(_) => Ok(()),
     }

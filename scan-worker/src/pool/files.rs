@@ -15,10 +15,10 @@ use scanner::{
 };
 use types::{ContentEncoding, Digest, Exception, FileOrdinal, SegmentDescriptor, UnpackSettings};
 
-use super::Reuse;
+use super::{Reuse, TempAccess};
 use crate::{
     origin::{Copied, ObjectReads, OpenError, Origin, require_container},
-    passwords,
+    passwords, stall,
 };
 
 /// Fixed overhead of opening a file and reporting its result, as an equivalent number of scanned bytes.
@@ -40,6 +40,8 @@ pub struct SegmentFiles {
     /// The settings for unpacking archives, or `None` if unpacking is disabled. Enrichment variables are stored
     /// separately.
     pub unpack: Option<Unpack>,
+    /// The space for nested containers. `None` without a size limit for containers.
+    pub temp_access: Option<TempAccess>,
     /// The ID of the passwords in `unpack`.
     pub password_id: u32,
     /// Enrichment variables for archive members, keyed by file and then by the member's SHA-256. Members without an
@@ -79,6 +81,7 @@ impl SegmentFiles {
             skips_oversized: false,
             enrichment: BTreeMap::new(),
             unpack: None,
+            temp_access: None,
             password_id: 0,
             member_enrichment: BTreeMap::new(),
             gone: BTreeSet::new(),
@@ -196,16 +199,30 @@ impl SegmentFiles {
     }
 
     /// Returns a function that opens files. It blocks.
-    pub(super) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<WatchedFile, OpenError> {
+    pub(crate) fn opener(&self) -> impl FnMut(FileOrdinal) -> Result<WatchedFile, OpenError> {
         let mut open = self.source.opener(self.max_opened_bytes());
         move |file| {
             // `too_large` takes precedence, so that the outcome does not depend on whether the file is known to be gone.
             if self.gone.contains(&file) && self.size(file) <= self.max_opened_bytes() {
                 return Err(OpenError::Outcome(Exception::Gone));
             }
-            let opened = open(&self.manifest.files[file.0 as usize])?;
-            if self.is_oversized(file) { require_container(opened) } else { Ok(opened) }
+            let entry = &self.manifest.files[file.0 as usize];
+            if self.is_opened(file) && stall::is_hung(entry) {
+                return Err(OpenError::Outcome(Exception::Unreadable));
+            }
+            self.set_accessed(Some(file));
+            let mut opened = open(entry);
+            if self.is_oversized(file) {
+                opened = opened.and_then(require_container);
+            }
+            self.set_accessed(None);
+            opened
         }
+    }
+
+    /// See [`stall::set_file`].
+    pub(super) fn set_accessed(&self, file: Option<FileOrdinal>) {
+        stall::set_file(&self.source, &self.manifest, file);
     }
 
     /// Returns whether a file that cannot be read as it was listed should be copied.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::SegmentDescriptor;
 
+use crate::stall::Queueing;
+
 /// A worker's memory for the segments of its jobs.
 #[derive(Clone, Debug)]
 pub struct SegmentMemory {
@@ -36,6 +38,7 @@ impl SegmentMemory {
     ///
     /// Call this before [`Self::reserve`] and before claiming contents, or two jobs could wait for each other.
     pub async fn reserve_findings(&self) -> MemoryPermit {
+        let _queueing = Queueing::start();
         MemoryPermit { _permit: Arc::clone(&self.findings).acquire_owned().await.ok() }
     }
 
@@ -46,6 +49,7 @@ impl SegmentMemory {
         let Ok(units @ 2..) = u32::try_from(scale.min(SegmentDescriptor::MAX_SCALE)) else {
             return MemoryPermit { _permit: None };
         };
+        let _queueing = Queueing::start();
         MemoryPermit { _permit: Arc::clone(&self.large).acquire_many_owned(units).await.ok() }
     }
 }

@@ -35,6 +35,10 @@ impl Meter {
         totals.scanners = totals.scanners.saturating_add(time);
     }
 
+    pub(super) fn scanner_time(&self) -> Duration {
+        self.0.locked().scanners
+    }
+
     pub fn add_time_in_pool(&self, time: Duration) {
         self.0.locked().in_pool += time;
     }

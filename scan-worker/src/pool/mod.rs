@@ -10,12 +10,14 @@
 //! The objects of all queued tasks are downloaded in the background, within one buffer, and scanned as they arrive.
 //!
 //! All threads work on the oldest task that has files ready, so segments finish as early as possible and a few large
-//! segments keep all cores busy. Small scans of new files overtake the others. Threads use blocking I/O: opening a
+//! segments keep all cores busy. Small scans of new files overtake the others, and corpora take turns.
+//! Threads use blocking I/O: opening a
 //! file, sending a message and checking the file afterwards are short system calls, and each scanner is fed by only one
 //! thread.
 
 mod archives;
 mod costs;
+mod directory_use;
 mod draft_costs;
 mod files;
 mod findings_budget;
@@ -29,6 +31,8 @@ mod scanner_thread;
 mod scanners;
 mod spare;
 mod task;
+mod threads;
+mod turns;
 
 pub use archives::ScannedArchive;
 pub use costs::Costs;
@@ -40,23 +44,25 @@ pub use meter::Meter;
 pub use program::{AnalyzedRules, Program, ProgramKey};
 pub use reuse::{Reuse, ReusedFile, Round};
 pub use task::{
-    Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetRules, Task, TaskOwner, TaskResult,
+    Batch, FileOutcome, FileResult, StealOffer, StolenFileResult, TargetRules, Task, TaskOwner, TaskResult, TempAccess,
 };
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    thread::JoinHandle,
     time::Duration,
 };
 
 use download::Buffer;
 use scanner::{Launcher, driver::Limits};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, Interval, MissedTickBehavior, interval},
+};
 use types::LeaseId;
 
 use crate::metrics::Metrics;
-use scanner_thread::ScannerThread;
 use spare::Role;
+use threads::{Settings, Threads};
 
 /// Another worker steals `1 / STEAL_DIVISOR` of the remaining work at a time. The amount shrinks as jobs near their
 /// end, so all workers finish at about the same time.
@@ -64,6 +70,8 @@ const STEAL_DIVISOR: u64 = 8;
 /// Minimum amount of work for another worker to steal, in bytes to scan. A smaller amount costs more to transfer than
 /// to scan locally.
 const MIN_STEAL_WEIGHT: u64 = 512 << 10;
+/// Time between checks for blocked threads.
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to start a thread for a scanner")]
@@ -73,7 +81,8 @@ pub struct Error(#[from] std::io::Error);
 #[derive(Debug)]
 pub struct Pool {
     handle: Handle,
-    threads: Vec<JoinHandle<()>>,
+    threads: Threads,
+    checks: Interval,
     exited: mpsc::Receiver<()>,
 }
 
@@ -95,61 +104,43 @@ impl Pool {
         buffer: &Buffer,
     ) -> Result<Self, Error> {
         let queue = Arc::new(Queue::new(buffer.clone()));
-        let (exit_guard, exited) = mpsc::channel(1);
-        let mut threads = Vec::new();
+        let (exit_sender, exited) = mpsc::channel(1);
+        let metrics = metrics.clone();
+        let costs = Arc::clone(costs);
+        let settings = Settings { queue: Arc::clone(&queue), launcher: launcher.clone(), limits, metrics, costs };
+        let mut threads = Threads::new(settings, scanners, exit_sender);
         queue.lock().unoccupied = scanners;
         for number in 0..=scanners {
-            let role = if number < scanners { Role::Regular { is_occupied: false } } else { Role::Spare };
-            let slot = ScannerThread::new(
-                Arc::clone(&queue),
-                role,
-                launcher.clone(),
-                limits,
-                metrics.clone(),
-                Arc::clone(costs),
-            );
-            let exit_guard = ExitGuard(exit_guard.clone());
-            let thread = std::thread::Builder::new().name(format!("slot-{number}")).spawn(move || {
-                let _exit_guard = exit_guard;
-                slot.run();
-            });
-            match thread {
-                Ok(thread) => threads.push(thread),
-                Err(error) => {
-                    queue.stop();
-                    return Err(error.into());
-                }
-            }
+            let role = if number < scanners { Role::Regular } else { Role::Spare };
+            threads.start(role).inspect_err(|_| queue.stop())?;
         }
+        let mut checks = interval(SUPERVISION_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let handle = Handle { queue, prefilter: launcher.prefilter, memory: SegmentMemory::new(scanners) };
-        Ok(Self { handle, threads, exited })
+        Ok(Self { handle, threads, checks, exited })
     }
 
     pub fn handle(&self) -> Handle {
         self.handle.clone()
     }
 
-    /// Waits until one of the threads that feed the scanners exits unexpectedly. Such an exit indicates a bug.
-    pub async fn thread_exited(&mut self) {
-        self.exited.recv().await;
-    }
-
-    /// Kills running scans and joins the threads.
-    pub fn stop(self) {
-        self.handle.queue.stop();
-        for thread in self.threads {
-            // The panic hook has already printed any panic.
-            let _ = thread.join();
+    /// Replaces blocked threads until a thread exits unexpectedly, which indicates a bug. Cancel-safe.
+    pub async fn supervise(&mut self) {
+        loop {
+            tokio::select! {
+                _ = self.exited.recv() => return,
+                _ = self.checks.tick() => {
+                    self.threads.replace_blocked();
+                    self.handle.queue.wake_if_queued();
+                }
+            }
         }
     }
-}
 
-/// Guard that signals when a thread exits, even by a panic.
-struct ExitGuard(mpsc::Sender<()>);
-
-impl Drop for ExitGuard {
-    fn drop(&mut self) {
-        let _ = self.0.try_send(());
+    /// Kills running scans, and waits briefly for the threads.
+    pub fn stop(self) {
+        self.handle.queue.stop();
+        self.threads.join();
     }
 }
 
@@ -238,6 +229,7 @@ struct QueueState {
     /// The ID of the latest work stealing offer. An offer is a set of files that another worker may scan.
     last_steal_id: u64,
     priorities: priority::Priorities,
+    turns: turns::Turns,
     /// Number of regular threads that are not scanning a container.
     unoccupied: u32,
     stopping: bool,
@@ -288,7 +280,7 @@ impl Queue {
                 return Next::Nothing;
             }
             let (downloading, since) =
-                (state.tasks.iter().find(|task| task.has_queued_files()).cloned(), Instant::now());
+                (state.tasks.iter().find(|task| task.has_queued_files() && task.may_start()).cloned(), Instant::now());
             state = self.ready.wait(state).unwrap_or_else(PoisonError::into_inner);
             if let Some(task) = downloading {
                 return Next::Waited(task, since.elapsed());
@@ -315,6 +307,22 @@ impl Queue {
             drop(self.lock());
             self.ready.notify_one();
         }
+    }
+
+    /// Wakes the threads if files of a directory are queued, because its storage may answer again.
+    fn wake_if_queued(&self) {
+        if self.lock().tasks.iter().any(|task| task.directory_activity().is_some() && task.has_queued_files()) {
+            self.ready.notify_all();
+        }
+    }
+
+    /// Requeues a batch that was not sent to a scanner.
+    fn give_back(&self, Batch { task, pass, files, isolated, .. }: Batch) {
+        match files[..] {
+            [file] if isolated => task.retry_isolated(pass, file),
+            _ => task.requeue(pass, files),
+        }
+        self.task_changed(&task);
     }
 
     fn remove_done(&self) {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use types::LeaseId;
 
-use super::{Batch, Handle, Queue, QueueState, next_batch};
+use super::{Batch, Handle, Queue, QueueState, Task, next_batch};
 
 /// Maximum number of consecutive batches that overtake older tasks, so that a flood of new files cannot starve them.
 const MAX_OVERTAKING_BATCHES: u32 = 3;
@@ -43,21 +43,26 @@ impl Drop for Priority {
 }
 
 impl QueueState {
-    /// Like [`next_batch`], but prefers the tasks that have priority.
+    /// Like [`next_batch`], but prefers the tasks that have priority, and then the corpus whose turn it is.
     pub(super) fn take_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
+        let ordered = self.turns.order(&self.tasks);
+        let tasks = ordered.as_deref().unwrap_or(&self.tasks);
         if self.priorities.streak < MAX_OVERTAKING_BATCHES
-            && let Some(batch) = self.take_live_batch(false, weight)
+            && let Some(batch) = next_batch(&self.priorities.select(tasks), false, weight)
         {
             self.priorities.streak += 1;
             return Some(batch);
         }
-        next_batch(&self.tasks, is_idle, weight).inspect(|_| self.priorities.streak = 0)
+        next_batch(tasks, is_idle, weight).inspect(|_| self.priorities.streak = 0)
+    }
+}
+
+impl Priorities {
+    pub(super) fn includes(&self, task: &Task) -> bool {
+        task.owner.job.is_some_and(|lease| self.leases.contains(&lease))
     }
 
-    /// Like [`next_batch`], but only for the tasks that have priority.
-    pub(super) fn take_live_batch(&self, is_idle: bool, weight: u64) -> Option<Batch> {
-        let leases = &self.priorities.leases;
-        let live = self.tasks.iter().filter(|task| task.owner.job.is_some_and(|it| leases.contains(&it)));
-        next_batch(&live.cloned().collect::<Vec<_>>(), is_idle, weight)
+    fn select(&self, tasks: &[Arc<Task>]) -> Vec<Arc<Task>> {
+        tasks.iter().filter(|task| self.includes(task)).cloned().collect()
     }
 }

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use download::{Allocation, Usage};
+use download::Usage;
 use scanner::{
     Launcher,
     driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
@@ -18,6 +18,7 @@ use types::{Exception, FileOrdinal};
 use super::{
     Next, Queue,
     costs::Costs,
+    directory_use::{DirectoryUse, may_be_caused_by_storage},
     meter::BillingInterval,
     plan::PassTarget,
     program::{AnalyzedRules, Program},
@@ -25,6 +26,7 @@ use super::{
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
     spare::Role,
     task::{Batch, FileOutcome, FileResult, Task},
+    threads::{Seat, Settings, Status},
 };
 use crate::{
     metrics::{Metrics, RestartReason},
@@ -54,7 +56,7 @@ const CANCEL_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A thread that owns one scanner per tenant. The thread sends files to only one scanner at a time.
 pub(super) struct ScannerThread {
     queue: Arc<Queue>,
-    role: Role,
+    seat: Arc<Seat>,
     launcher: Launcher,
     metrics: Metrics,
     costs: Arc<Costs>,
@@ -69,20 +71,15 @@ pub(super) struct ScannerThread {
     billing: BillingInterval,
     /// The time since which the active scanner has been busy with cancelled tasks.
     cancelled_since: Option<Instant>,
+    /// Set while the thread has files of a directory open.
+    directory: Option<DirectoryUse>,
 }
 
 impl ScannerThread {
-    pub(super) fn new(
-        queue: Arc<Queue>,
-        role: Role,
-        launcher: Launcher,
-        limits: Limits,
-        metrics: Metrics,
-        costs: Arc<Costs>,
-    ) -> Self {
+    pub(super) fn new(Settings { queue, launcher, limits, metrics, costs }: Settings, seat: Arc<Seat>) -> Self {
         Self {
             queue,
-            role,
+            seat,
             launcher,
             metrics,
             costs,
@@ -93,11 +90,12 @@ impl ScannerThread {
             batch_weight: FIRST_BATCH_WEIGHT,
             billing: BillingInterval::default(),
             cancelled_since: None,
+            directory: None,
         }
     }
 
     pub(super) fn run(mut self) {
-        while !self.queue.is_stopping() {
+        while !self.queue.is_stopping() && !self.is_retired() {
             self.take_work();
             self.report_occupancy();
             if self.scanner.driver.is_running() {
@@ -106,10 +104,26 @@ impl ScannerThread {
                 self.start_scanner();
             }
         }
+        if self.seat.status() != Status::Active {
+            self.seat.return_parked();
+            if let Some(batch) = self.waiting.take() {
+                self.queue.give_back(batch);
+            }
+            self.abort_scanner();
+        }
         // The results of running scans are no longer needed.
         let grace_period = if self.scanner.driver.is_idle() { self.limits.stop_timeout } else { Duration::ZERO };
         self.scanner.driver.stop(grace_period);
         self.idle.stop();
+    }
+
+    /// Returns whether the thread has been replaced, and has nothing left to finish.
+    fn is_retired(&self) -> bool {
+        match self.seat.status() {
+            Status::Active => false,
+            Status::Replaced => self.scanner.driver.is_idle() && self.waiting.is_none(),
+            Status::Abandoned => true,
+        }
     }
 
     /// Charges the time since the previous call to the task being timed, and starts timing the task that is scanned
@@ -128,13 +142,21 @@ impl ScannerThread {
         self.report_occupancy();
         self.charge();
         loop {
+            if self.scanner.driver.is_idle() {
+                self.directory = None;
+                if self.waiting.is_none() {
+                    self.waiting = self.seat.take_parked();
+                    self.charge();
+                }
+            }
             if self.waiting.is_none() {
-                if !self.has_capacity() {
+                if !self.has_capacity() || self.seat.has_parked() || self.seat.status() != Status::Active {
                     return;
                 }
-                let next = if self.role == Role::Spare { Queue::next_for_spare } else { Queue::next };
+                let next = if self.seat.role == Role::Spare { Queue::next_for_spare } else { Queue::next };
                 match next(&self.queue, self.scanner.driver.is_idle(), self.batch_weight) {
-                    Next::Batch(batch) => self.waiting = Some(batch),
+                    Next::Batch(batch) if self.may_pipeline(&batch) => self.waiting = Some(batch),
+                    Next::Batch(batch) => return self.seat.park(batch),
                     Next::Waited(task, time) => {
                         self.metrics.record_data_wait(time);
                         task.owner.meter.add_scanner_time(time);
@@ -148,6 +170,14 @@ impl ScannerThread {
             if !is_ready || !self.send_waiting() {
                 return;
             }
+        }
+    }
+
+    /// Returns whether `batch` may follow the files in flight. Those of a directory never mix with another task's.
+    fn may_pipeline(&self, batch: &Batch) -> bool {
+        match &self.directory {
+            Some(directory) => Arc::ptr_eq(&directory.task, &batch.task),
+            None => self.scanner.driver.is_idle() || batch.task.directory_activity().is_none(),
         }
     }
 
@@ -186,12 +216,7 @@ impl ScannerThread {
     }
 
     fn report_occupancy(&mut self) {
-        let has_container = self.has_container();
-        if let Role::Regular { is_occupied } = &mut self.role
-            && mem::replace(is_occupied, has_container) != has_container
-        {
-            self.queue.occupancy_changed(has_container);
-        }
+        self.seat.set_occupied(self.has_container());
     }
 
     /// Sends the waiting batch. If the scanner has not loaded the batch's rules, sends the rules instead. Returns
@@ -204,7 +229,13 @@ impl ScannerThread {
         let (is_idle, is_isolated) = (self.scanner.driver.is_idle(), batch.isolated);
         match self.scanner.loaded.find(&batch.program) {
             Some(program) if is_idle || !is_isolated => {
-                self.send_files(program, batch);
+                if self.directory.is_none() {
+                    self.directory = DirectoryUse::start(&batch.task, &self.seat);
+                }
+                match batch.task.activity.clone() {
+                    Some(activity) => activity.sync_scope(|| self.send_files(program, batch)),
+                    None => self.send_files(program, batch),
+                }
                 return !is_isolated;
             }
             // Compile with no files in flight, so that a crash can be attributed to the rules.
@@ -237,9 +268,8 @@ impl ScannerThread {
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
-            let allocation = downloads.get_mut(&file).and_then(|downloaded| downloaded.allocation.take());
             match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file.and_then(watch)) {
-                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse, allocation)),
+                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse)),
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
                 Err(OpenError::Transient(reason)) => {
@@ -251,9 +281,12 @@ impl ScannerThread {
         drop(open);
         for (file, copy) in changed.iter().copied().zip(task.files.copy_current(&changed)) {
             match copy.and_then(|(copy, copied)| Some((WatchedFile::new(copy).ok()?, copied))) {
-                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied), None, None)),
+                Some((copy, copied)) => inputs.push(scan_input(&batch, file, copy, Some(copied), None)),
                 None => results.push(excepted(file, pass_targets, Exception::Gone)),
             }
+        }
+        if let Some(directory) = &self.directory {
+            directory.read_ahead(&inputs);
         }
         log_send_error(self.scanner.driver.scan(program, inputs, *isolated));
         if let Some((requests, bytes)) = task.files.source.usage().map(Usage::take_recent) {
@@ -274,7 +307,12 @@ impl ScannerThread {
     /// Starts the scanner, or sleeps if its restart backoff has not elapsed.
     fn start_scanner(&mut self) {
         match self.scanner.driver.start(&self.launcher) {
-            Ok(true) => self.scanner.loaded = LoadedPrograms::default(),
+            Ok(true) => {
+                self.scanner.loaded = LoadedPrograms::default();
+                if let Some(scanner) = self.scanner.driver.kill_switch() {
+                    self.seat.add_scanner(scanner);
+                }
+            }
             Ok(false) => {}
             Err(error) => {
                 self.metrics.record_restart(RestartReason::Failed);
@@ -287,6 +325,9 @@ impl ScannerThread {
     /// Waits briefly for the scanner, and handles its events.
     fn poll_scanner(&mut self) {
         self.scanner.driver.wait();
+        if self.seat.status() == Status::Abandoned {
+            return; // the scanner was killed, which is neither a crash nor a file's fault
+        }
         self.charge();
         while let Some(event) = self.scanner.driver.next_event() {
             match event {
@@ -298,8 +339,31 @@ impl ScannerThread {
                 Event::Exited(exit) => self.on_exit(exit),
             }
         }
+        self.record_step();
         self.record_position();
         self.abort_cancelled();
+    }
+
+    /// Counts a working scanner as progress of its job. The driver ends one that works for too long.
+    fn record_step(&mut self) {
+        if let Some(directory) = &mut self.directory {
+            return directory.check(&mut self.scanner.driver);
+        }
+        let scanning = self.scanner.driver.in_flight().next().map(|file| &file.task);
+        let task = scanning.or(self.waiting.as_ref().map(|batch| &batch.task));
+        if let Some(activity) = task.and_then(|task| task.activity.as_ref()) {
+            activity.step();
+        }
+    }
+
+    /// Requeues a file whose scan has failed, if it had to wait for its storage. Returns whether it did.
+    fn retry_if_delayed(&self, InFlight { task, pass, file, .. }: &InFlight) -> bool {
+        let was_delayed = self.directory.as_ref().is_some_and(|directory| directory.was_delayed(*file));
+        let is_retried = was_delayed && task.retry_after_hang(*pass, *file);
+        if is_retried {
+            self.queue.task_changed(task);
+        }
+        is_retried
     }
 
     /// Reports how far the scanner has come in a large container.
@@ -325,6 +389,11 @@ impl ScannerThread {
         if !is_test && self.cancelled_since.get_or_insert_with(Instant::now).elapsed() < CANCEL_GRACE_PERIOD {
             return;
         }
+        self.abort_scanner();
+    }
+
+    /// Kills the active scanner, and requeues its files.
+    fn abort_scanner(&mut self) {
         self.cancelled_since = None;
         let replacement = Scanner::new(self.scanner.tenant.clone(), self.limits);
         let aborted = mem::replace(&mut self.scanner, replacement);
@@ -332,7 +401,11 @@ impl ScannerThread {
             task.requeue(*pass, vec![*file]);
             self.queue.task_changed(task);
         }
-        aborted.driver.abort();
+        if self.directory.as_ref().is_some_and(DirectoryUse::is_scanner_blocked) {
+            aborted.driver.abort_and_wait();
+        } else {
+            aborted.driver.abort();
+        }
     }
 
     fn on_loaded(&mut self, program: ProgramId, failures: &[wire::CompileFailure]) {
@@ -366,12 +439,26 @@ impl ScannerThread {
     fn record_results(&self, files: Vec<ScannedFile<InFlight>>) {
         let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
         for ScannedFile { mut context, outcome, false_negatives } in files {
+            if may_be_caused_by_storage(&outcome) && self.retry_if_delayed(&context) {
+                continue;
+            }
             if has_changed(&context) {
                 self.on_changed(context);
                 continue;
             }
             // Only now, because a file that changed between the two scans of a self-check can also give different results.
             false_negatives.iter().for_each(|false_negative| self.on_false_negative(&context, false_negative));
+            if let Some(retry) = context.space.retry_after(&outcome) {
+                let task = Arc::clone(&context.task);
+                let pass = context.pass;
+                let file = context.file;
+                drop(context);
+                let path = String::from_utf8_lossy(&task.files.path(file)).into_owned();
+                info!(path, "a nested container lacks temporary space; retrying the file once there is more");
+                task.retry_with_space(pass, file, retry);
+                self.queue.task_changed(&task);
+                continue;
+            }
             let reused = self.consult_cache(&mut context, &outcome);
             let InFlight { task, pass, pass_targets, file, copied, .. } = context;
             let outcome = reused.map_or_else(|| file_outcome(&task, file, copied, outcome), |it| task.reuse(it));
@@ -459,6 +546,9 @@ impl ScannerThread {
     }
 
     fn retry_or_fail(&self, scanner: u32, status: &str, file: InFlight, decision: RetryDecision) {
+        if !matches!(decision, RetryDecision::Resend) && self.retry_if_delayed(&file) {
+            return;
+        }
         // Truncating a mapped file crashes the scanner. Such a file counts as changed, not as crashed.
         if !matches!(decision, RetryDecision::Resend) && has_changed(&file) {
             return self.on_changed(file);
@@ -503,7 +593,6 @@ fn scan_input(
     open: WatchedFile,
     copied: Option<Copied>,
     reuse: Option<&Reuse>,
-    allocation: Option<Allocation>,
 ) -> ScanInput<InFlight> {
     let files = &batch.task.files;
     // The stored hash may not describe a file that has changed or was touched.
@@ -521,6 +610,8 @@ fn scan_input(
     let reuse = reuse.filter(|_| !files.is_oversized(file));
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
     let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
+    let space = batch.space.of(file);
+    let unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
     let context = InFlight {
         task: Arc::clone(&batch.task),
         pass: batch.pass,
@@ -530,7 +621,7 @@ fn scan_input(
         open: open.clone(),
         copied,
         probe,
-        _allocation: allocation,
+        space,
     };
     ScanInput {
         context,
@@ -541,7 +632,7 @@ fn scan_input(
         hash: if known_contents.is_some() { HashPolicy::Always } else { hash },
         all_hashes,
         enrichment: files.enrichment(file),
-        unpack: files.unpack(file, encoding),
+        unpack,
         index_percent: files.signature_percent(file),
         known_contents,
     }
@@ -560,8 +651,11 @@ fn log_send_error(result: Result<(), wire::Error>) {
 }
 
 /// Returns whether a file that was scanned in place has changed since it was opened.
-fn has_changed(InFlight { open, copied, .. }: &InFlight) -> bool {
-    copied.is_none() && open.has_changed()
+fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
+    task.files.set_accessed(Some(*file));
+    let has_changed = copied.is_none() && open.has_changed();
+    task.files.set_accessed(None);
+    has_changed
 }
 
 /// Converts a scanner's result to a file outcome. Also records the file's content index signature or, if the scanner

@@ -17,7 +17,7 @@ use super::{
     plan::PassTarget,
     program::{AnalyzedRules, Program, ProgramKey},
     reuse::Probe,
-    task::Task,
+    task::{FileSpace, Task},
 };
 
 /// Interval at which a busy scanner thread checks for scanner progress and for a stop request.
@@ -60,8 +60,8 @@ pub(super) struct InFlight {
     pub(super) copied: Option<crate::origin::Copied>,
     /// Set if the file may reuse a cached result, or add its own.
     pub(super) probe: Option<Probe>,
-    /// The temporary space that `open` occupies, if it is an oversized download.
-    pub(super) _allocation: Option<download::Allocation>,
+    /// The temporary space for nested containers, and for `open` if it is an oversized download.
+    pub(super) space: FileSpace,
 }
 
 /// A thread's idle scanners, least recently used first.

@@ -1,15 +1,19 @@
-//! Gives live scans to a spare scanner while containers, which can take hours, occupy all the others.
+//! Gives live scans, and the jobs of other corpora, to a spare scanner while containers occupy all the others. Those can
+//! take hours.
 //!
 //! The spare scanner's process starts with its first file.
 
-use std::sync::{Arc, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, PoisonError},
+};
 
-use super::{Next, Queue};
+use super::{Batch, Next, Queue, QueueState, Task, next_batch};
 
 /// The role of a scanner thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
-    Regular { is_occupied: bool },
+    Regular,
     Spare,
 }
 
@@ -27,7 +31,7 @@ impl Queue {
         let mut state = self.lock();
         while !state.stopping {
             let is_needed = state.unoccupied == 0;
-            let batch = if is_needed { state.take_live_batch(wait, weight) } else { None };
+            let batch = if is_needed { state.take_spare_batch(wait, weight) } else { None };
             state.tasks.iter().for_each(|task| task.start_downloads(self));
             if batch.is_some() || !wait {
                 return batch.map_or(Next::Nothing, Next::Batch);
@@ -38,4 +42,29 @@ impl Queue {
         }
         Next::Stop
     }
+}
+
+impl QueueState {
+    /// Like [`next_batch`], for the spare scanner. Live scans go first, and then the corpora that do not occupy the other
+    /// scanners. It takes an oversized container only from a live scan, and only as the corpus's first one.
+    pub(super) fn take_spare_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
+        let mut tasks = self.turns.order(&self.tasks).unwrap_or_else(|| self.tasks.clone());
+        let mut occupying = BTreeSet::new();
+        tasks.retain(|task| {
+            if !has_oversized_file(task) {
+                return true;
+            }
+            let is_first = occupying.insert(self.turns.group_of(task));
+            is_first && self.priorities.includes(task)
+        });
+        // Large files within the size limit occupy scanners too, usually those of the oldest task.
+        occupying.extend(self.tasks.first().map(|task| self.turns.group_of(task)));
+        tasks.retain(|task| self.priorities.includes(task) || !occupying.contains(&self.turns.group_of(task)));
+        tasks.sort_by_key(|task| !self.priorities.includes(task));
+        next_batch(&tasks, is_idle, weight)
+    }
+}
+
+fn has_oversized_file(task: &Task) -> bool {
+    task.files.ordinals().any(|file| task.files.is_oversized(file) && task.files.is_opened(file))
 }

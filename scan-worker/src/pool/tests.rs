@@ -313,3 +313,43 @@ fn live_scan_overtakes_older_tasks_without_starving_them() {
     drop(priority);
     assert_eq!(scan(&pool, false).unwrap().0, 1);
 }
+
+#[test]
+fn corpora_take_turns_and_each_keeps_its_order() {
+    let pool = pool();
+    let _results = [submit(&pool, 1, 9), submit(&pool, 2, 9), submit(&pool, 3, 9)];
+    let _jobs = [(1, 1), (2, 1), (3, 2)].map(|(job, corpus)| pool.register(lease(job), types::CorpusId(corpus), false));
+    let scan_for_seconds = || {
+        let (job, _) = scan(&pool, false).unwrap();
+        let seconds = if job == 1 { 5 } else { 1 };
+        pool.task_of(lease(job)).unwrap().owner.meter.add_scanner_time(Duration::from_secs(seconds));
+        job
+    };
+    assert_eq!([(); 7].map(|()| scan_for_seconds()), [1, 3, 3, 3, 3, 1, 3]);
+}
+
+#[test]
+fn spare_scanner_serves_other_corpora_and_leaves_containers() {
+    let pool = pool();
+    let mut results = Vec::new();
+    let mut submit_container = |index| {
+        let entry = FileEntry { key: b"host.zip".to_vec(), size: 2 * FILE_BYTES, etag: String::new() };
+        let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
+        let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
+        let files = SegmentFiles::new(Origin::Directory(Source::open("file:///").unwrap()), manifest, None, FILE_BYTES);
+        let files = SegmentFiles { unpack: Some(Unpack::new(limits, FILE_BYTES, Arc::default())), ..files };
+        let job = Some(lease(index));
+        let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: job, job };
+        let pass = Pass { pass_targets: Vec::new(), files: vec![FileOrdinal(0)] };
+        let (task, scanned) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+        pool.submit(task);
+        results.push(scanned);
+    };
+    submit_container(1);
+    submit_container(2);
+    results.extend([3, 4, 5].map(|job| submit(&pool, job, 1)));
+    let _jobs = [1, 2, 3, 4, 5].map(|job| pool.register(lease(job), types::CorpusId(u32::from(job == 4)), false));
+    let _live = [2, 5].map(|job| pool.prioritize(lease(job)));
+    let next = || Some(pool.queue.lock().take_spare_batch(true, ONE_FILE)?.task.owner.job?.index);
+    assert_eq!([(); 3].map(|()| next()), [Some(5), Some(4), None]);
+}

@@ -10,7 +10,7 @@ use discovery::{
 use protocol::v1;
 use store::profiles::{Denied, Profile, Profiles};
 use telemetry::chain;
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use tokio::{sync::watch, time::sleep};
 use types::Mount;
 use url::Url;
 
@@ -19,6 +19,7 @@ use crate::{
     job::Corpus,
     origin::{Buckets, Origin, unmounted},
     profiles::CurrentProfiles,
+    stall::{self, Call, Watchdog},
 };
 
 const MOUNT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +34,7 @@ pub(crate) struct Limits {
     pub(crate) profiles: CurrentProfiles,
     pub(crate) excluded_dirs: Vec<PathBuf>,
     pub(crate) storage_url: String,
+    pub(crate) watchdog: Watchdog,
 }
 
 /// Runs a watch until the future is dropped. If the watch's settings are unusable, reports the error and stays idle.
@@ -50,12 +52,39 @@ async fn try_run(watch: v1::Watch, limits: Limits, mounts: Mounts, sink: &Sessio
         v1::EventSourceKind::Inotify => {
             let checking = check_mounts(corpus.clone(), limits.clone(), mounts, sink);
             tokio::select! {
-                never = inotify::watch(Arc::new(move || locate(&corpus, &limits)), sink) => Ok(never),
+                never = Box::pin(watch_directory(corpus, limits, sink)) => Ok(never),
                 never = checking => Ok(never),
             }
         }
         v1::EventSourceKind::Unspecified | v1::EventSourceKind::Webhook => {
             Err("the worker does not support this event source; upgrade it".to_owned())
+        }
+    }
+}
+
+/// Watches a directory, as soon as the limits on stuck threads allow it.
+async fn watch_directory(corpus: Corpus, limits: Limits, sink: &SessionSink) -> Infallible {
+    let interval = limits.watchdog.interval();
+    // The call lives as long as the callback, which the watching thread holds. If that thread outlives the watch, the
+    // heartbeat stops and the thread counts as stuck.
+    let call = loop {
+        let activity = limits.watchdog.side_activity();
+        activity.sync_scope(|| stall::open_corpus(&corpus.key.tenant, &corpus.url));
+        if activity.may_start_files() {
+            break Call::start(&activity);
+        }
+        sleep(MOUNT_CHECK_INTERVAL).await; // `check_mounts` reports the problem
+    };
+    let held = call.clone();
+    let locate = move || {
+        held.heartbeat().beat();
+        locate(&corpus, &limits)
+    };
+    let mut watching = Box::pin(inotify::watch(Arc::new(locate), sink));
+    loop {
+        tokio::select! {
+            never = &mut watching => return never,
+            () = sleep(interval) => call.heartbeat().beat(),
         }
     }
 }
@@ -93,15 +122,20 @@ fn open_queue(url: &str, profile: &Result<Option<Profile>, Denied>) -> Result<Qu
     queue.map_err(|error| chain(&error))
 }
 
-/// Reports a problem while this worker lacks one of the corpus's volumes, so that the leader can move the watch.
-/// Watching the empty mount point succeeds, but finds nothing.
+/// Reports a problem while this worker lacks one of the corpus's volumes or gets no answer from it, so that the
+/// leader can move the watch. Watching the empty mount point succeeds, but finds nothing.
 async fn check_mounts(corpus: Corpus, limits: Limits, mounts: Mounts, sink: &SessionSink) -> Infallible {
+    let buckets = Arc::new(Buckets::new(limits.buckets_only, limits.profiles.clone()));
     loop {
-        let (corpus, limits) = (corpus.clone(), limits.clone());
-        // The watch itself reports a directory that cannot be opened.
-        if let Ok(Ok(origin)) = spawn_blocking(move || open(&corpus, &limits)).await {
-            let recorded = mounts.borrow().clone();
-            sink.set_unmounted(unmounted::check_all(&recorded, &origin).await.err().map(|error| error.to_string()));
+        let recorded = mounts.borrow().clone();
+        let check = async {
+            let origin = buckets.open_corpus(&corpus).await.ok()?;
+            Some(unmounted::check_all(&recorded, &origin).await.err().map(|error| error.to_string()))
+        };
+        match limits.watchdog.side_activity().run(check).await {
+            Ok(Some(problem)) => sink.set_unmounted(problem),
+            Ok(None) => {} // the watch itself reports a directory that cannot be opened
+            Err(reason) => sink.set_unmounted(Some(reason)),
         }
         sleep(MOUNT_CHECK_INTERVAL).await;
     }

@@ -1,7 +1,7 @@
 //! Tests containers that exceed the size limit for files.
 
 use protocol::v1::{self, FileException};
-use testbucket::s3::S3;
+use testbucket::s3::{ReadFault, S3};
 use types::{
     ArchiveLimits, ArchiveProblem, FileOrdinal, RulesetVersion, SegmentOrdinal,
     lifecycle::{Comparison, Ending, Fate, key_hash},
@@ -65,6 +65,66 @@ async fn container_without_temporary_space_is_unreadable_and_the_rest_is_scanned
 
     assert_eq!((results.excepted(1, &segment)["container"], results.done(1).matched), (FileException::Unreadable, 1));
     assert!(results.done(1).reasons[0].reason.starts_with("not enough temporary space in "), "{results:?}");
+}
+
+/// Lists a bucket with one container of 9 MiB, which is read in 2 ranges. Its marker is in the last one.
+async fn large_container() -> (Fixture, S3, Segment) {
+    let s3 = S3::start();
+    let mut environment = s3.environment();
+    environment.push(("DRAGNET_MIN_FREE_TEMP", "1KiB".to_owned()));
+    let fixture = Fixture::with_bucket(environment, "s3://files").await;
+    s3.put("container", pack(fixture.dir.path(), "head -c 9M /dev/zero > a; tar c a text"));
+    fixture.list().await;
+    let segment = listed(&fixture, 0).await;
+    (fixture, s3, segment)
+}
+
+const SLOW_DOWN: ReadFault = ReadFault::Refuse(503, "SlowDown");
+
+#[tokio::test]
+async fn outage_repeats_only_the_missing_bytes_of_a_container() {
+    let (fixture, s3, segment) = large_container().await;
+    // The storage client alone gives up after 11 attempts.
+    let outage = [ReadFault::Cut(1 << 20), ReadFault::Refuse(500, "InternalError")].into_iter().chain([SLOW_DOWN; 12]);
+    s3.bucket().tail_faults = outage.collect();
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    let (_, results) = run(&fixture, job(&fixture, &segment, target(1, &rules))).await;
+
+    let bucket = s3.bucket();
+    let bytes = segment.manifest.files[0].size + (64 << 10);
+    assert_eq!((results.done(1).findings, results.done(1).bucket_bytes), (1, bytes));
+    assert_eq!((bucket.sent_bytes, bucket.tail_faults.len()), (bytes, 0));
+}
+
+#[tokio::test]
+async fn container_that_is_replaced_during_an_outage_is_not_scanned() {
+    let (fixture, s3, segment) = large_container().await;
+    s3.bucket().tail_faults = [SLOW_DOWN; 1000].into();
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    let lease = fixture.leader.grant(v1::grant::Job::Scan(job(&fixture, &segment, target(1, &rules))));
+    let is_waiting = async || (s3.bucket().tail_faults.len() < 997).then_some(());
+    testkit::asynchronous::eventually("the last range is repeated", is_waiting).await;
+    s3.bucket().objects.get_mut("container").unwrap()[1000] = 1;
+
+    let results = Results(fixture.leader.settled(lease).await.results);
+    assert_eq!((results.excepted(1, &segment)["container"], results.done(1).findings), (FileException::Gone, 0));
+}
+
+#[tokio::test]
+async fn nested_container_that_never_fits_is_reported_and_repeats_no_finding() {
+    let fixture = Fixture::new(&["--min-free-temp", "1000000000GiB"]).await;
+    container(&fixture);
+    for name in ["first", "second", "third"] {
+        // Only a compressed member needs a temporary file.
+        let script = format!("echo {name} > name; cp c.zip inner; zip -q {name}.zip name text inner; cat {name}.zip");
+        fixture.write(name, pack(fixture.dir.path(), &script));
+    }
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, MARKER_RULE).await;
+    let (_, results) = run(&fixture, job(&fixture, &segment, target(1, &rules))).await;
+
+    assert_eq!((results.done(1).matched, results.done(1).findings), (3, 3));
+    assert_eq!(totals(&results).problems, [(ArchiveProblem::TemporarySpace, 3)].into());
 }
 
 #[tokio::test]

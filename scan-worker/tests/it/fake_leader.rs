@@ -56,6 +56,7 @@ pub(crate) struct State {
     pub(crate) listings: Vec<v1::SettleListing>,
     pub(crate) goodbyes: usize,
     pub(crate) heartbeats: usize,
+    pub(crate) stalls: Vec<v1::JobStalled>,
     /// The jobs in the last progress report.
     pub(crate) progress: Vec<v1::JobProgress>,
     pub(crate) dataset_report: Option<v1::SurveyedDatasets>,
@@ -204,7 +205,9 @@ impl State {
             other @ (from_worker::Message::Hints(_) | from_worker::Message::WatchStatus(_)) => {
                 panic!("no watch was assigned: {other:?}")
             }
-            from_worker::Message::Clock(_) => panic!("no tick was sent"),
+            from_worker::Message::Clock(_) | from_worker::Message::Report(_) => panic!("no tick was sent"),
+            from_worker::Message::JobStalled(stalled) => self.stalls.push(stalled),
+            from_worker::Message::Activity(_) => {}
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
             from_worker::Message::Progress(progress) => self.progress = progress.jobs,
             from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),

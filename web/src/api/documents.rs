@@ -13,18 +13,22 @@ use protocol::look_up::MAX_HASHES;
 use rules::{HashList, Opened};
 use scanner::document::{self, Document, MAX_DOCUMENT_BYTES};
 use serde::{Deserialize, Serialize};
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use tokio::{sync::Semaphore, time::timeout};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(crate) use super::files::types::FileContent as DocumentContent;
-use crate::{ApiError, AppState, Json, Query, Scope};
+use crate::{ApiError, AppState, Json, Query, Scope, memory};
 
 /// Maximum number of documents that are read at a time. Each may take 2 GiB of memory.
 const MAX_READERS: usize = 2;
 /// Maximum time that a request waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_NAME_CHARS: usize = 1024;
+/// Memory per byte of text: the text, its decoded and refanged forms, and what is read from it.
+const BYTES_PER_TEXT_BYTE: usize = 6;
+/// Assumed ratio of a document's text to its size, which may be compressed.
+const MAX_EXPANSION: u64 = 20;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -89,11 +93,13 @@ impl Documents {
             return Err(ApiError::invalid(format!("name must have 1 to {MAX_NAME_CHARS} characters")));
         }
         let received = scope.state().features.files.receive(scope, body, MAX_DOCUMENT_BYTES as u64).await?;
+        let text_bytes = (received.size * MAX_EXPANSION).min(MAX_DOCUMENT_BYTES as u64);
+        memory::reserve(memory::times(text_bytes, BYTES_PER_TEXT_BYTE)).await?;
         let Ok(Ok(permit)) = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await else {
             return Err(ApiError::unavailable("the web server is busy with other documents; try again"));
         };
         let name = name.to_owned();
-        let result = spawn_blocking(move || {
+        let result = memory::spawn_blocking(move || {
             let (_permit, received) = (permit, received); // the thread continues even if the client disconnects
             let (mut file, mut bytes) = (&*received.file, Vec::new());
             match file.rewind().and_then(|()| file.read_to_end(&mut bytes)) {

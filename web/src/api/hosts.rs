@@ -14,9 +14,11 @@ use super::{
     findings,
     page::{PageQuery, Pager, item_id},
 };
-use crate::{ApiError, AppState, Json, Path, Query, Scope};
+use crate::{ApiError, AppState, Json, Path, Query, Scope, memory};
 
 const DEFAULT_LIMIT: u32 = 1000;
+/// Further memory for the hits of one value, which may be on every host.
+const VALUE_HITS_BYTES: usize = 48 << 20;
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
@@ -194,6 +196,9 @@ async fn list_sightings(scope: Scope, Query(params): Query<SightingParams>) -> R
         (None, None, Some(value)) => SightingQuery::Value(value),
         _ => return Err(ApiError::invalid("pass exactly one of host, sha256 and value")),
     };
+    if matches!(query, SightingQuery::Value(_)) {
+        memory::reserve(VALUE_HITS_BYTES).await?;
+    }
     let list = reports::first_sightings(scope.cluster(), &query, pager.needed()).await?;
     let id = |hit: &Sighting| item_id((&hit.report, &hit.indicator, &hit.corpus, &hit.path, &hit.member, &hit.sha256));
     let Page { items, next_cursor } = pager.page(list.items, id)?;

@@ -7,13 +7,13 @@ mod destinations;
 mod documents;
 pub(crate) mod events;
 mod feeds;
-mod files;
+pub(crate) mod files;
 mod findings;
 mod hosts;
 mod hunts;
 pub(crate) mod ingest;
 mod lookup;
-mod openapi;
+pub(crate) mod openapi;
 mod overview;
 mod page;
 mod pool;
@@ -60,7 +60,7 @@ impl Features {
             findings: findings::Indexes::new(&state_dir.join("findings"))?,
             files: files::Files::new(&args.files, state_dir)?,
             documents: documents::Documents::default(),
-            rule_catalog: rules::Catalog::default(),
+            rule_catalog: rules::Catalog::new(service::budget::process().usage().capacity / 2),
             rule_compiler: rules::Compiler::default(),
             hunts: hunts::Hunts::default(),
         })

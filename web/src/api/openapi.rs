@@ -3,12 +3,13 @@
 
 use std::sync::LazyLock;
 
+use axum::{http::header, response::IntoResponse};
 use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::PREFIX;
-use crate::{AppState, Json, error::ErrorResponse, http::CSRF_HEADER};
+use crate::{AppState, error::ErrorResponse, http::CSRF_HEADER};
 
 /// The errors that any operation can return.
 const COMMON_ERRORS: [(&str, &str); 5] = [
@@ -18,7 +19,7 @@ const COMMON_ERRORS: [(&str, &str); 5] = [
     ("500", "The server or the cluster has failed"),
     (
         "503",
-        "The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed",
+        "The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry",
     ),
 ];
 const AUTHENTICATED_ERRORS: [(&str, &str); 2] =
@@ -29,7 +30,8 @@ const BODY_ERRORS: [(&str, &str); 3] =
 /// The regular expression for valid names of tenants, corpora and rulesets.
 pub(super) const NAME_PATTERN: &str = r"^[a-z0-9](\.?[a-z0-9-])*\.?[a-z0-9]$|^[a-z0-9]$";
 
-static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
+/// The encoded document. All responses share it, because anyone may request it.
+static DOCUMENT: LazyLock<String> = LazyLock::new(|| document().to_string());
 
 #[derive(OpenApi)]
 #[openapi(components(schemas(ErrorResponse)))]
@@ -42,11 +44,11 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 /// Get this OpenAPI document
 #[utoipa::path(get, path = "/openapi.json", operation_id = "get_openapi", tag = "session",
     responses((status = 200, description = "The document", body = Object)))]
-async fn get_openapi() -> Json<&'static Value> {
-    Json(&DOCUMENT)
+async fn get_openapi() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str())
 }
 
-pub(super) fn document() -> Value {
+pub(crate) fn document() -> Value {
     let mut document = json!(super::routes().into_openapi());
     document["info"] = json!({
         "title": "Dragnet HTTP API",

@@ -6,12 +6,12 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use client::ErrorKind;
+use protocol::v1;
 use reports::{
     Extent, HitContext, HitContextRequest, LIMITS, NewReport, ReportAnswer, ReportDismissal, ReportDraft,
     ReportExportFormat, ReportPlace, ReportProgress, ReportSummary,
 };
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use types::Name;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{
@@ -24,12 +24,21 @@ use super::{
     documents::DocumentContent,
     page::{PageQuery, item_id},
 };
-use crate::{ApiError, AppState, Json, Path, Query, Scope, json_limit};
+use crate::{
+    ApiError, AppState, Json, Path, Query, Scope, json_limit,
+    memory::{self, spawn_blocking},
+};
 
 /// Size limit for a new report: 8 MiB of text, as much again for its escapes, and 2 MiB for the names of the fields.
 const MAX_BODY_BYTES: u64 = 18 << 20;
 /// Number of places that an answer lists for each indicator.
 const MAX_PLACES: usize = 20;
+/// Memory of an answer for each hit: as the leader sends it, as a place, and in an export.
+const HIT_BYTES: usize = 1_100;
+/// Memory of an answer for each indicator: its definition, its rule and its result.
+const INDICATOR_BYTES: usize = 4 << 10;
+/// Memory for the look-ups that stand in for a record that has not caught up.
+const LOOK_UP_BYTES: usize = 64 << 20;
 
 #[derive(Deserialize, IntoParams)]
 struct ReportPath {
@@ -174,7 +183,28 @@ async fn get(scope: Scope, Path(path): Path<ReportPath>) -> Result<Json<ReportAn
 }
 
 async fn answer(scope: &Scope, name: &Name, max_places: usize) -> Result<ReportAnswer, ApiError> {
-    Ok(Box::pin(reports::answer(scope.cluster(), name, Extent { max_places, is_bounded: true })).await?)
+    let status = reserve_answer(scope, name).await?;
+    answer_from(scope, name, status, max_places).await
+}
+
+/// Reads a report's status, and reserves the memory for its answer.
+async fn reserve_answer(scope: &Scope, name: &Name) -> Result<v1::GetReportResponse, ApiError> {
+    let status = scope.cluster().report(name).await?;
+    let indicators = status.report.as_ref().map_or(0, |report| report.indicators);
+    let hits = memory::times(status.findings.max(status.recorded_hits.unwrap_or(0)), HIT_BYTES);
+    let look_ups = if status.recorded_hits.is_some() { 0 } else { LOOK_UP_BYTES };
+    memory::reserve(hits.saturating_add(memory::times(indicators.into(), INDICATOR_BYTES) + look_ups)).await?;
+    Ok(status)
+}
+
+async fn answer_from(
+    scope: &Scope,
+    name: &Name,
+    status: v1::GetReportResponse,
+    max_places: usize,
+) -> Result<ReportAnswer, ApiError> {
+    let extent = Extent { max_places, is_bounded: true };
+    Ok(Box::pin(reports::answer_from(scope.cluster(), name, status, extent)).await?)
 }
 
 /// List the places of an indicator
@@ -197,10 +227,11 @@ async fn places(
         let result = answer.indicators.into_iter().find(|result| result.id == indicator);
         result.ok_or_else(|| ApiError::not_found(format!("report {report} searches for no indicator {indicator}")))
     };
-    let mut result = find(answer(&scope, &report, pager.needed()).await?)?;
+    let status = reserve_answer(&scope, &report).await?;
+    let mut result = find(answer_from(&scope, &report, status.clone(), pager.needed()).await?)?;
     if result.place_count_capped {
         // The hash index has only the newest places of a common file. Without a limit, every segment is read.
-        result = find(answer(&scope, &report, 0).await?)?;
+        result = find(answer_from(&scope, &report, status, 0).await?)?;
     }
     let id = |place: &ReportPlace| item_id((&place.corpus, &place.path, &place.member, place.sha256));
     let Page { items, next_cursor } = pager.page(result.places, id)?;

@@ -28,7 +28,7 @@ pub(super) struct RequestSummary {
     pub(super) sender: Sender,
     method: &'static str,
     /// The tenant in the path. It only selects one of the user's grants.
-    tenant: Option<Tenant>,
+    pub(super) tenant: Option<Tenant>,
 }
 
 impl RequestSummary {

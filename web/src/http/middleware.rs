@@ -27,6 +27,7 @@ use crate::{
         events::{credentials, losses::Delivery},
     },
     login::{self, Authentication, LoginMethod, OnOutage},
+    memory,
     refusals::Refusal,
 };
 
@@ -130,8 +131,9 @@ async fn run(
         }
         parts.extensions.insert(authentication);
     }
-    let response = timeout(time_limit, next.run(Request::from_parts(parts, body))).await;
-    response.map_err(|_| ApiError::unavailable(format!("the request timed out after {} s", time_limit.as_secs())))
+    let response = memory::run(state, summary.tenant.as_ref(), Request::from_parts(parts, body), next);
+    let response = timeout(time_limit, Box::pin(response)).await;
+    response.map_err(|_| ApiError::unavailable(format!("the request timed out after {} s", time_limit.as_secs())))?
 }
 
 /// Identifies the sender of an API request. Invalid credentials are no error here, because some routes need none.

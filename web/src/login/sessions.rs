@@ -178,7 +178,7 @@ impl Sessions {
                 "{user} has roles in {count} tenants, too many for a cookie; grant a role in all tenants instead"
             )));
         }
-        tracing::info!(user = %session.user, method = ?session.method, "user logged in");
+        tracing::info!(audit = true, user = %session.user, method = ?session.method, "user logged in");
         Ok(self.cookie.set(&sealed, lifetime))
     }
 
@@ -240,7 +240,7 @@ impl Sessions {
         if let Ok(Opened { value: session, id, expires_at }) = self.open(headers)
             && self.revoked.insert(id, expires_at, Timestamp::now())
         {
-            tracing::info!(user = %session.user, "user logged out");
+            tracing::info!(audit = true, user = %session.user, "user logged out");
             // Queue the fact first, because the client may disconnect before the cluster responds.
             let fact = outbox::login_fact(id, expires_at);
             self.outbox.push([fact.clone()]);

@@ -119,6 +119,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let rules = source.current().await.map_err(|(UpdateError::Keep(error) | UpdateError::Withdraw(error))| error)?;
     service::process::raise_file_limit();
     let interrupt = Interrupt::listen()?;
+    let _log = telemetry::output::buffer(); // its thread must inherit the signals that `interrupt` has blocked
     let listeners = [args.socket.as_deref().map(Listener::unix), args.listen.map(Listener::tcp)];
     let listeners = listeners.into_iter().flatten().collect::<Result<_, _>>()?;
     let server = Arc::new(Server::new(config, rules));

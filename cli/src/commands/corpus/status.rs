@@ -49,6 +49,9 @@ pub(super) struct Status {
     hash_index: Option<HashIndex>,
     merging_into_segments: u32,
     gate_problems: Vec<String>,
+    /// Descriptions of the work that is due and has not advanced.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stalls: Vec<String>,
 }
 
 /// See [`v1::HashIndexStatus`].
@@ -62,6 +65,7 @@ struct HashIndex {
 impl Status {
     pub(super) fn new(corpus: &v1::Corpus) -> Self {
         let discovery = corpus.discovery.clone().unwrap_or_default();
+        let name = client::names::key_name(corpus.key.as_ref());
         Self {
             settings: corpus.spec().into(),
             next_listing_at_ms: Some(discovery.next_listing_at_ms).filter(|at| *at > 0 && !corpus.listing_now),
@@ -85,6 +89,9 @@ impl Status {
             }),
             merging_into_segments: corpus.merging_into_segments,
             gate_problems: corpus.gate_problems.clone(),
+            stalls: (corpus.stalls.iter().map(|stall| stall.describe(name)))
+                .chain(corpus.outlived_scan.map(|scan| scan.describe(name)))
+                .collect(),
         }
     }
 
@@ -127,6 +134,7 @@ impl Status {
             lines.push(format!("gated by     {}", join_names(&settings.gating_rulesets)));
         }
         lines.extend(self.gate_problems.iter().map(|problem| format!("holding      {}", one_line(problem))));
+        lines.extend(self.stalls.iter().map(|stall| format!("stalled      {}", one_line(stall))));
         if let Some(index) = self.hash_index {
             let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));
             lines.push(format!("hash index   {covered} of {} in {runs}", plural(segments.into(), "segment")));

@@ -47,6 +47,7 @@ pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
 fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) -> String {
     match kind {
         AttentionKind::HeldTenant => "cluster confirm --help".to_owned(),
+        AttentionKind::ExpiringCertificate => "identity --help".to_owned(),
         AttentionKind::FailingJob => "status --jobs".to_owned(),
         AttentionKind::FailingDestination | AttentionKind::DestinationApproval | AttentionKind::DestinationWarning => {
             format!("alerts show {name}")
@@ -61,6 +62,7 @@ fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) ->
             let version = version.map_or(String::new(), |version| format!(" --version {version}"));
             format!("rules show {name}{version}")
         }
+        AttentionKind::StalledWork | AttentionKind::ShortLivedWorkers => format!("corpus show {name}"),
         AttentionKind::HeldRules => format!("rules estimate {name}"),
         AttentionKind::GateHolding | AttentionKind::MissingDataset | AttentionKind::FailedListing => {
             format!("corpus show {name}")

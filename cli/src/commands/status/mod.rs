@@ -2,6 +2,7 @@
 
 mod attention;
 mod background;
+mod certificates;
 mod clocks;
 mod jobs;
 mod survey;
@@ -141,6 +142,7 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
     let summary = summary(reference, &rows);
     let client_clock_skew_ms = summary.time_ms.map(|time_ms| clocks::client_skew_ms(&surveyed_ms, time_ms));
     let summary = Summary { missing_cells, client_clock_skew_ms, ..summary };
+    let certificates = certificates::Certificates::new(&responses, summary.time_ms);
     let (destinations, attention, hunts, background) = if summary.leader_answers {
         let (destinations, attention, hunts, background) = tokio::join!(
             destinations(ctx),
@@ -148,7 +150,7 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
             attention::hunts(&ctx.cluster),
             background::read(&ctx.cluster)
         );
-        (destinations, Some(attention), hunts, background)
+        (destinations, Some(certificates.add_to(attention)), hunts, background)
     } else {
         (Vec::new(), None, Vec::new(), Vec::new())
     };
@@ -164,11 +166,12 @@ pub(super) async fn run(lists_jobs: bool, ctx: &mut Context) -> Result<()> {
         if !background.is_empty() {
             cluster["background"] = serde_json::json!(background);
         }
+        cluster["certificates"] = certificates.to_json();
         ctx.out.value(&cluster)?;
         rows.iter().try_for_each(|row| ctx.out.value(&serde_json::json!({ "member": row })))?;
     } else {
         attention.iter().flat_map(|it| attention::lines(it, &hunts)).try_for_each(|line| ctx.out.line(line))?;
-        show(&summary, &destinations, &background, &jobs, &rows, &mut ctx.out)?;
+        show(&summary, &certificates, &destinations, &background, &jobs, &rows, &mut ctx.out)?;
         if lists_jobs {
             ctx.out.line("")?;
             ctx.out.line(jobs::table(&jobs, summary.time_ms))?;
@@ -360,6 +363,7 @@ fn show_cluster(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
 
 fn show(
     summary: &Summary<'_>,
+    certificates: &certificates::Certificates,
     destinations: &[Destination],
     background: &[background::Work],
     jobs: &[BackgroundJob],
@@ -382,6 +386,7 @@ fn show(
     for warning in clocks::warnings(summary, rows) {
         out.line(format!("clock    {warning}"))?;
     }
+    certificates.lines(summary.leader_answers).iter().try_for_each(|line| out.line(line))?;
     match summary.access {
         "open" => {
             out.line("access   open: clients are not authenticated and have full access; see --access or spec.access")?

@@ -26,6 +26,11 @@ pub fn is_selected(hunt: &v1::Hunt, rulesets: &[String], corpora: &[String]) -> 
     allows(rulesets, hunt.ruleset.as_ref()) && allows(corpora, hunt.corpus.as_ref())
 }
 
+/// Describes a corpus whose listing is due and has not advanced.
+pub fn overdue_listing(corpus: &str) -> String {
+    format!("the listing of corpus {corpus} is overdue, so new files may be missing")
+}
+
 /// Returns the reasons why findings may be incomplete. Empty if every file has a result.
 pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     let mut reasons = Vec::new();
@@ -48,6 +53,8 @@ pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
         }
         if !hunt.listing_error.is_empty() {
             reasons.push(format!("listing corpus {corpus} failed: {}", hunt.listing_error));
+        } else if hunts.iter().any(|other| other.listing_overdue_since_ms.is_some() && other.corpus == hunt.corpus) {
+            reasons.push(overdue_listing(corpus));
         } else if !hunt.listed_once {
             reasons.push(format!("corpus {corpus} is being listed for the first time"));
         }

@@ -13,7 +13,7 @@ use super::{
     mounts::MountTracker,
     tree::{NotEntered, Tree},
 };
-use crate::{Error, FileEntry, Presence, index::ancestors};
+use crate::{Error, FileEntry, Presence, heartbeat, index::ancestors};
 
 /// The directory that contains a key.
 struct Parent<'k> {
@@ -64,6 +64,7 @@ impl<'k> Parent<'k> {
     }
 
     fn stat(&self, key: &[u8]) -> Presence {
+        heartbeat::beat_at(key);
         let stat = match &self.dir {
             Ok(dir) => statat(dir, name_of(key), AtFlags::SYMLINK_NOFOLLOW),
             Err(NotEntered::Vanished) => return Presence::Absent,

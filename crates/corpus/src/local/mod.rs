@@ -29,7 +29,7 @@ use types::Exception;
 
 pub(crate) use walk::Walk;
 
-use crate::{Error, FileEntry, FileStatus, ListedFile, OpenError};
+use crate::{Error, FileEntry, FileStatus, ListedFile, OpenError, heartbeat};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
@@ -73,6 +73,7 @@ impl LocalDir {
     }
 
     fn open_root(&self) -> Result<OwnedFd, Error> {
+        heartbeat::beat_at(b"");
         let path = || self.path.clone();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let opened = match self.approved.as_slice() {
@@ -123,6 +124,7 @@ impl Root {
     }
 
     pub(crate) fn status(&mut self, entry: &FileEntry) -> Option<FileStatus> {
+        heartbeat::beat_at(&entry.key);
         beneath::validate_key(&entry.key).ok()?;
         let (parent, name) = split_key(&entry.key);
         self.set_parent(parent);
@@ -145,6 +147,7 @@ impl Root {
 
     /// Opens a file so that reads preserve its access time, if that is permitted.
     fn open_key(&mut self, key: &[u8]) -> Result<OwnedFd, Errno> {
+        heartbeat::beat_at(key);
         // Without NONBLOCK, a FIFO that replaced the file would block forever.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
         if !self.is_noatime_denied {

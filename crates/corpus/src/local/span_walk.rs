@@ -16,7 +16,7 @@ use super::{
     mounts::MountTracker,
     tree::{NotEntered, Tree},
 };
-use crate::{Error, FileEntry, KeySpan, Selection, Smallest, SpanListing, cuts};
+use crate::{Error, FileEntry, KeySpan, Selection, Smallest, SpanListing, cuts, heartbeat};
 
 struct SpanWalk<'a> {
     tree: &'a Tree,
@@ -110,6 +110,7 @@ impl SpanWalk<'_> {
         crate::atime::preserve(dir);
         let mut key = prefix.to_vec();
         for entry in Dir::read_from(dir)? {
+            heartbeat::beat();
             let entry = entry?;
             let name = entry.file_name();
             key.truncate(prefix.len());
@@ -140,6 +141,7 @@ impl SpanWalk<'_> {
     }
 
     fn visit(&mut self, key: Vec<u8>, name: &[u8]) {
+        heartbeat::beat_at(&key);
         let dir = directory_key(&key[..key.len() - name.len()]);
         let stat = match self.descriptor.take().map_or_else(|| self.tree.enter(dir), Ok) {
             Ok(descriptor) => statat(&*self.descriptor.insert(descriptor), name, AtFlags::SYMLINK_NOFOLLOW),

@@ -8,7 +8,7 @@ use rustix::{
 };
 
 use super::{LocalDir, beneath, file_type, pseudo_fs};
-use crate::Error;
+use crate::{Error, heartbeat};
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// Depth at which [`Tree::has_files`] gives up and assumes that there are files. This bounds its use of file
@@ -54,6 +54,7 @@ impl Tree {
 
     /// Opens the directory with this key.
     pub(super) fn enter(&self, key: &[u8]) -> Result<OwnedFd, NotEntered> {
+        heartbeat::beat_at(key);
         match beneath::open(&self.root, key, DIRECTORY) {
             Ok(dir) if self.should_skip(&dir) => Err(NotEntered::Excluded),
             Ok(dir) => Ok(dir),
@@ -68,6 +69,7 @@ impl Tree {
         crate::atime::preserve(&dir);
         let Ok(entries) = Dir::read_from(&dir) else { return Vec::new() };
         let children = entries.map_while(Result::ok).filter_map(|entry| {
+            heartbeat::beat();
             let name = entry.file_name();
             let child = [key, name.to_bytes()].concat();
             match file_type(&statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).ok()?) {
@@ -89,6 +91,7 @@ impl Tree {
         crate::atime::preserve(dir);
         let Ok(entries) = Dir::read_from(dir) else { return false };
         entries.map_while(Result::ok).any(|entry| {
+            heartbeat::beat();
             let name = entry.file_name();
             match statat(dir, name, AtFlags::SYMLINK_NOFOLLOW).map(|stat| file_type(&stat)) {
                 Ok(FileType::RegularFile) => true,

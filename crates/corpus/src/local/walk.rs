@@ -13,7 +13,7 @@ use super::{
     size,
     tree::{NotEntered, Tree},
 };
-use crate::{Ctime, Error, FileEntry, ListingSummary};
+use crate::{Ctime, Error, FileEntry, ListingSummary, heartbeat};
 
 /// A depth-first directory walk. It yields a directory's files in name order, then descends into its subdirectories in
 /// name order.
@@ -157,6 +157,7 @@ impl Walk {
     ) -> Result<(), Errno> {
         crate::atime::preserve(descriptor);
         for entry in Dir::read_from(descriptor)? {
+            heartbeat::beat();
             let entry = entry?;
             let name = entry.file_name();
             if matches!(name.to_bytes(), b"." | b"..") {
@@ -177,6 +178,7 @@ impl Walk {
     }
 
     fn visit(&mut self, current: &mut OpenDir, name: &CStr) -> Option<FileEntry> {
+        heartbeat::beat();
         let stat = match statat(&current.descriptor, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => stat,
             Err(Errno::NOENT) => {

@@ -14,6 +14,7 @@ mod trust;
 use std::collections::{BTreeMap, BTreeSet};
 
 use outbound::{Url, Via, parse_url};
+use service::budget;
 
 use self::{
     output::{Blob, Reference},
@@ -144,6 +145,8 @@ impl<'r> Repository<'r> {
     /// Adds the contents of `blobs` to `files`. Returns the base names of the files named in the blobs' `include`
     /// directives.
     async fn read_blobs(&self, blobs: Vec<Blob>, files: &mut Files) -> Result<BTreeSet<String>, FetchError> {
+        // Git's output and the contents are two copies.
+        let _charge = budget::charge(2 * blobs.iter().map(|blob| blob.bytes).sum::<usize>()).await;
         let ids: String = blobs.iter().flat_map(|blob| [blob.id.as_str(), "\n"]).collect();
         let batch = self.run("cat-file", &["--batch", "--buffer"], ids.as_bytes()).await?;
         let unexpected = || FetchError::Git { command: "cat-file", message: "its output is incomplete".to_owned() };

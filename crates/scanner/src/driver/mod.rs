@@ -8,6 +8,7 @@
 //! The caller chooses the files, opens them, and resends those that a dead scanner did not finish. It attaches a
 //! context to each file, and gets the context back in exactly one [`Event`] unless it stops the driver first.
 
+mod blocked;
 mod container_hash;
 mod event;
 mod extension;
@@ -104,6 +105,7 @@ struct Running {
     has_spill: bool,
     /// A reply that waits for the hashes of a container.
     delayed: Option<Reply>,
+    storage: blocked::StorageCheck,
 }
 
 #[derive(Debug)]
@@ -227,6 +229,7 @@ impl<T> Driver<T> {
             position: None,
             has_spill: false,
             delayed: None,
+            storage: blocked::StorageCheck::default(),
         });
         self.record(LifecycleEvent::Started);
         Ok(true)

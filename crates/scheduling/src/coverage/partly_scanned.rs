@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringBitmap;
-use types::{Cause, Exception, FileOrdinal, SegmentOrdinal};
+use types::{ArchiveProblem, Cause, Exception, FileOrdinal, RulesetVersion, SegmentOrdinal};
 
 use super::Coverage;
+use crate::Corpus;
 
 impl Coverage {
     /// Returns a segment's matched files that were not fully scanned, each with the outcome that it would have without
@@ -38,6 +39,28 @@ impl Coverage {
     pub(crate) fn segments_with_unscanned(&self) -> impl Iterator<Item = SegmentOrdinal> + use<> {
         let segments = self.excepted.keys().chain(self.partly_scanned.keys());
         segments.map(|segment| segment.0).collect::<RoaringBitmap>().into_iter().map(SegmentOrdinal)
+    }
+
+    /// Counts the unscanned files of `version` that need no action: those that were deleted or replaced since, and the
+    /// containers of which only the own bytes were not scanned. Files with the outcome `gone` are not counted.
+    ///
+    /// Runs in O(unscanned files).
+    pub fn unscanned_without_action(&self, version: RulesetVersion, corpus: &Corpus) -> u64 {
+        let mut count = 0;
+        for segment in self.segments_with_unscanned().filter(|segment| self.done_version(*segment) == Some(version)) {
+            let gone = corpus.gone_bitmap(segment);
+            let archives = self.archives_of(segment);
+            let is_scanned_container = |file: FileOrdinal| {
+                let archive = archives.and_then(|archives| archives.listed.get(&file));
+                archive.is_some_and(|archive| archive.problems.iter().eq([&ArchiveProblem::ContainerBytes]))
+            };
+            let excepted = self.excepted_of(segment).filter(|(_, exception)| *exception != Exception::Gone);
+            for (file, exception) in excepted.chain(self.partly_scanned_of(segment)) {
+                let is_gone = gone.is_some_and(|gone| gone.contains(file.0));
+                count += u64::from(is_gone || (exception == Exception::TooLarge && is_scanned_container(file)));
+            }
+        }
+        count
     }
 
     /// Returns whether any result or receipt has partly scanned files, which requires Raft log format 13.

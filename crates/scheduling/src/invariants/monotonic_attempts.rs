@@ -24,7 +24,10 @@ pub(super) fn check(step: &Step<'_>) {
                     matches!(event, Event::RescanScheduled { corpus: c, ruleset: r, .. } if (*c, *r) == (corpus, ruleset))
                 });
                 let now = after.attempts_of(segment);
-                let grown = now.acquired >= before.acquired && now.failed >= before.failed && now.lost >= before.lost;
+                let grown = now.acquired >= before.acquired
+                    && now.failed >= before.failed
+                    && now.lost >= before.lost
+                    && now.returned >= before.returned;
                 assert!(done || new_version || rescanned || grown, "{before:?} became {now:?}");
                 assert!(!done || now == Default::default(), "attempts of a done segment were not reset: {now:?}");
             }

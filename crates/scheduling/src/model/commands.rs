@@ -97,6 +97,7 @@ impl Model {
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state),
             Command::OpenSession { worker } => self.open_session(stamp, worker),
             Command::EndSessions { sessions } => Ok(self.end_sessions(&sessions)),
+            Command::ReturnJobs(jobs) => Ok(self.return_jobs(jobs)),
             Command::GrantLeases { grants } => self.grant_leases(stamp, grants),
             Command::SettleAttempt { lease, results } => self.settle_attempt(lease, &results),
             Command::AppendSegments { lease, segments, gone }
@@ -454,6 +455,31 @@ impl Model {
                 events.extend(self.lose_job(id, lease.work));
             }
             events.push(Event::SessionEnded { session: *session });
+        }
+        events
+    }
+
+    fn return_jobs(&mut self, jobs: crate::ReturnedJobs) -> Vec<Event> {
+        let session = match jobs {
+            crate::ReturnedJobs::Session(session) => session,
+            crate::ReturnedJobs::Lease(lease) => {
+                let ended = self.leases.remove(&lease).map(|row| Event::LeaseEnded { lease, session: row.session });
+                return ended.into_iter().collect();
+            }
+        };
+        let mut events = Vec::new();
+        for (lease, row) in self.leases.extract_if(.., |_, row| row.session == session) {
+            events.push(Event::LeaseEnded { lease, session });
+            let Work::Scan { corpus, segment, targets } = row.work else { continue };
+            for target in targets {
+                let attempts = self.attempts.entry((corpus, target.ruleset, segment)).or_default();
+                attempts.returned += 1;
+                let held_ms = self.now.0.saturating_sub(row.granted_at.0);
+                attempts.longest_returned_ms = attempts.longest_returned_ms.max(held_ms);
+            }
+        }
+        if self.sessions.remove(&session).is_some() {
+            events.push(Event::SessionEnded { session });
         }
         events
     }

@@ -20,6 +20,9 @@ const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 /// Number of a corpus's newest fresh segments that are candidates for live slots.
 const LIVE_WINDOW: usize = 1_024;
 
+/// Maximum number of segments per class that a search for an overtaking scan examines.
+const MAX_EXAMINED: usize = 1_024;
+
 const CLASSES: usize = WorkClass::ALL.len();
 
 /// A cache of the pending work of all corpora.
@@ -64,7 +67,7 @@ impl BacklogCache {
 /// The pending work of one corpus.
 #[derive(Clone, Debug)]
 pub(crate) struct CorpusBacklog {
-    corpus: CorpusId,
+    pub(super) corpus: CorpusId,
     /// The rulesets with pending segments and their current versions, sorted.
     rulesets: Vec<(RulesetId, RulesetVersion)>,
     /// The rulesets whose scans may be deferred because the content index lets them skip few files. This is a subset of
@@ -268,6 +271,10 @@ pub(super) struct Candidates<'a> {
     next: [Option<SegmentOrdinal>; CLASSES],
     /// The next segment ordinal to examine for a live slot.
     next_live: u32,
+    /// The stalled segments that this pass leaves out.
+    deferred: RoaringBitmap,
+    /// Whether this pass has chosen a scan for a live slot.
+    has_live_job: bool,
     /// Whether to skip this corpus when choosing a job for the current worker.
     pub(super) is_hidden: bool,
 }
@@ -281,11 +288,47 @@ impl<'a> Candidates<'a> {
         pending: &'a mut CorpusBacklog,
     ) -> Option<Self> {
         let (corpus, reserved) = (state.corpus(pending.corpus)?, reservations.segments(pending.corpus));
-        let (cursors, next) = Default::default();
-        let mut candidates =
-            Self { state, now, corpus, reserved, backlog: pending, cursors, next, next_live: 0, is_hidden: false };
-        (0..CLASSES).for_each(|class| candidates.advance(class));
+        let mut candidates = Self {
+            state,
+            now,
+            corpus,
+            reserved,
+            backlog: pending,
+            cursors: Default::default(),
+            next: Default::default(),
+            next_live: 0,
+            deferred: RoaringBitmap::new(),
+            has_live_job: false,
+            is_hidden: false,
+        };
+        candidates.rewind();
         Some(candidates)
+    }
+
+    /// Leaves out `segments` if the corpus has other work. Otherwise offers the last of them that is assignable. Call
+    /// this before taking a job.
+    pub(super) fn defer(&mut self, mut segments: Vec<SegmentOrdinal>) {
+        if segments.is_empty() || self.is_empty() {
+            return;
+        }
+        self.deferred = segments.iter().map(|segment| segment.0).collect();
+        self.rewind();
+        while self.is_empty()
+            && let Some(segment) = segments.pop()
+        {
+            self.deferred.remove(segment.0);
+            self.rewind();
+        }
+    }
+
+    fn rewind(&mut self) {
+        self.cursors = Default::default();
+        (0..CLASSES).for_each(|class| self.advance(class));
+    }
+
+    /// Returns whether a segment is left out of this pass, but must stay in the cache.
+    fn skips(&self, ordinal: u32) -> bool {
+        self.deferred.contains(ordinal) || self.reserved.is_some_and(|reserved| reserved.contains(ordinal))
     }
 
     pub(super) fn corpus(&self) -> (CorpusId, &'a Corpus) {
@@ -323,28 +366,57 @@ impl<'a> Candidates<'a> {
         self.backlog.has_live()
     }
 
-    /// Takes the oldest scan that may run in a live slot. A pass must not also call [`Self::take`].
+    /// Takes the oldest scan that may run in a live slot. A pass must not also call [`Self::take`] directly.
     pub(super) fn take_live(&mut self) -> Option<Work> {
         loop {
             let ordinal = self.backlog.live.range(self.next_live..).next()?;
             self.next_live = ordinal.saturating_add(1);
-            if self.reserved.is_some_and(|reserved| reserved.contains(ordinal)) {
+            if self.skips(ordinal) {
                 continue;
             }
             let segment = SegmentOrdinal(ordinal);
             let targets: Vec<_> = self.backlog.targets(self.state, segment, self.now).collect();
             if !self.corpus.leased.contains(ordinal) && !targets.is_empty() {
+                self.has_live_job = true;
                 return Some(Work::Scan { corpus: self.backlog.corpus, segment, targets });
             }
             self.backlog.live.remove(ordinal);
         }
     }
 
+    /// Returns whether the corpus has pending segments, but no running or planned scan.
+    pub(super) fn is_starved(&self) -> bool {
+        !self.is_empty()
+            && !self.has_live_job
+            && self.corpus.scan_jobs() == 0
+            && self.reserved.is_none_or(RoaringBitmap::is_empty)
+    }
+
+    /// Takes the most urgent scan that [`Self::take_live`] does not offer. Skips background work, which can wait, and
+    /// containers, which need a scanner of their own.
+    pub(super) fn take_overtaking(&mut self) -> Option<Work> {
+        for class in 0..WorkClass::Background as usize {
+            for _ in 0..MAX_EXAMINED {
+                let Some(segment) = self.next[class] else { break };
+                let is_container = self
+                    .corpus
+                    .segment(segment)
+                    .is_some_and(|stored| live::may_be_container(stored, &self.corpus.spec));
+                if !is_container && !self.backlog.live.contains(segment.0) {
+                    self.has_live_job = true;
+                    return self.take(class);
+                }
+                self.advance(class);
+            }
+        }
+        None
+    }
+
     fn advance(&mut self, class: usize) {
         self.next[class] = None;
         while let Some(ordinal) = self.backlog.next_segment(class, &mut self.cursors[class]) {
-            if self.reserved.is_some_and(|reserved| reserved.contains(ordinal)) {
-                continue; // keep it cached: the grant may be rejected
+            if self.skips(ordinal) {
+                continue; // keep it cached: a reserved grant may be rejected
             }
             let segment = SegmentOrdinal(ordinal);
             if !self.corpus.leased.contains(ordinal)

@@ -14,13 +14,16 @@ mod dedicated;
 mod due;
 mod early_retries;
 mod fair_share;
+mod hangs;
 mod large_merges;
 mod listings;
 mod live;
+mod live_slots;
 mod reachability;
 mod reservations;
 mod rule_support;
 mod selectivity;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,12 +41,16 @@ use datasets::DatasetWaits;
 pub use datasets::{WorkerDatasets, awaited_datasets};
 use due::{DueJobs, Round};
 use fair_share::DeficitRoundRobin;
+use hangs::Hangs;
 use listings::Listings;
 use live::SlotKind;
+use live_slots::LiveSlots;
 use reachability::Reachability;
 pub use reservations::Reservations;
 use rule_support::NewerScans;
 use selectivity::Selectivity;
+pub use watchdog::JobReport;
+use watchdog::Watchdog;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
@@ -74,6 +81,9 @@ pub struct Planner {
     round_robin: BTreeMap<Tenant, RoundRobin>,
     /// The corpus whose scan last took a live slot.
     last_live: Option<CorpusId>,
+    /// Whether the last job that took a live slot was a listing.
+    was_live_listing: bool,
+    live_slots: LiveSlots,
     running: BTreeMap<LeaseId, Running>,
     /// Sessions that serve only one tenant.
     dedicated: BTreeMap<SessionId, Tenant>,
@@ -83,6 +93,8 @@ pub struct Planner {
     /// Cached pending work, or `None` after an event invalidated it.
     backlog: Option<BacklogCache>,
     reachability: Reachability,
+    hangs: Hangs,
+    watchdog: Watchdog,
     fleet: Fleet,
     due: DueJobs,
     backfill: Backfill,
@@ -119,8 +131,11 @@ struct Running {
     is_merge: bool,
     /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
-    /// The job's session, if it is a bulk job that live slots overtake.
-    bulk_session: Option<SessionId>,
+    session: SessionId,
+    /// Whether it is a bulk job, which live slots overtake.
+    is_bulk: bool,
+    /// Whether the leader has decided to take the job back.
+    is_taken_back: bool,
 }
 
 /// One tenant's pending work.
@@ -178,6 +193,8 @@ impl Planner {
         free: &[FreeSlots],
         kind: SlotKind,
     ) -> Vec<Grant> {
+        let limited = self.hangs.limit_slots(free, now);
+        let free = limited.as_slice();
         let (shared, by_owner) = self.partition(free);
         let sessions = interleave_sessions(state, &shared);
         if sessions.is_empty() && by_owner.is_empty() {
@@ -185,6 +202,10 @@ impl Planner {
         }
         let (mut pending, restricted) = self.take_backlog(state, now, free);
         let mut tenant_work = by_tenant(state, reservations, now, &mut pending);
+        for candidates in tenant_work.iter_mut().flat_map(|work| &mut work.corpora) {
+            let deferred = self.hangs.deferred(candidates.corpus().0, now);
+            candidates.defer(deferred);
+        }
         let waiting = tenant_work.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
         let fleet = std::mem::take(&mut self.fleet);
@@ -196,6 +217,7 @@ impl Planner {
         let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
         let archive_formats = std::mem::take(&mut self.archive_formats);
         let datasets = std::mem::take(&mut self.datasets);
+        let hangs = std::mem::take(&mut self.hangs);
         let dataset_waits = DatasetWaits::new(state, &datasets, &dedicated, &fleet, &archive_formats);
         let avoids = |session, id, work: Option<&Work>| {
             let Some(corpus) = state.corpus(id) else { return false };
@@ -205,6 +227,7 @@ impl Planner {
                     && !fleet.misses_containers(session, corpus, work)
                     && archive_formats.can_run(session, corpus, work)
                     && !dataset_waits.holds(session, id, work)
+                    && !hangs.blocks(now, session, id, work)
                     && match work {
                         Some(work) => fleet.can_run(session, corpus, work),
                         None => restricted.get(&id).is_none_or(|needed| fleet.of(session).rule_support() >= *needed),
@@ -212,7 +235,10 @@ impl Planner {
             };
             let can_serve =
                 |session| can_run(session) && (work.is_some() || !fleet.leaves_scans(session, corpus, can_run));
-            !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
+            let is_alternative = |other| !hangs.is_hung(other) && can_serve(other);
+            !can_serve(session)
+                || (hangs.prefers_others(now, session, work) && state.sessions().any(|(it, _)| is_alternative(it)))
+                || reachability.avoids(state, now, free, is_alternative, session, id)
         };
         let (mut grants, sessions) = match kind {
             // Fill dedicated sessions first. This leaves the shared sessions to tenants that have no dedicated workers.
@@ -246,7 +272,11 @@ impl Planner {
             let is_eligible = |session, work: &Work| !avoids(session, work.corpus(), Some(work));
             self.backfill.plan(round, &fleet, free, is_eligible, &mut self.due.large, &mut grants);
         }
-        grants.iter().for_each(|grant| self.due.on_planned(grant));
+        self.hangs = hangs;
+        for grant in &grants {
+            self.due.on_planned(grant);
+            self.hangs.on_planned(grant);
+        }
         self.backlog = Some(pending);
         drop(dataset_waits);
         self.datasets = datasets;
@@ -308,6 +338,12 @@ impl Planner {
     /// Records a worker's result before it is applied. If the worker could not reach the corpus's files, later plans
     /// prefer other workers.
     pub fn observe(&mut self, state: &State, lease: LeaseId, settlement: &Command) {
+        if let Some(job) = state.lease(lease) {
+            self.watchdog.on_request(lease, job);
+            if !matches!(settlement, Command::AppendSegments { .. } | Command::AppendTracked { .. }) {
+                self.hangs.on_result(lease, job);
+            }
+        }
         self.reachability.observe(state, lease, settlement);
         self.due.large.observe(state, lease, settlement);
         if self.selectivity.observe(state, lease, settlement) {
@@ -328,7 +364,12 @@ impl Planner {
         self.backfill.early_retries.on_event(state, event);
         self.advances.on_event(event);
         match event {
-            Event::LeaseEnded { lease, .. } => self.on_lease_ended(state, *lease),
+            Event::LeaseEnded { lease, session } => {
+                self.hangs.on_lease_ended(*session, *lease);
+                self.live_slots.on_lease_ended(*session, *lease);
+                self.watchdog.on_lease_ended(*lease);
+                self.on_lease_ended(state, *lease);
+            }
             Event::ListingSettled { corpus } => {
                 self.due.early.remove(corpus);
             }
@@ -373,8 +414,11 @@ impl Planner {
 
     /// Starts measuring a job's run time. Call this when a planned grant has been committed.
     pub fn on_granted(&mut self, state: &State, lease: LeaseId) {
-        let Some(tenant) = state.lease(lease).and_then(|lease| tenant_of(state, &lease.work)) else { return };
-        let is_scan = state.lease(lease).is_some_and(|lease| matches!(lease.work, Work::Scan { .. }));
+        let Some(job) = state.lease(lease) else { return };
+        self.hangs.on_applied(job.session, &job.work, Some(lease));
+        self.live_slots.on_applied(job.session, &job.work, Some(lease));
+        let Some(tenant) = tenant_of(state, &job.work) else { return };
+        let is_scan = matches!(job.work, Work::Scan { .. });
         let prepaid_ms = if is_scan { self.fair_share.estimate_ms(tenant) } else { 0 }; // listings are not prepaid
         self.track_job(state, lease, prepaid_ms);
     }
@@ -392,6 +436,8 @@ impl Planner {
     /// Handles a planned grant that was rejected, and refunds its estimated cost.
     pub fn on_rejected(&mut self, state: &State, Grant { session, work }: &Grant) {
         self.backlog = None; // the segment may have been leased briefly
+        self.hangs.on_applied(*session, work, None);
+        self.live_slots.on_applied(*session, work, None);
         if let (Work::Scan { .. }, Some(tenant)) = (work, tenant_of(state, work))
             && !self.dedicated.contains_key(session)
         {
@@ -401,7 +447,7 @@ impl Planner {
 
     /// Charges the tenant for a lease that ended for any reason.
     fn on_lease_ended(&mut self, state: &State, lease: LeaseId) {
-        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_merge, is_shared, bulk_session: _ }) =
+        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_merge, is_shared, .. }) =
             self.running.remove(&lease)
         else {
             self.backlog = None;
@@ -429,7 +475,6 @@ impl Planner {
             };
             let is_merge = matches!(lease.work, Work::Compact { .. });
             let (since, is_shared) = (lease.granted_at, !self.dedicated.contains_key(&lease.session));
-            let bulk_session = live::is_bulk(state, &lease.work).then_some(lease.session);
             self.running.insert(
                 id,
                 Running {
@@ -440,7 +485,9 @@ impl Planner {
                     segment,
                     is_merge,
                     is_shared,
-                    bulk_session,
+                    session: lease.session,
+                    is_bulk: live::is_bulk(state, &lease.work),
+                    is_taken_back: false,
                 },
             );
         }
@@ -492,6 +539,16 @@ impl RoundRobin {
 /// `count + 1`, capped at [`SCAN_SHARE_PERIOD`].
 fn count_since_scan(count: u32, work: &Work) -> u32 {
     if matches!(work, Work::Scan { .. }) { 0 } else { SCAN_SHARE_PERIOD.min(count + 1) }
+}
+
+/// Returns whether `granted` is the job that was `planned`. A scan's versions may change before its grant is applied.
+fn is_same_job(planned: &Work, granted: &Work) -> bool {
+    match (planned, granted) {
+        (Work::Scan { segment, .. }, Work::Scan { segment: other, .. }) => {
+            planned.corpus() == granted.corpus() && segment == other
+        }
+        _ => planned == granted,
+    }
 }
 
 fn tenant_of<'a>(state: &'a State, work: &Work) -> Option<&'a Tenant> {

@@ -133,6 +133,7 @@ impl State {
             | Command::AppendTracked { .. }
             | Command::SettleListing { .. }
             | Command::SettleIndex { .. }
+            | Command::ReturnJobs(_)
             | Command::EndSessions { .. } => None,
             // This acts through a lease, or skips the corpora of fenced tenants itself.
             Command::Compaction(_) => None,

@@ -35,6 +35,7 @@ mod reports;
 mod rescan;
 mod restore;
 mod retention;
+mod returns;
 mod rewind;
 mod settle;
 mod slice;
@@ -64,6 +65,7 @@ pub(crate) use cell::conflict;
 pub use hash_index::MissingHashCauses;
 pub use hold::HOLD_FORMAT;
 pub(crate) use rescan::{TRANSIENT_EXCEPTIONS, retry_delay_ms};
+pub use returns::{OutlivedScan, RETURNS_FORMAT, ReturnedJobs};
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
@@ -239,6 +241,10 @@ impl State {
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),
+            Command::ReturnJobs(jobs) => {
+                self.return_jobs(jobs, &mut events);
+                Ok(())
+            }
             Command::GrantLeases { grants } => {
                 self.grant_each(stamp, grants, |it| it.work.corpus(), Self::grant, &mut events)
             }

@@ -10,7 +10,7 @@ use crate::{Work, model::Model};
 pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
     let waits = |key| {
         model.attempts.get(&key).is_some_and(|row| {
-            let transient_failures = row.acquired.saturating_sub(row.failed).saturating_sub(row.lost);
+            let transient_failures = row.acquired.saturating_sub(row.failed + row.lost + row.returned);
             let more = [0, 0, 1, 3, 7, 15, 31].get(transient_failures as usize).copied().unwrap_or(63);
             row.not_before > Timestamp(0) && row.not_before.plus_ms(more * 1_000) > now
         })

@@ -56,6 +56,7 @@ pub(super) struct Scenario {
     pub(super) planner: Planner,
     pub(super) rechecks: crate::Rechecks,
     pub(super) archive_rescans: crate::ArchiveRescans,
+    pub(super) stalls: crate::StallDetector,
     /// The committed commands.
     pub(super) log: Vec<(Stamp, Command)>,
     index: u64,
@@ -72,6 +73,7 @@ impl Scenario {
             planner: Planner::default(),
             rechecks: crate::Rechecks::default(),
             archive_rescans: crate::ArchiveRescans::default(),
+            stalls: crate::StallDetector::default(),
             log: Vec::new(),
             index: 0,
             now: Timestamp(1_000_000),
@@ -128,6 +130,7 @@ impl Scenario {
         for event in &events {
             self.planner.on_event(&self.state, event);
             self.rechecks.on_event(&self.state, event);
+            self.stalls.on_event(&self.state, event, self.now);
             self.archive_rescans.on_event(&self.state, event);
         }
         events

@@ -479,6 +479,14 @@ fn end(state: &State, rng: &mut Rng) -> Command {
     if rng.one_in(6) {
         sessions.push(SessionId { index: 0, slot: u32::MAX });
     }
+    if state.format() >= crate::RETURNS_FORMAT && rng.one_in(2) {
+        let mut jobs: Vec<_> = sessions.iter().copied().map(crate::ReturnedJobs::Session).collect();
+        let leases: Vec<_> = state.leases().map(|(lease, _)| lease).collect();
+        jobs.extend(rng.try_pick(&leases).map(crate::ReturnedJobs::Lease));
+        if let Some(jobs) = rng.try_pick(&jobs) {
+            return Command::ReturnJobs(jobs);
+        }
+    }
     Command::EndSessions { sessions }
 }
 

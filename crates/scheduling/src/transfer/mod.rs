@@ -163,6 +163,9 @@ impl TenantCorpus {
 impl Contents {
     /// Returns the oldest log format that can represent the state.
     pub(crate) fn required_format(&self) -> u32 {
+        if self.has_returned_attempts() {
+            return crate::RETURNS_FORMAT;
+        }
         if self.effects.is_some() {
             return crate::EFFECTS_FORMAT;
         }
@@ -266,6 +269,11 @@ impl Contents {
 
     fn reviews(&self) -> impl Iterator<Item = &HeldReview> {
         self.feeds.iter().flat_map(|feeds| feeds.values()).filter_map(|feed| feed.review())
+    }
+
+    fn has_returned_attempts(&self) -> bool {
+        let mut hunts = self.corpora.iter().flat_map(|corpus| corpus.hunts.values());
+        hunts.any(|hunt| hunt.coverage.attempts.returned().next().is_some())
     }
 
     fn uses_lifecycle(&self) -> bool {

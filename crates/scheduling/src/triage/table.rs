@@ -202,6 +202,12 @@ impl Triage {
             || self.history.rows().any(|(_, it)| it.needs_lifecycle_format())
     }
 
+    /// Returns the total size of the decisions made after `revision`: their texts, and the IDs of their findings.
+    pub fn bytes_after(&self, revision: u64) -> usize {
+        let decisions = self.decisions.iter_from(revision.saturating_add(1));
+        decisions.map(|(_, it)| size_of::<Decision>() + it.decision.text_bytes() + 16 * it.findings).sum()
+    }
+
     /// Returns the decisions made after `revision`, oldest first. Each comes with a sorted list of the findings that it
     /// still applies to.
     ///

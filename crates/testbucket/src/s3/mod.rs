@@ -14,7 +14,7 @@ use std::{
 use testkit::server::{Reply, Request, Server};
 use types::{Digest, Lock as _};
 
-pub use reads::{MODIFIED, Quirk, listing, object};
+pub use reads::{MODIFIED, Quirk, ReadFault, listing, object};
 pub use writes::{Fault, IfMatch};
 
 #[derive(Debug, Default)]
@@ -31,6 +31,8 @@ pub struct Bucket {
     /// Whether every read and listing fails with 400, which clients do not retry.
     pub broken: bool,
     pub quirks: BTreeMap<String, Quirk>,
+    /// The faults of the next reads that include an object's last byte.
+    pub tail_faults: VecDeque<ReadFault>,
     pub if_match: IfMatch,
     pub ignores_if_none_match: bool,
     /// The faults of the next writes.
@@ -39,6 +41,8 @@ pub struct Bucket {
     pub written: Vec<String>,
     pub requests: u64,
     pub reads: u64,
+    /// The bytes of objects that were sent.
+    pub sent_bytes: u64,
     pub lists: u64,
     /// The connections that have carried a 412.
     pub rejected: BTreeSet<usize>,

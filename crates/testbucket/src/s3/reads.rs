@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use testkit::server::{Reply, Request};
+use testkit::server::{After, Reply, Request};
 
 use super::Bucket;
 
@@ -27,6 +27,28 @@ pub enum Quirk {
     OverwrittenUntil(u64),
     /// Every response has a new ETag, and this `Last-Modified`.
     NewEtagInDownloads(&'static str),
+}
+
+/// A fault of one read.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadFault {
+    /// Responds with a status and a code.
+    Refuse(u16, &'static str),
+    /// Closes the connection after this many bytes of the body.
+    Cut(usize),
+}
+
+impl ReadFault {
+    fn apply(self, mut reply: Reply) -> Reply {
+        match self {
+            Self::Refuse(status, code) => Reply::error(status, code),
+            Self::Cut(bytes) => {
+                let length = reply.body.len();
+                reply.body.truncate(bytes);
+                reply.with("content-length", length.to_string()).then(After::Close)
+            }
+        }
+    }
 }
 
 /// The modification time of every object.
@@ -110,6 +132,14 @@ impl Bucket {
         }
         if let Some(note) = self.notes.get(key) {
             reply = reply.with("x-amz-meta-filename", *note);
+        }
+        let range = request.header("range");
+        let has_last_byte = range.is_empty() || range.ends_with(&format!("-{}", content.len().saturating_sub(1)));
+        if has_last_byte && let Some(fault) = self.tail_faults.pop_front() {
+            reply = fault.apply(reply);
+        }
+        if reply.status < 300 && request.method == "GET" {
+            self.sent_bytes += reply.body.len() as u64;
         }
         reply
     }

@@ -21,6 +21,7 @@ use super::{
     group::ProcessGroup,
     kv::{self, KvConfig},
     layout::Settings,
+    metrics::MetricsPort,
     process::ProcessSpec,
     specs::{self, Member, StartMode, Worker},
 };
@@ -39,19 +40,24 @@ pub(super) async fn start(config: &mut ClusterConfig, processes: &mut ProcessGro
     let ready_cells = start_cells(config, processes).await?;
 
     let layout = &config.layout;
-    let spec = |name: &str, program, args: &[OsString]| {
+    let spec = |name: &str, program, args: &[OsString], metrics| {
         let args = [args, &["--site".into(), layout.site_file().into()]].concat();
-        ProcessSpec { name: name.to_owned(), program, args, log: layout.log(name), grace_period: GRACE_PERIOD }
+        ProcessSpec { name: name.to_owned(), program, args, log: layout.log(name), grace_period: GRACE_PERIOD, metrics }
     };
     let address = config.settings.addresses().remove(0);
     let router_args = ["--listen".into(), (&address).into(), "--local-auth".into(), layout.objects().into()];
-    processes.spawn(spec(CONTROLLER, "site", &["control".into()]));
-    processes.spawn(spec(ROUTER, "router", &router_args));
+    processes.spawn(spec(
+        CONTROLLER,
+        "site",
+        &["control".into()],
+        MetricsPort::private("DRAGNET_METRICS_LISTEN", layout)?,
+    ));
+    processes.spawn(spec(ROUTER, "router", &router_args, MetricsPort::private("DRAGNET_HTTP_LISTEN", layout)?));
     specs::kv_servers(config)?.into_iter().for_each(|spec| processes.spawn(spec));
     for cell in config.settings.local_cells() {
         let (home, addresses) = (&layout.cell(&cell.name), &[cell.address()]);
         let worker = Worker { name: worker_name(&cell), home, index: cell.index, addresses };
-        processes.spawn(specs::worker(config, worker));
+        processes.spawn(specs::worker(config, worker)?);
     }
 
     for cell in &ready_cells {

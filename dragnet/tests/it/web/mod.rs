@@ -14,6 +14,7 @@ mod ingest;
 mod login;
 mod lookup;
 mod matches;
+mod memory;
 mod outbound;
 mod overview;
 mod pages;

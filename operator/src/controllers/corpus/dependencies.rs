@@ -1,4 +1,4 @@
-//! Reports the workers, datasets, gating rulesets and event source that hold up a corpus.
+//! Reports the workers, datasets, gating rulesets, event source and stalled work that hold up a corpus.
 
 use crd::reason;
 use jiff::Timestamp;
@@ -35,6 +35,8 @@ pub(super) fn condition_updates(corpus: &v1::Corpus, lacks_workers: bool) -> Vec
             false => health::warning(reason::DATASET_UNAVAILABLE, message),
         });
     }
+    // These come last, because the reports above name a cause.
+    updates.extend(corpus.stalls.iter().flat_map(|stall| stalled_work(corpus, stall)));
     // Without a watcher, the error only says that workers are starting, or describes one rejected webhook request.
     let watched = corpus.discovery.as_ref().filter(|discovery| !discovery.watched_by.is_empty());
     if let Some(discovery) = watched.filter(|discovery| !discovery.events_error.is_empty()) {
@@ -44,9 +46,39 @@ pub(super) fn condition_updates(corpus: &v1::Corpus, lacks_workers: bool) -> Vec
     updates
 }
 
+fn stalled_work(corpus: &v1::Corpus, stall: &v1::Stall) -> Vec<ConditionUpdate> {
+    let message = truncate(&stall.describe(corpus.key.as_ref().map_or("", |key| key.name.as_str())));
+    match stall.phase() {
+        // A corpus that waits for its turn on busy workers is not at fault.
+        v1::StallPhase::Queued => health::note(reason::WORK_STALLED, message),
+        v1::StallPhase::NoWorkers => health::stall(reason::NO_WORKERS, message),
+        v1::StallPhase::Running | v1::StallPhase::Retrying | v1::StallPhase::Waiting | v1::StallPhase::Unspecified => {
+            health::stall(reason::WORK_STALLED, message)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stalled_work_is_a_stall_unless_it_only_waits_for_its_turn() {
+        let updates = |phase: v1::StallPhase| {
+            let work = v1::StalledWork::Scan.into();
+            let worker = "w1".to_owned();
+            let stall = v1::Stall { work, phase: phase.into(), stalled_ms: 60_000, worker, lost_jobs: 0 };
+            let key = Some(v1::Key { tenant: "red".to_owned(), name: "mail".to_owned() });
+            let updates = condition_updates(&v1::Corpus { key, stalls: vec![stall], ..Default::default() }, false);
+            let [update] = updates.as_slice() else { panic!("expected one report") };
+            (update.condition, update.status, update.reason, update.message.clone())
+        };
+        let message = "the scan of corpus mail has not advanced for 1 minute: worker w1 has the job".to_owned();
+        let interrupted = (crd::ConditionType::Interrupted, Some(true), reason::WORK_STALLED, message);
+        assert_eq!(updates(v1::StallPhase::Running), interrupted);
+        let (condition, status, ..) = updates(v1::StallPhase::Queued);
+        assert_eq!((condition, status), (crd::ConditionType::Degraded, Some(false)));
+    }
 
     #[test]
     fn only_a_due_listing_that_has_not_started_awaits_a_worker() {

@@ -14,6 +14,7 @@ use futures::{
 };
 use protocol::v1;
 use scheduling::{Alerts, Phase, State};
+use service::budget::{Account, Charge};
 use store::Store;
 use tonic::Status;
 use types::Digest;
@@ -21,7 +22,6 @@ use types::Digest;
 use super::{Cell, MoveId, storage_failure};
 use crate::low_priority::decoding;
 use key::ObjectKey;
-pub(super) use write::WriteBudget;
 
 /// Maximum number of object keys per request or response.
 pub(super) const MAX_KEYS: usize = 1_000;
@@ -94,26 +94,28 @@ fn too_many_keys() -> Status {
 
 async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<v1::ObjectStat>, Status> {
     if with_checksum {
-        return Ok(read(store.clone(), key).await?.map(|(stat, _)| stat));
+        return Ok(read(store.clone(), key).await?.map(|(stat, ..)| stat));
     }
     let bytes = store.size(&key).await.map_err(storage_failure)?;
     Ok(bytes.map(|bytes| v1::ObjectStat { key, bytes, sha256: Vec::new() }))
 }
 
 /// Reads an object and computes its checksum. Returns `None` if the object does not exist.
-async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes)>, Status> {
+async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes, Charge)>, Status> {
     let Some(content) = store.get_optional(&key).await.map_err(storage_failure)? else { return Ok(None) };
+    let memory = Account::current().charge_now(content.len());
     decoding(content.len(), move || {
         let sha256 = Digest::of(&content).as_bytes().to_vec();
-        Some((v1::ObjectStat { key, bytes: content.len() as u64, sha256 }, content))
+        Some((v1::ObjectStat { key, bytes: content.len() as u64, sha256 }, content, memory))
     })
     .await
 }
 
 /// Splits an object into parts for streaming. Always returns at least one part.
-fn split((stat, content): (v1::ObjectStat, Bytes)) -> impl Iterator<Item = v1::ObjectPart> {
+fn split((stat, content, memory): (v1::ObjectStat, Bytes, Charge)) -> impl Iterator<Item = v1::ObjectPart> {
     let mut start = Some(stat);
     (0..content.len().max(1)).step_by(MAX_PART_BYTES).map(move |offset| {
+        let _memory = &memory;
         let end = content.len().min(offset + MAX_PART_BYTES);
         v1::ObjectPart { start: start.take(), data: content[offset..end].to_vec() }
     })

@@ -5,14 +5,14 @@
 //! times and identities are replaced only if no other tenant uses the object and it is unchanged since the move
 //! controller read its checksum.
 
-use std::{collections::BTreeMap, pin::pin};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use corpus::Manifest;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use protocol::{ConvertError, v1};
 use scheduling::Phase;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use service::budget::{self, Charge};
 use tonic::Status;
 use types::{Digest, RulesetArtifact};
 
@@ -27,28 +27,20 @@ use crate::{
     low_priority::decoding,
 };
 
-/// Maximum total size of the received objects held in memory, across all calls. This is also the size limit for a
-/// single object.
-const MAX_BUFFERED_KIB: u32 = 1 << 20;
+const MAX_OBJECT_BYTES: usize = 1 << 30;
+/// The owner of the objects' charges. No tenant can have this name.
+const OWNER: &str = "(moves)";
+const MEMORY_WAIT: Duration = Duration::from_secs(300);
 /// Maximum number of objects that one call writes at a time.
 const CONCURRENT_WRITES: usize = 16;
 
-/// Limits the memory used to buffer received objects. Each semaphore permit represents 1 KiB.
-pub(in crate::cell) struct WriteBudget(Semaphore);
-
-impl Default for WriteBudget {
-    fn default() -> Self {
-        Self(Semaphore::new(MAX_BUFFERED_KIB as usize))
-    }
-}
-
 /// An object whose parts have all arrived.
-struct Received<'b> {
+struct Received {
     key: String,
     kind: ObjectKey,
     sha256: Digest,
     content: Bytes,
-    _memory: SemaphorePermit<'b>,
+    _memory: Charge,
 }
 
 /// Preconditions for overwriting existing objects. They apply to file hashes, ctimes and identities.
@@ -114,17 +106,18 @@ impl Cell {
         &self,
         id: &MoveId,
         parts: &mut stream::BoxStream<'_, Result<v1::ObjectPart, Status>>,
-    ) -> Result<Option<Received<'_>>, Status> {
+    ) -> Result<Option<Received>, Status> {
         let Some(mut part) = parts.try_next().await? else { return Ok(None) };
         let v1::ObjectStat { key, bytes, sha256 } = part.start.take().ok_or_else(ConvertError::missing("start"))?;
         let (kind, sha256) = (ObjectKey::parse(&key, &id.tenant)?, parse_digest("sha256", &sha256)?);
         let invalid = |problem: String| Status::invalid_argument(format!("the object {key} {problem}"));
-        let kib = u32::try_from(bytes.div_ceil(1 << 10)).ok().filter(|kib| *kib <= MAX_BUFFERED_KIB);
-        let kib = kib.ok_or_else(|| invalid(format!("exceeds the limit of {MAX_BUFFERED_KIB} KiB")))?;
-        let memory = self.write_budget.0.acquire_many(kib).await;
-        let memory = memory.map_err(|closed| Status::internal(closed.to_string()))?;
+        let size = usize::try_from(bytes).ok().filter(|size| *size <= MAX_OBJECT_BYTES);
+        let size = size.ok_or_else(|| invalid(format!("exceeds the limit of {} KiB", MAX_OBJECT_BYTES >> 10)))?;
+        // Each object has its own account, so that it waits for the call's earlier objects instead of overdrawing.
+        let account = budget::process().account(OWNER).with_max_wait(MEMORY_WAIT);
+        let memory = account.charge(size).await.map_err(admission::busy)?;
         let wrong_size = || invalid(format!("does not have its declared size of {bytes} bytes"));
-        let mut content = Vec::new();
+        let mut content = Vec::with_capacity(size);
         loop {
             if part.data.len() > MAX_PART_BYTES {
                 return Err(invalid(format!("has a part that exceeds the limit of {MAX_PART_BYTES} bytes")));
@@ -143,7 +136,7 @@ impl Cell {
     }
 
     /// Verifies and stores an object.
-    async fn write(&self, id: &MoveId, object: Received<'_>, conditions: &Conditions) -> Result<Outcome, Status> {
+    async fn write(&self, id: &MoveId, object: Received, conditions: &Conditions) -> Result<Outcome, Status> {
         let Received { key, kind, sha256, content, _memory } = object;
         let verified = decoding(content.len(), move || verify(kind, sha256, &content).map(|()| content)).await?;
         let content = verified.map_err(|problem| Status::data_loss(format!("the object {key} {problem}")))?;

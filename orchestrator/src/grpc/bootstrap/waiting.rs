@@ -139,6 +139,10 @@ impl cluster_server::Cluster for Service {
         waiting()
     }
 
+    async fn diagnose(&self, _: Request<v1::DiagnoseRequest>) -> Result<Response<v1::DiagnoseResponse>, Status> {
+        waiting()
+    }
+
     async fn backup(&self, _: Request<v1::BackupRequest>) -> Result<Response<v1::BackupResponse>, Status> {
         waiting()
     }

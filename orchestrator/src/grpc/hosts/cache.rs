@@ -5,12 +5,10 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use corpus::{CatalogEntry, CatalogHeader, Manifest};
-use types::{Digest, HostPattern, WeightedCache};
+use types::{Digest, HostPattern};
 
-/// Size of each of the two generations. A segment with 2 hosts takes about 250 bytes, so one holds 130,000 segments.
-const GENERATION_BYTES: usize = 32 << 20;
-/// Size of each generation of the lists of failed files, which few segments have.
-const FAILURES_BYTES: usize = 4 << 20;
+use crate::storage::cache::SharedCache;
+
 /// Approximate memory of an entry, and of a run, without the hosts' names.
 pub(super) const ENTRY_BYTES: usize = 128;
 const RUN_BYTES: usize = 48;
@@ -60,23 +58,29 @@ impl BlockHosts {
 
 #[derive(Default)]
 pub(in crate::grpc) struct Cache {
-    segments: WeightedCache<Arc<SegmentHosts>, GENERATION_BYTES>,
-    pub(super) headers: WeightedCache<Arc<CatalogHeader>, GENERATION_BYTES>,
-    pub(super) blocks: WeightedCache<Arc<BlockHosts>, GENERATION_BYTES>,
+    segments: SharedCache<Arc<SegmentHosts>>,
+    pub(super) headers: SharedCache<Arc<CatalogHeader>>,
+    pub(super) blocks: SharedCache<Arc<BlockHosts>>,
     /// The files on which a rule failed, by the digest of their list's key.
-    pub(super) failures: WeightedCache<Vec<u32>, FAILURES_BYTES>,
+    pub(super) failures: SharedCache<Vec<u32>>,
     /// The keys of a host's unscanned files, by the digest of their manifest and their ordinals.
-    pub(super) unscanned: WeightedCache<Vec<Vec<u8>>, FAILURES_BYTES>,
+    pub(super) unscanned: SharedCache<Vec<Vec<u8>>>,
 }
 
 impl Cache {
+    /// Creates a cache in which the hosts of segments have a limit of their own.
+    #[cfg(test)]
+    pub(super) fn with_segment_limit(bytes: usize) -> Self {
+        Self { segments: SharedCache::with_limit(bytes), ..Self::default() }
+    }
+
     pub(super) fn get(&self, manifest: &Digest, pattern: &HostPattern) -> Option<Arc<SegmentHosts>> {
         self.segments.get(key_of(manifest, pattern))
     }
 
     pub(super) fn insert(&self, manifest: &Digest, pattern: &HostPattern, hosts: Arc<SegmentHosts>) {
         let bytes = hosts.memory();
-        self.segments.get_or_insert(key_of(manifest, pattern), hosts, bytes);
+        self.segments.insert(key_of(manifest, pattern), hosts, bytes);
     }
 }
 

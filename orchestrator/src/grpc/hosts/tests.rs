@@ -226,6 +226,21 @@ async fn only_new_manifests_are_read_and_a_lost_one_is_a_gap() {
 }
 
 #[tokio::test]
+async fn survey_that_exceeds_the_cache_reads_each_manifest_once() {
+    let mut fleet = Fleet::new();
+    fleet.list(&[&["a/1"], &["b/1"], &["c/1"]], &[]).await;
+    let expected = fleet.survey("").await;
+    assert_eq!(expected.len(), 3);
+    fleet.cache = Arc::new(Cache::with_segment_limit(0));
+    for _ in 0..2 {
+        let before = fleet.bucket.reads();
+        assert_eq!(fleet.survey("").await, expected);
+        let reads = fleet.bucket.reads() - before;
+        assert!((2..=3).contains(&reads), "the cache holds one segment, but there were {reads} reads");
+    }
+}
+
+#[tokio::test]
 async fn one_host_costs_its_own_catalog_and_segments() {
     let mut fleet = Fleet::new();
     let keys = ["a/1", "b/1", "x/1", "y/1"];

@@ -6,15 +6,18 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
+    future::{ready, try_join_all},
     stream::{self, BoxStream},
 };
 use protocol::{coverage::Subject::Contents, v1};
 use scheduling::{AuditAction, RulesetState, State};
-use tokio::time::timeout;
+use service::budget::{self, Charge};
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use types::{Digest, RulesetId, RulesetKey, Tenant};
+use types::{Digest, RulesetId, RulesetKey, Tenant, Timestamp};
 
-use self::selection::Selection;
+use self::selection::Hits;
 use super::{coverage, gate, outbound::parse_key, reports};
 use crate::{
     auth::Caller,
@@ -26,6 +29,8 @@ use crate::{
 const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Number of reports whose records are loaded concurrently.
 const CONCURRENT_REPORTS: usize = 4;
+
+type Sender = mpsc::Sender<Result<v1::ReportHits, Status>>;
 
 pub(super) async fn read(
     node: Arc<Node>,
@@ -45,16 +50,62 @@ pub(super) async fn read(
     let updating = request_updates(&node, &state, &ids, !request.report.is_empty());
     _ = timeout(wait, node.records.wait_for(&updating)).await;
 
-    let (stop, request) = (node.stop.clone(), Arc::new(request));
-    let reports = stream::iter(ids).map(move |id| Box::pin(messages(Arc::clone(&node), Arc::clone(&request), id)));
-    let all = reports.buffered(CONCURRENT_REPORTS).flat_map(|result| {
-        stream::iter(match result {
-            Ok(messages) => messages.into_iter().map(Ok).collect::<Vec<_>>(),
-            Err(status) => vec![Err(status)],
-        })
+    // Clients retry a refusal only if it comes before the first message.
+    let memory = budget::charge(Box::pin(estimate(&node, &state, &ids, &request)).await?).await;
+    let memory = memory.map_err(admission::busy)?;
+    let stop = node.stop.clone();
+    let (sender, messages) = mpsc::channel(1);
+    // The stream itself drives this future, so it runs only as fast as the client reads, and ends with the stream.
+    let produce = Box::pin(async move {
+        if let Err(status) = send_all(&node, &request, &ids, memory, &sender).await {
+            _ = sender.send(Err(status)).await;
+        }
     });
-    let last = stream::iter([Ok(v1::ReportHits { is_last: true, ..Default::default() })]);
-    Ok(all.chain(last).take_until(stop.cancelled_owned()).boxed())
+    let produce = stream::once(produce).filter_map(|()| ready(None));
+    Ok(stream::select(ReceiverStream::new(messages), produce).take_until(stop.cancelled_owned()).boxed())
+}
+
+/// Returns the memory for the largest of the records that are known. A named report's record is loaded for that.
+async fn estimate(
+    node: &Node,
+    state: &State,
+    ids: &[RulesetId],
+    request: &v1::ReadReportHitsRequest,
+) -> Result<usize, Status> {
+    let mut largest = 0;
+    for id in ids {
+        let Some(subject) = Subject::new(state, *id) else { continue };
+        let record = if request.report.is_empty() {
+            node.records.cached(subject).unwrap_or_default()
+        } else {
+            node.records.get(subject).await.map_err(protocol::client::failing)?
+        };
+        largest = largest.max(selection::memory(subject, &record, request));
+    }
+    Ok(largest)
+}
+
+async fn send_all(
+    node: &Node,
+    request: &v1::ReadReportHitsRequest,
+    ids: &[RulesetId],
+    mut memory: Charge,
+    sender: &Sender,
+) -> Result<(), Status> {
+    for ids in ids.chunks(CONCURRENT_REPORTS) {
+        let mut loads = Vec::new();
+        for id in ids {
+            loads.push(Box::pin(Loaded::new(node, request, *id)));
+        }
+        for loaded in try_join_all(loads).await?.into_iter().flatten() {
+            loaded.send(request, &mut memory, sender).await?;
+        }
+    }
+    send(sender, v1::ReportHits { is_last: true, ..Default::default() }).await
+}
+
+async fn send(sender: &Sender, message: v1::ReportHits) -> Result<(), Status> {
+    sender.send(Ok(message)).await.map_err(|_| Status::cancelled("the client disconnected"))
 }
 
 /// Returns the named report, or all of the tenant's, newest first.
@@ -97,37 +148,80 @@ fn request_updates(node: &Node, state: &State, ids: &[RulesetId], is_named: bool
     requested
 }
 
-/// Returns the messages of one report, or none if it has just been deleted.
-async fn messages(
-    node: Arc<Node>,
-    request: Arc<v1::ReadReportHitsRequest>,
+/// Runs `work` on the hits of `record`. Large records take turns, because 32 busy threads would starve Raft's.
+///
+/// The lock blocks its thread. A stream that its client does not read is not polled, and would keep an async permit.
+fn in_turn<T>(record: &Record, work: impl FnOnce() -> T) -> T {
+    const MAX_SMALL_HITS: u64 = 5_000;
+    static TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    run_blocking(|| {
+        let _turn = (record.hit_count() > MAX_SMALL_HITS).then(|| types::Lock::locked(&TURN));
+        work()
+    })
+}
+
+/// One report's record, with the state to which it is compared.
+struct Loaded {
     id: RulesetId,
-) -> Result<Vec<v1::ReportHits>, Status> {
-    let (_, state) = node.replica.view.clone_state();
-    let record = match Subject::new(&state, id) {
-        Some(subject) => node.records.get(subject).await.map_err(protocol::client::failing)?,
-        None => Arc::default(),
-    };
-    // This snapshot has every segment that the record knows.
-    let (_, state) = node.replica.view.clone_state();
-    gate::check_read(&state, &request.tenant)?;
-    let Some(subject) = Subject::new(&state, id) else { return Ok(Vec::new()) };
-    let (backlog, now) = (node.records.backlog(subject, &record), node.replica.view.time());
-    let Selection { grade, affected_hosts, batches } =
-        run_blocking(|| Selection::new(subject, &record, &backlog, &request, now));
-    let mut first = describe(subject, &record, &backlog, &request);
-    let verdict = if grade.is_some() {
-        "seen"
-    } else if first.omitted == 0 {
-        Box::pin(verdict_without_hits(&node, subject, &record, &backlog)).await?
-    } else {
-        "unknown"
-    };
-    (first.verdict, first.affected_hosts) = (verdict.to_owned(), affected_hosts);
-    first.grade = grade.map(|grade| grade.name().to_owned()).unwrap_or_default();
-    let report = first.report.clone();
-    let rest = batches.into_iter().map(|hits| v1::ReportHits { report: report.clone(), hits, ..Default::default() });
-    Ok([first].into_iter().chain(rest).collect())
+    state: State,
+    now: Timestamp,
+    record: Arc<Record>,
+    backlog: Backlog,
+    /// The message that precedes the hits.
+    first: v1::ReportHits,
+}
+
+impl Loaded {
+    /// Returns `None` if the report has just been deleted.
+    async fn new(node: &Node, request: &v1::ReadReportHitsRequest, id: RulesetId) -> Result<Option<Self>, Status> {
+        let (_, state) = node.replica.view.clone_state();
+        let record = match Subject::new(&state, id) {
+            Some(subject) => node.records.get(subject).await.map_err(protocol::client::failing)?,
+            None => Arc::default(),
+        };
+        // This snapshot has every segment that the record knows.
+        let (_, state) = node.replica.view.clone_state();
+        gate::check_read(&state, &request.tenant)?;
+        let Some(subject) = Subject::new(&state, id) else { return Ok(None) };
+        let backlog = node.records.backlog(subject, &record);
+        let now = node.replica.view.time();
+        let (grade, affected_hosts) = in_turn(&record, || Hits::new(subject, &record, &backlog, now).summarize());
+        let mut first = describe(subject, &record, &backlog, request);
+        let verdict = if grade.is_some() {
+            "seen"
+        } else if first.omitted == 0 {
+            Box::pin(verdict_without_hits(node, subject, &record, &backlog)).await?
+        } else {
+            "unknown"
+        };
+        (first.verdict, first.affected_hosts) = (verdict.to_owned(), affected_hosts);
+        first.grade = grade.map(|grade| grade.name().to_owned()).unwrap_or_default();
+        Ok(Some(Self { id, state, now, record, backlog, first }))
+    }
+
+    async fn send(
+        self,
+        request: &v1::ReadReportHitsRequest,
+        memory: &mut Charge,
+        sender: &Sender,
+    ) -> Result<(), Status> {
+        let Self { id, state, now, record, backlog, first } = self;
+        let report = first.report.clone();
+        send(sender, first).await?;
+        let Some(subject) = Subject::new(&state, id).filter(|_| !request.without_hits) else { return Ok(()) };
+        // The record may have grown since the estimate, or may not have been in memory.
+        let bytes = selection::memory(subject, &record, request).max(memory.bytes());
+        memory.resize(bytes).await.map_err(admission::busy)?;
+        let all = run_blocking(|| Hits::new(subject, &record, &backlog, now));
+        let mut selected = in_turn(&record, || all.select(request)).into_iter();
+        loop {
+            let hits = in_turn(&record, || all.next_batch(&mut selected, request.report.is_empty()));
+            if hits.is_empty() {
+                return Ok(());
+            }
+            send(sender, v1::ReportHits { report: report.clone(), hits, ..Default::default() }).await?;
+        }
+    }
 }
 
 /// Returns a message that says what a record covers.

@@ -1,9 +1,12 @@
 //! Derives the hosts and dismissals of recorded hits, and selects the hits that a request asks for.
+//!
+//! A selection only refers to the hits in the record, which all calls share. Messages are built as they are sent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use corpus::display_key;
 use protocol::v1;
+use scheduling::Corpus;
 use types::{
     Name, SuppressionId, SuppressionTarget, Timestamp,
     report::{Grade, StoredIndicator},
@@ -11,85 +14,136 @@ use types::{
 
 use crate::{
     grpc::hosts::PathHosts,
-    records::{Backlog, Place, Record, Subject},
+    records::{Backlog, Hit, Place, Record, Subject},
 };
 
-/// Maximum size of the hits in one message.
-const BATCH_BYTES: usize = 2 << 20;
+/// Size of the hits after which a message ends.
+const BATCH_BYTES: usize = 256 << 10;
+/// Memory for the batches that are being built, queued and encoded.
+const STREAM_BYTES: usize = 3 * BATCH_BYTES;
+/// Memory for a parsed indicator, apart from its text.
+const INDICATOR_BYTES: usize = 512;
 
-pub(super) struct Selection {
-    /// The best grade of all hits.
-    pub(super) grade: Option<Grade>,
-    pub(super) affected_hosts: u64,
-    /// The selected hits, best and earliest first.
-    pub(super) batches: Vec<Vec<v1::ReportHit>>,
+/// The hits of one record.
+pub(super) struct Hits<'a> {
+    subject: Subject<'a>,
+    record: &'a Record,
+    backlog: &'a Backlog,
+    hosts: PathHosts,
+    dismissals: Dismissals<'a>,
+    indicators: BTreeMap<u32, StoredIndicator>,
 }
 
-impl Selection {
-    pub(super) fn new(
-        subject: Subject<'_>,
-        record: &Record,
-        backlog: &Backlog,
-        request: &v1::ReadReportHitsRequest,
-        now: Timestamp,
-    ) -> Self {
-        let (hosts, dismissals) =
-            (PathHosts::new(subject.state, &subject.ruleset.key.tenant), Dismissals::new(subject, now));
-        let indicators: BTreeMap<u32, StoredIndicator> =
-            record.indicators.iter().map(|(id, json)| (*id, serde_json::from_str(json).unwrap_or_default())).collect();
-        let (mut grades, mut affected, mut selected) = (BTreeSet::new(), BTreeSet::<String>::new(), Vec::new());
-        for backlog in &backlog.corpora {
-            let Some(corpus) = subject.state.corpus(backlog.id) else { continue };
-            for ((place, id), hit) in record.part(corpus).into_iter().flat_map(|part| &part.hits) {
-                let Some(indicator) = indicators.get(id) else { continue };
-                let grade = if dismissals.cover(indicator, place) { Grade::Dismissed } else { hit.grade };
-                let host = hosts.of(corpus.key.name.as_str(), &place.path);
-                if is_wanted(request, indicator, place, &host) {
-                    let mut message = hit.to_wire(place, corpus, backlog.has_expired(corpus, hit));
-                    hosts.add_to_places(corpus, message.place.as_mut_slice());
-                    (message.indicator, message.grade) = (*id, grade.name().to_owned());
-                    if request.report.is_empty() {
-                        (message.name, message.label) = (indicator.name().to_owned(), indicator.label.clone());
-                    }
-                    let bytes = place.memory() + host.len() + message.name.len() + message.label.len();
-                    selected.push(((grade, hit.first_seen_ms.unwrap_or(u64::MAX), hit.kind), bytes, message));
-                }
-                grades.insert(grade);
-                affected.extend((grade == Grade::Strong && !host.is_empty()).then_some(host));
+/// A hit, with its grade after dismissals.
+pub(super) struct Graded<'a> {
+    /// The position of its corpus in the backlog.
+    corpus: usize,
+    key: &'a (Place, u32),
+    hit: &'a Hit,
+    grade: Grade,
+}
+
+/// Estimates the memory for reading a record. The selection is sorted with a buffer of its own size.
+pub(super) fn memory(subject: Subject<'_>, record: &Record, request: &v1::ReadReportHitsRequest) -> usize {
+    let indicators: usize = record.indicators.values().map(|json| INDICATOR_BYTES + json.len()).sum();
+    let parts = subject.corpora().into_iter().filter_map(|(_, corpus)| record.part(corpus));
+    let hits: usize = if request.without_hits { 0 } else { parts.map(|part| part.hits.len()).sum() };
+    STREAM_BYTES + indicators + 2 * size_of::<Graded<'_>>() * hits
+}
+
+impl<'a> Hits<'a> {
+    pub(super) fn new(subject: Subject<'a>, record: &'a Record, backlog: &'a Backlog, now: Timestamp) -> Self {
+        let parse = |(id, json): (&u32, &String)| (*id, serde_json::from_str(json).unwrap_or_default());
+        Self {
+            subject,
+            record,
+            backlog,
+            hosts: PathHosts::new(subject.state, &subject.ruleset.key.tenant),
+            dismissals: Dismissals::new(subject, now),
+            indicators: record.indicators.iter().map(parse).collect(),
+        }
+    }
+
+    /// Returns the best grade of all hits, and the number of hosts with a strong hit.
+    pub(super) fn summarize(&self) -> (Option<Grade>, u64) {
+        let mut grades = BTreeSet::new();
+        let mut affected = HashSet::new();
+        for graded in self.all() {
+            grades.insert(graded.grade);
+            if graded.grade == Grade::Strong {
+                affected.insert(self.host_of(&graded));
             }
         }
-        selected.sort_by_cached_key(|(rank, ..)| *rank);
+        affected.remove("");
+        (grades.first().copied(), affected.len() as u64)
+    }
+
+    /// Returns the requested hits, best and earliest first.
+    pub(super) fn select(&self, request: &v1::ReadReportHitsRequest) -> Vec<Graded<'a>> {
+        let mut selected: Vec<_> = self.all().filter(|graded| self.is_wanted(request, graded)).collect();
+        selected.sort_by_key(|Graded { grade, hit, .. }| (*grade, hit.first_seen_ms.unwrap_or(u64::MAX), hit.kind));
         if request.per_host {
-            let mut seen = BTreeSet::new();
-            selected.retain(|(.., hit)| seen.insert(hit.place.as_ref().map(|place| place.host.clone())));
+            let mut seen = HashSet::new();
+            selected.retain(|graded| seen.insert(self.host_of(graded)));
         }
-        let batches = into_batches(selected.into_iter().map(|(_, bytes, hit)| (bytes, hit)));
-        Self { grade: grades.first().copied(), affected_hosts: affected.len() as u64, batches }
+        selected
     }
-}
 
-fn is_wanted(request: &v1::ReadReportHitsRequest, indicator: &StoredIndicator, place: &Place, host: &str) -> bool {
-    let mut hashes = place.sha256.iter().chain(&place.file_sha256);
-    !request.without_hits
-        && (!request.per_host || !host.is_empty())
-        && (request.host.is_empty() || request.host == host)
-        && (request.sha256.is_empty() || hashes.any(|hash| request.sha256 == hash.as_bytes().as_slice()))
-        && (request.value.is_empty() || request.value.eq_ignore_ascii_case(indicator.name()))
-}
-
-fn into_batches(hits: impl Iterator<Item = (usize, v1::ReportHit)>) -> Vec<Vec<v1::ReportHit>> {
-    let (mut batches, mut used) = (Vec::<Vec<_>>::new(), 0);
-    for (bytes, hit) in hits {
-        used += bytes;
-        match batches.last_mut().filter(|_| used <= BATCH_BYTES) {
-            Some(batch) => batch.push(hit),
-            None => {
-                batches.push(vec![hit]);
-                used = bytes;
+    /// Converts the next hits of a selection. Returns none at its end.
+    pub(super) fn next_batch(
+        &self,
+        selected: &mut std::vec::IntoIter<Graded<'a>>,
+        with_names: bool,
+    ) -> Vec<v1::ReportHit> {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while bytes < BATCH_BYTES
+            && let Some(Graded { corpus: position, key: (place, id), hit, grade }) = selected.next()
+        {
+            let Some(corpus) = self.corpus(position) else { continue };
+            let mut message = hit.to_wire(place, corpus, self.backlog.corpora[position].has_expired(corpus, hit));
+            self.hosts.add_to_places(corpus, message.place.as_mut_slice());
+            (message.indicator, message.grade) = (*id, grade.name().to_owned());
+            if with_names {
+                let indicator = &self.indicators[id];
+                (message.name, message.label) = (indicator.name().to_owned(), indicator.label.clone());
             }
+            bytes += size_of::<v1::ReportHit>() + place.memory() + message.name.len() + message.label.len();
+            batch.push(message);
         }
+        batch
     }
-    batches
+
+    /// Returns the hits whose corpus exists and whose indicator is known.
+    fn all(&self) -> impl Iterator<Item = Graded<'a>> {
+        let record = self.record;
+        let parts = (0..self.backlog.corpora.len()).filter_map(move |at| Some((at, record.part(self.corpus(at)?)?)));
+        parts.flat_map(move |(corpus, part)| {
+            part.hits.iter().filter_map(move |(key, hit)| {
+                let is_dismissed = self.dismissals.cover(self.indicators.get(&key.1)?, &key.0);
+                Some(Graded { corpus, key, hit, grade: if is_dismissed { Grade::Dismissed } else { hit.grade } })
+            })
+        })
+    }
+
+    fn corpus(&self, position: usize) -> Option<&'a Corpus> {
+        self.subject.state.corpus(self.backlog.corpora[position].id)
+    }
+
+    /// Returns an empty string if the hit has no host.
+    fn host_of(&self, graded: &Graded<'_>) -> String {
+        let host = |corpus: &Corpus| self.hosts.of(corpus.key.name.as_str(), &graded.key.0.path);
+        self.corpus(graded.corpus).map(host).unwrap_or_default()
+    }
+
+    fn is_wanted(&self, request: &v1::ReadReportHitsRequest, graded: &Graded<'_>) -> bool {
+        let (place, id) = graded.key;
+        let mut hashes = place.sha256.iter().chain(&place.file_sha256);
+        (!request.per_host || !self.host_of(graded).is_empty())
+            && (request.host.is_empty() || request.host == self.host_of(graded))
+            && (request.sha256.is_empty() || hashes.any(|hash| request.sha256 == hash.as_bytes().as_slice()))
+            && (request.value.is_empty() || request.value.eq_ignore_ascii_case(self.indicators[id].name()))
+    }
 }
 
 /// The unexpired suppressions of one report.

@@ -1,18 +1,17 @@
 //! Keeps the reports that lie beyond a page until the search asks for its next page. Losing them only repeats work.
 
 use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use protocol::v1;
 use tokio::time::Instant;
+use types::Digest;
 
 use super::{reports::Reports, snapshots::Corpora};
+use crate::storage::cache::SharedCache;
 
-/// Maximum number of searches whose reports are kept. Each takes up to about 10 MB.
-const MAX_SEARCHES: usize = 16;
 /// Time between two pages after which the reports are discarded.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,37 +28,53 @@ impl Key {
         Self { snapshot: Arc::downgrade(snapshot), pattern: pattern.clone(), cursor: cursor.to_owned() }
     }
 
+    /// Returns the key in the cache. A stored key keeps its snapshot's address from being reused.
+    fn digest(&self) -> Digest {
+        let snapshot = self.snapshot.as_ptr().addr().to_le_bytes();
+        let text = self.pattern.digest();
+        let modifiers = [self.pattern.hex, self.pattern.wide, self.pattern.nocase].map(u8::from);
+        let cursor = self.cursor.as_bytes();
+        Digest::of_parts([snapshot.as_slice(), text.as_bytes().as_slice(), modifiers.as_slice(), cursor])
+    }
+
     fn equals(&self, other: &Self) -> bool {
         self.snapshot.ptr_eq(&other.snapshot) && self.pattern == other.pattern && self.cursor == other.cursor
     }
 }
 
-/// The reports of recent searches, oldest first, each with the time at which it was stored.
+/// The reports for one page.
+struct Stored {
+    key: Key,
+    stored_at: Instant,
+    reports: Reports,
+}
+
+/// The reports of recent searches.
 #[derive(Default)]
-pub(super) struct ReadAhead(Mutex<VecDeque<(Key, Instant, Reports)>>);
+pub(super) struct ReadAhead(SharedCache<Stored>);
 
 impl ReadAhead {
     /// Removes and returns the reports for a page. Returns an empty set if there are none.
     pub(super) fn take(&self, key: &Key) -> Reports {
-        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        searches.retain(|(_, stored_at, _)| stored_at.elapsed() < IDLE_TIMEOUT);
-        let position = searches.iter().position(|(stored, ..)| stored.equals(key));
-        position.and_then(|position| searches.remove(position)).map(|(.., reports)| reports).unwrap_or_default()
+        let now = Instant::now();
+        self.0.remove_where(|stored| stored.stored_at + IDLE_TIMEOUT <= now);
+        match self.0.remove(key.digest()) {
+            Some(stored) if stored.key.equals(key) => stored.reports,
+            Some(_) | None => Reports::default(),
+        }
     }
 
     /// Replaces the reports for a page.
     pub(super) fn put(&self, key: Key, mut reports: Reports) {
         reports.trim();
-        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        searches.retain(|(stored, ..)| !stored.equals(&key));
+        let digest = key.digest();
         // The empty cursor ends one search, but also starts the next.
         if reports.is_empty() || key.cursor.is_empty() {
+            self.0.remove(digest);
             return;
         }
-        if searches.len() >= MAX_SEARCHES {
-            searches.pop_front();
-        }
-        searches.push_back((key, Instant::now(), reports));
+        let bytes = size_of::<Stored>() + key.pattern.query.len() + reports.memory();
+        self.0.insert(digest, Stored { key, stored_at: Instant::now(), reports }, bytes);
     }
 }
 
@@ -81,5 +96,19 @@ mod tests {
             assert!(read_ahead.take(&wrong).is_empty());
         }
         assert!(read_ahead.take(&key(&snapshot, "needle", "1")).contains((5, 0)));
+    }
+
+    #[test]
+    fn oldest_search_is_evicted_by_the_memory_of_its_reports() {
+        let read_ahead = ReadAhead(SharedCache::with_limit(250_000));
+        let snapshot = Arc::<Corpora>::default();
+        let key = |cursor: &str| Key::new(&snapshot, &v1::SearchPattern::default(), cursor);
+        let cursors = ["1", "2", "3"];
+        for cursor in cursors {
+            let mut reports = Reports::default();
+            reports.insert((5, 0), report((6, 0), b'a', 100));
+            read_ahead.put(key(cursor), reports);
+        }
+        assert_eq!(cursors.map(|cursor| read_ahead.take(&key(cursor)).contains((5, 0))), [false, true, true]);
     }
 }

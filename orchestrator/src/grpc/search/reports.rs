@@ -12,9 +12,10 @@ pub(super) const MAX_PAGE_MATCHES: usize = 1000;
 const MAX_PAGE_EXCEPTIONS: usize = 200;
 /// Maximum number of segments in one order, so that workers stay close to the cursor.
 const MAX_PART_SEGMENTS: usize = 32;
-/// Maximum total number of reports, matches and exceptions that a search keeps for later pages. At about 1 kB each,
-/// they take 10 MB.
+/// Maximum total number of reports, matches and exceptions that a search keeps for later pages.
 const MAX_KEPT_ITEMS: usize = 10_000;
+/// Approximate memory of a report, a match or an exception.
+const ITEM_BYTES: usize = 1_000;
 
 /// A segment's ordinal and a file's index in it.
 pub(super) type Position = (u32, u32);
@@ -63,6 +64,11 @@ impl Reports {
         while self.items() > MAX_KEPT_ITEMS {
             self.0.pop_last();
         }
+    }
+
+    /// Returns the approximate memory, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.items() * ITEM_BYTES
     }
 
     fn items(&self) -> usize {

@@ -8,11 +8,7 @@ use std::{ops::ControlFlow, pin::Pin, sync::Arc, time::Duration};
 use auth::identity::Role;
 use futures::{Stream, StreamExt as _};
 use protocol::v1::{self, read_tables_response::Part, tables_server};
-use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, mpsc},
-    time::timeout,
-};
+use tokio::{runtime::Handle, sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -24,9 +20,6 @@ use super::{
 use crate::{auth::admit, node::Node};
 use rows::{Source, TABLES};
 
-/// Maximum number of concurrent reads. Each holds a thread and an old copy of the state, possibly for minutes.
-const MAX_CONCURRENT_READS: usize = 4;
-static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Rows per message, which gives messages of tens of kilobytes.
 const ROWS_PER_MESSAGE: usize = 256;
 /// Maximum number of messages buffered per client. Together they take less than 1 MB.
@@ -71,11 +64,8 @@ impl tables_server::Tables for Service {
         }
         let (log_index, state) = node.replica.view.clone_state();
         gate::check_read(&state, &tenant)?;
-        let busy = || Status::resource_exhausted("too many concurrent table reads on this member; try again");
-        let permit = READ_PERMITS.try_acquire().map_err(|_| busy())?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         self.0.tasks.spawn_blocking(move || {
-            let _permit = permit;
             let mut writer = ResponseWriter { sender, runtime: Handle::current() };
             let head = v1::FrozenTables {
                 log_index,

@@ -15,6 +15,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use protocol::v1;
 use scheduling::State;
+use service::budget::{self, MIB};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
@@ -38,6 +39,8 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum pause after a scheduled check, as a multiple of the time that the check took. Limits the checks to 10% of a
 /// core.
 const COOLDOWN_FACTOR: u32 = 9;
+/// Memory for one window of the log, and one slice of the reference model.
+const REPLAY_BYTES: usize = 64 * MIB;
 
 /// Runs consistency checks on this member.
 pub(crate) struct ConsistencyCheck {
@@ -102,11 +105,12 @@ impl ConsistencyCheck {
         previous: Option<ReplayStart>,
         time_limit: Duration,
     ) -> io::Result<(v1::CheckResponse, ReplayStart)> {
+        let charge = budget::process().background().charge(REPLAY_BYTES).await;
         let start = self.replay_start(previous).await?;
         let (applied_index, state) = self.replica.view.clone_state();
         let (log, deadline) = (self.replica.log.clone(), Instant::now() + time_limit);
         let checked = spawn_low_priority(move || {
-            let _permit = permit; // hold the permit even if the caller disconnects
+            let _held = (permit, charge); // hold them even if the caller disconnects
             let checked = replay(&log, start, (applied_index, &state), deadline)?;
             Ok((checked, ReplayStart { next_index: applied_index + 1, state }))
         });

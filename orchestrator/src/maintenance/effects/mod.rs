@@ -13,6 +13,7 @@ use findings::Matcher;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use objects::{Object, ReadError};
 use scheduling::{Command, EffectsChange, EffectsCommand, Replacement, State};
+use service::budget::{self, MIB};
 use store::Store;
 use tokio::time::timeout;
 use types::Tenant;
@@ -36,6 +37,8 @@ const MAX_REPLACEMENTS: usize = 256;
 /// Number of compared findings in memory at which a step reads no further replacement. Each takes 32 bytes.
 const MAX_FINDINGS: usize = 200_000;
 const CONCURRENT_COMPARISONS: usize = 8;
+/// Memory for the compared findings of one step, and for the IDs in the objects that it is reading.
+const COMPARISON_BYTES: usize = 32 * MIB;
 /// Maximum number of a tenant's versions whose rules are compared in one step.
 const MAX_VERSIONS: usize = 4;
 
@@ -117,6 +120,7 @@ impl Task<'_> {
         if replacements.is_empty() {
             return Ok(());
         }
+        let _charge = budget::charge(COMPARISON_BYTES).await;
         let mut comparisons = self.read_comparisons(&state, replacements, rules).await?;
         Box::pin(relisted::discard(self.store, &state, self.tenant, &mut comparisons)).await?;
         drop(state); // the state must copy the parts that a snapshot shares

@@ -8,6 +8,7 @@ use std::{
 use objects::Object;
 use rules::ChangeKind;
 use scheduling::{RuleChanges, State};
+use service::budget;
 use store::{Store, keys};
 use types::{Digest, Name, RulesetArtifact, RulesetKey, RulesetVersion, Tenant};
 
@@ -16,6 +17,8 @@ use crate::jobs::Failure;
 
 /// Maximum number of versions in a [`RulesCache`]. One with 50,000 rules takes about 10 MB.
 const MAX_CACHED: usize = 8;
+/// Memory for comparing two versions, per byte of the later one's sources. It covers both, stored and parsed.
+const BYTES_PER_SOURCE_BYTE: usize = 6;
 
 /// The units and the rule names of one version.
 pub(super) struct VersionRules {
@@ -32,6 +35,8 @@ pub(super) struct RulesCache(BTreeMap<Digest, Option<Arc<VersionRules>>>);
 pub(super) struct Sources {
     before: Option<Digest>,
     after: Digest,
+    /// The size of the version's sources.
+    bytes: usize,
 }
 
 impl VersionRules {
@@ -87,11 +92,15 @@ pub(super) fn sources(state: &State, tenant: &Tenant, ruleset: &Name, version: R
         0 | 1 => None,
         number => Some(digest(state, tenant, ruleset, RulesetVersion(number - 1))?),
     };
-    Some(Sources { before, after: digest(state, tenant, ruleset, version)? })
+    let id = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: ruleset.clone() })?;
+    let after = state.ruleset(id)?.version(version)?;
+    Some(Sources { before, after: after.digest, bytes: usize::try_from(after.source_bytes).unwrap_or(usize::MAX) })
 }
 
 /// Returns the rules that differ, or `None` if some sources are lost.
-pub(super) async fn compare(store: &Store, Sources { before, after }: Sources) -> Result<Option<RuleChanges>, Failure> {
+pub(super) async fn compare(store: &Store, sources: Sources) -> Result<Option<RuleChanges>, Failure> {
+    let Sources { before, after, bytes } = sources;
+    let _charge = budget::charge(bytes.saturating_mul(BYTES_PER_SOURCE_BYTE)).await;
     let before = match before {
         Some(digest) if digest == after => return Ok(Some(RuleChanges::default())),
         Some(digest) => match read(store, artifact(digest)).await? {

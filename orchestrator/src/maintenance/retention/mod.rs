@@ -42,6 +42,8 @@ pub(crate) use sweep::Sweeper;
 const MAX_ITEMS_PER_COMMAND: usize = 20_000;
 /// Maximum number of commands per garbage collection run. The next run handles the remaining work.
 const MAX_COMMANDS: usize = 100;
+/// Memory for one plan of deletions, and for the listings that fill it.
+const PLAN_BYTES: usize = 32 << 20;
 
 /// A leader's memory of its automatic collections.
 #[derive(Default)]
@@ -163,6 +165,7 @@ impl Retention {
         if !dry_run {
             (index, copy) = Box::pin(self.pins.settle()).await?;
         }
+        let _charge = service::budget::process().background().charge(PLAN_BYTES).await;
         let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
         let sweeper = (!dry_run).then(|| self.sweeper(&copy, action));
         let GcStats { removed, waiting, listed } = collector.collect(&self.storage.store, sweeper.as_ref()).await?;

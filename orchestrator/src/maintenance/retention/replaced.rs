@@ -67,6 +67,7 @@ impl Retention {
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0 };
         // Neither a fast storage clock nor a recent step of cluster time may end the grace period early.
         let trusted = Timestamp(now.0.saturating_sub(self.replica.view.clock().recent_jump_ms()));
+        let _charge = service::budget::charge(super::PLAN_BYTES).await;
         let overdue = collector.plan_replaced(store, users.at.min(trusted)).await?;
         let action = AuditAction::automatic("Retention/Forget").about_cluster("replaced objects".to_owned());
         self.sweeper(&state, action).sweep(Plan { overdue, ..Plan::default() }).await

@@ -12,6 +12,7 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use corpus::{Hashes, Identities, Manifest};
 use futures::future::join_all;
+use service::budget::{self, Charge};
 use store::{Error, Store, keys};
 use tokio::time::Instant;
 use types::RulesetArtifact;
@@ -37,6 +38,8 @@ const MAX_STEPS_PER_TICK: usize = 1_000;
 /// Number of bytes that count as one extra object against the rate limit, so that large objects cost more than small
 /// ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
+/// Size up to which an object is read without a charge to the memory budget.
+const MAX_UNCHARGED_BYTES: u64 = 1 << 20;
 
 /// The progress of one leader.
 #[derive(Default)]
@@ -209,8 +212,23 @@ async fn confirm(store: &Store, object: Object, key: &str) -> Result<Verified, E
     read(store, object, key).await
 }
 
+/// Downloads an object. The first request returns all of a small one, and the size of a large one.
+async fn download(store: &Store, key: &str) -> Result<Option<(Bytes, Option<Charge>)>, Error> {
+    let Some((start, size)) = store.get_start(key, MAX_UNCHARGED_BYTES).await? else { return Ok(None) };
+    if start.len() as u64 == size {
+        return Ok(Some((start, None)));
+    }
+    drop(start);
+    // Concurrent reads on one account would all share its overdraft.
+    let account = budget::process().background();
+    let charge = account.charge(usize::try_from(size).unwrap_or(usize::MAX)).await.ok();
+    Ok(store.get_optional(key).await?.map(|content| (content, charge)))
+}
+
 async fn read(store: &Store, object: Object, key: &str) -> Result<Verified, Error> {
-    let Some(content) = store.get_optional(key).await? else { return Ok(Verified::Damaged(Problem::Missing)) };
+    let Some((content, _charge)) = Box::pin(download(store, key)).await? else {
+        return Ok(Verified::Damaged(Problem::Missing));
+    };
     let (bytes, key) = (content.len() as u64, key.to_owned());
     Ok(match decoding(content.len(), move || is_intact(object, &key, &content)).await {
         Ok(true) => Verified::Intact { bytes },

@@ -91,6 +91,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         Command::Approvals(ApprovalCommand::Adopt { .. })
         | Command::OpenSession { .. }
         | Command::EndSessions { .. }
+        | Command::ReturnJobs(_)
         | Command::GrantLeases { .. }
         | Command::GrantSegments { .. }
         | Command::SettleAttempt { .. }

@@ -84,5 +84,5 @@ impl ActionPreparer {
 /// Writes an audit record to this process's log output, because the audit log does not have all of it.
 pub(crate) fn log(action: &AuditAction, event: &str) {
     let AuditAction { caller, call, about, change, .. } = action;
-    tracing::info!(caller, call, about, change, "{event}");
+    tracing::info!(audit = true, caller, call, about, change, "{event}");
 }

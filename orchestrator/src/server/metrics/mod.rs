@@ -7,6 +7,8 @@ mod discovery;
 mod feeds;
 mod gates;
 mod jobs;
+mod memory;
+mod stalls;
 mod tenancies;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
@@ -27,7 +29,7 @@ const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
 const MAX_TENANTS: usize = 50;
 /// Maximum number of objects that get their own metric series. The limit applies separately to destinations, feeds,
-/// gated corpora, and corpora with an event source.
+/// corpora, gated corpora, and corpora with an event source.
 const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -50,6 +52,7 @@ impl Collector for NodeCollector {
         raft(&self.0, &mut out)?;
         members(&self.0, &mut out)?;
         state(&self.0, &mut out)?;
+        memory::encode(&mut out)?;
         jobs::encode(&self.0.job_health(None), &mut out)?;
         let labels = [("version", telemetry::build_info())];
         out.family("build_info", "Always 1, with the program's version as a label", &[(labels, 1)])
@@ -129,6 +132,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         alerts::encode(node, &state, out)?;
         feeds::encode(node, &state, out)?;
         gates::encode(node, &state, out)?;
+        stalls::encode(node, &state, out)?;
         discovery::encode_events(node, &state, out)?;
     }
     let pending = limit_tenants(node.pending_work(&state));

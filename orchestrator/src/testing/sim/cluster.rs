@@ -53,6 +53,7 @@ pub(super) struct Process {
     pub(super) raft: Raft,
     pub(super) format: Arc<NegotiatedVersion>,
     pub(super) observations: Arc<Observations>,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 impl Process {
@@ -206,13 +207,19 @@ impl Cluster {
             format.set(scheduling::NEWEST_FORMAT); // the last member was upgraded
         }
         let metrics = Arc::<Metrics>::default();
-        let (driver, handle) =
-            Driver::new(raft.clone(), view.clone(), driver_config, startup_term, Arc::clone(&format), metrics);
+        let (driver, handle) = Driver::new(
+            raft.clone(),
+            view.clone(),
+            driver_config,
+            startup_term,
+            Arc::clone(&format),
+            Arc::clone(&metrics),
+        );
         self.network.join(id, raft.clone());
         let observations = Arc::new(Observations::new(view.clone()));
         let peers = Box::new(Peers { cluster: Arc::clone(&self), from: id });
         spawn_for(id, Monitor::new(id, raft.clone(), view.clone(), Arc::clone(&observations), peers, None).run());
-        let process = Process { handle, view, raft: raft.clone(), format, observations };
+        let process = Process { handle, view, raft: raft.clone(), format, observations, metrics };
         on_start(&process);
         lock(&self.processes).insert(id, process);
         // Raft may already have stopped on a full disk.

@@ -5,11 +5,10 @@ use std::{collections::BTreeSet, fs::Metadata, os::unix::fs::MetadataExt as _};
 use content_index::Index;
 use corpus::Ctimes;
 use store::Store;
-use tokio::task::spawn_blocking;
 use types::{Digest, FileOrdinal};
 
 use super::Error;
-use crate::{origin::Origin, pool::SegmentFiles};
+use crate::{origin::Origin, pool::SegmentFiles, stall};
 
 /// Returns the files that the content index must not exclude: those that are gone, too large or possibly changed since
 /// indexing. If archive scanning is on, possible archives are included too, unless their members are indexed.
@@ -38,7 +37,7 @@ pub(super) async fn untrusted_files(
     }
     if !without_hash.is_empty() {
         let (ctimes, files) = (objects::ctimes(*manifest).read(store).await?.ok(), files.clone());
-        untrusted.extend(spawn_blocking(move || touched(&files, without_hash, ctimes.as_ref())).await?);
+        untrusted.extend(stall::blocking(move || touched(&files, without_hash, ctimes.as_ref())).await?);
     }
     Ok(untrusted)
 }
@@ -46,10 +45,9 @@ pub(super) async fn untrusted_files(
 /// Returns the files in `suspects` that may have changed since the corpus listing recorded them. Blocks the calling
 /// thread.
 fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<&Ctimes>) -> Vec<FileOrdinal> {
-    let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
-    let mut open = files.source.opener(files.max_file_bytes);
+    let mut open = files.opener();
     suspects.retain(|file| {
-        let metadata = open(entry(file)).ok().map(|open| open.opened);
+        let metadata = open(*file).ok().map(|open| open.opened);
         !metadata.is_some_and(|metadata| is_untouched(&metadata, ctimes.and_then(|ctimes| ctimes.get(*file))))
     });
     suspects

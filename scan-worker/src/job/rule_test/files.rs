@@ -30,10 +30,7 @@ pub(in crate::job) struct SampledFile {
 
 impl Runner {
     pub(in crate::job) async fn open_corpus(&self, corpus: &Corpus) -> Result<Origin, Failure> {
-        let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&self.buckets));
-        let tenant = corpus.key.tenant.clone();
-        let opened = spawn_blocking(move || buckets.open(&tenant, &url, &approved)).await.map_err(environment)?;
-        let source = opened.map_err(environment)?;
+        let source = self.buckets.open_corpus(corpus).await.map_err(environment)?;
         unmounted::check_root(&corpus.mounts, &source).await.map_err(environment)?;
         Ok(source)
     }

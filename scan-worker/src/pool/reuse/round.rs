@@ -20,7 +20,7 @@ use super::{
     Reuse, context,
     result::{CachedResult, FileContext, Matcher},
 };
-use crate::{origin::Origin, pool::SegmentFiles};
+use crate::{origin::Origin, pool::SegmentFiles, stall};
 
 /// Number of rounds in which copies wait. The second replaces the files that had changed or were stolen in the first.
 const DEFERRING_ROUNDS: u32 = 2;
@@ -149,7 +149,15 @@ fn context_if_unchanged(
 ) -> Option<FileContext> {
     match files.source {
         Origin::Directory(_) => {
-            let status = directory?.status(&files.manifest.files[file.0 as usize])?;
+            let entry = &files.manifest.files[file.0 as usize];
+            if stall::is_hung(entry) {
+                return None;
+            }
+            let directory = directory?;
+            files.set_accessed(Some(file));
+            let status = directory.status(entry);
+            files.set_accessed(None);
+            let status = status?;
             (files.ctimes.as_ref()?.get(file)? == status.ctime_ns).then(|| context(files, file, path, status.owner))
         }
         Origin::Bucket(_) => Some(context(files, file, path, None)),

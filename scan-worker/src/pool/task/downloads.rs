@@ -1,10 +1,11 @@
 //! Downloads a task's queued objects ahead of the scanners, as far as the worker's buffer allows.
 //!
 //! A file stays in the task's queue while it is downloaded, and a scanner takes it once it has arrived. A file that is
-//! queued again, for example after a crash, is downloaded again.
+//! queued again, for example after a crash, is downloaded again. A file of any corpus waits in the same way for
+//! [temporary space](super::temp_space).
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     fs::File,
     mem,
     panic::AssertUnwindSafe,
@@ -12,16 +13,21 @@ use std::{
     time::Duration,
 };
 
-use download::{Allocation, Reservation, Share};
+use download::{AllSpace, Reservation, Share};
 use futures::FutureExt as _;
+use store::OutageRetries;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use types::FileOrdinal;
+use types::{Exception, FileOrdinal};
 
-use super::{State, Task, Work};
+use super::{
+    State, Task, Work,
+    temp_space::{Claim, SpaceRetry},
+};
 use crate::{
     origin::{Bucket, OpenError, Origin},
     pool::{Queue, SegmentFiles},
+    stall::{self, Downloading},
 };
 
 /// Time that a downloaded file must have waited for a scanner before another worker may steal it. The other worker
@@ -31,8 +37,11 @@ const MIN_WAIT_BEFORE_STEAL: Duration = Duration::from_secs(2);
 /// The downloads of one task.
 #[derive(Debug, Default)]
 pub(super) struct Downloads {
-    /// The state of each file, by ordinal. Empty unless the corpus is a bucket.
+    /// The state of each file, by ordinal. Empty unless the corpus is a bucket, or a file has lacked temporary space.
     slots: Vec<Slot>,
+    space_retries: BTreeMap<FileOrdinal, SpaceRetry>,
+    /// The retries of the job, which its downloads inherit.
+    outage_retries: Option<OutageRetries>,
     share: Option<Share>,
     /// The number of slots that are [`Slot::Arrived`].
     arrived: usize,
@@ -43,21 +52,27 @@ pub(super) struct Downloads {
 
 #[derive(Debug)]
 enum Slot {
-    /// The file is not read, because it is gone or too large.
+    /// The file is gone, too large or in a directory.
     Unneeded,
     NotStarted,
     /// Dropping the handle cancels the download.
     Running(AbortOnDropHandle<()>),
-    Arrived(Box<Downloaded>),
+    Arrived(Box<Arrival>),
+}
+
+/// Everything that a queued file has waited for.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    /// `None` for a file in a directory.
+    pub(super) downloaded: Option<Downloaded>,
+    pub(super) claim: Claim,
+    at: Instant,
 }
 
 /// The result of a download. It occupies the buffer until it is dropped.
 #[derive(Debug)]
 pub(in crate::pool) struct Downloaded {
     pub(in crate::pool) file: Result<File, OpenError>,
-    /// The temporary space of an oversized file, which must be held until the file has been scanned.
-    pub(in crate::pool) allocation: Option<Allocation>,
-    at: Instant,
     _reservation: Reservation,
 }
 
@@ -65,7 +80,18 @@ impl Downloads {
     pub(super) fn new(files: &SegmentFiles) -> Self {
         let slot = |file| if files.is_opened(file) { Slot::NotStarted } else { Slot::Unneeded };
         let slots = files.ordinals().filter(|_| matches!(files.source, Origin::Bucket(_))).map(slot).collect();
-        Self { slots, ..Self::default() }
+        Self { slots, outage_retries: OutageRetries::current(), ..Self::default() }
+    }
+
+    /// Makes all later scans of `file` wait for temporary space. The segment has `files` files.
+    pub(super) fn require_space(&mut self, file: FileOrdinal, retry: SpaceRetry, files: usize) {
+        let required = self.space_retries.entry(file).or_insert(retry);
+        *required = retry.max(*required);
+        self.slots.resize_with(files, || Slot::Unneeded);
+        if let slot @ Slot::Unneeded = &mut self.slots[file.0 as usize] {
+            *slot = Slot::NotStarted;
+        }
+        self.started_prefix = 0;
     }
 
     pub(super) fn is_used(&self) -> bool {
@@ -92,18 +118,18 @@ impl Downloads {
         match self.slots.get(file.0 as usize) {
             None | Some(Slot::Unneeded | Slot::NotStarted) => true,
             Some(Slot::Running(_)) => false,
-            Some(Slot::Arrived(downloaded)) => downloaded.at.elapsed() >= MIN_WAIT_BEFORE_STEAL,
+            Some(Slot::Arrived(arrival)) => arrival.at.elapsed() >= MIN_WAIT_BEFORE_STEAL,
         }
     }
 
     /// Returns the file's finished download, or cancels a running one. Call this when the file leaves the queue.
-    pub(super) fn take(&mut self, file: FileOrdinal) -> Option<Downloaded> {
+    pub(super) fn take(&mut self, file: FileOrdinal) -> Option<Arrival> {
         self.started_prefix = 0;
         let slot = self.slots.get_mut(file.0 as usize).filter(|slot| !matches!(slot, Slot::Unneeded))?;
         match mem::replace(slot, Slot::NotStarted) {
-            Slot::Arrived(downloaded) => {
+            Slot::Arrived(arrival) => {
                 self.arrived -= 1;
-                Some(*downloaded)
+                Some(*arrival)
             }
             Slot::Running(handle) => {
                 handle.abort();
@@ -114,9 +140,9 @@ impl Downloads {
     }
 
     /// Stores the result of a download, unless it has been cancelled.
-    fn finish(&mut self, file: FileOrdinal, downloaded: Downloaded) {
+    fn finish(&mut self, file: FileOrdinal, arrival: Arrival) {
         if let slot @ Slot::Running(_) = &mut self.slots[file.0 as usize] {
-            *slot = Slot::Arrived(Box::new(downloaded));
+            *slot = Slot::Arrived(Box::new(arrival));
             self.arrived += 1;
         }
     }
@@ -139,44 +165,91 @@ impl Task {
     ///
     /// The first queued file is always downloaded, so every task makes progress, however large its files are.
     pub(in crate::pool) fn start_downloads(self: &Arc<Self>, pool: &Arc<Queue>) {
-        let Origin::Bucket(bucket) = &self.files.source else { return };
-        let State { queue, downloads: Downloads { slots, share, started_prefix, .. }, .. } = &mut *self.lock();
+        let runtime = match (&self.files.source, &self.files.temp_access) {
+            (Origin::Bucket(bucket), _) => &bucket.runtime,
+            (_, Some(access)) => &access.runtime,
+            (_, None) => return,
+        };
+        let State { queue, downloads, .. } = &mut *self.lock();
+        let Downloads { slots, space_retries, outage_retries, share, started_prefix, .. } = downloads;
+        if slots.is_empty() {
+            return;
+        }
         let share = share.get_or_insert_with(|| pool.buffer.share());
         for (position, file) in queue.iter().flat_map(Work::files).enumerate().skip(*started_prefix) {
             let slot = &mut slots[file.0 as usize];
             if matches!(slot, Slot::NotStarted) {
-                // An oversized file waits for temporary space instead.
-                let size = if self.files.is_oversized(file) { 0 } else { self.files.size(file) };
+                // An oversized object waits for temporary space instead.
+                let is_buffered = matches!(self.files.source, Origin::Bucket(_)) && !self.files.is_oversized(file);
+                let size = if is_buffered { self.files.size(file) } else { 0 };
                 let reserved = if position == 0 { Some(share.force(size)) } else { share.try_reserve(size) };
                 let Some(reservation) = reserved else { return };
-                let download = Arc::clone(self).download(bucket.clone(), file, reservation, Arc::downgrade(pool));
-                *slot = Slot::Running(AbortOnDropHandle::new(bucket.runtime.spawn(download)));
+                let retry = space_retries.get(&file).copied();
+                let download = Arc::clone(self).download(file, retry, reservation, Arc::downgrade(pool));
+                let download = match outage_retries.clone() {
+                    Some(retries) => retries.scope(download).left_future(),
+                    None => download.right_future(),
+                };
+                let download = stall::observed(self.activity.clone(), Box::pin(download));
+                *slot = Slot::Running(AbortOnDropHandle::new(runtime.spawn(download)));
             }
             *started_prefix = position + 1;
         }
     }
 
-    async fn download(self: Arc<Self>, bucket: Bucket, file: FileOrdinal, reservation: Reservation, pool: Weak<Queue>) {
-        // Nothing joins this task, so a panic would leave the job waiting forever.
-        let download = AssertUnwindSafe(Box::pin(self.fetch(&bucket, file))).catch_unwind();
-        let mut opened = download.await.unwrap_or_else(|_| Err(OpenError::Transient("a download panicked".to_owned())));
-        if let Err(OpenError::Transient(reason)) = &opened {
-            self.fail_transient(format!("failed to read the corpus: {reason}"));
+    pub(super) fn is_oversized_object(&self, file: FileOrdinal) -> bool {
+        matches!(self.files.source, Origin::Bucket(_)) && self.files.is_oversized(file)
+    }
+
+    async fn download(
+        self: Arc<Self>,
+        file: FileOrdinal,
+        retry: Option<SpaceRetry>,
+        reservation: Reservation,
+        pool: Weak<Queue>,
+    ) {
+        let (mut claim, all_space) = self.claim_space(retry).await;
+        let mut downloaded = None;
+        if let Origin::Bucket(bucket) = &self.files.source {
+            // Nothing joins this task, so a panic would leave the job waiting forever.
+            let fetch = AssertUnwindSafe(Box::pin(self.fetch(bucket, file, all_space.as_ref(), &mut claim)));
+            let fetched = fetch.catch_unwind().await;
+            let opened = fetched.unwrap_or_else(|_| Err(OpenError::Transient("a download panicked".to_owned())));
+            if let Err(OpenError::Transient(reason)) = &opened {
+                self.fail_transient(format!("failed to read the corpus: {reason}"));
+            }
+            downloaded = Some(Downloaded { file: opened, _reservation: reservation });
         }
-        let allocation = opened.as_mut().ok().and_then(|(_, allocation)| allocation.take());
-        let opened = opened.map(|(file, _)| file);
-        let downloaded = Downloaded { file: opened, allocation, at: Instant::now(), _reservation: reservation };
-        self.lock().downloads.finish(file, downloaded);
+        if let Some(all_space) = all_space {
+            claim.hold(all_space);
+        }
+        self.lock().downloads.finish(file, Arrival { downloaded, claim, at: Instant::now() });
         if let Some(pool) = pool.upgrade() {
             pool.download_ended(&self);
         }
     }
 
-    async fn fetch(&self, bucket: &Bucket, file: FileOrdinal) -> Result<(File, Option<Allocation>), OpenError> {
+    /// Downloads an object. An oversized one is placed in `all_space`, or else adds its allocation to `claim`.
+    async fn fetch(
+        &self,
+        bucket: &Bucket,
+        file: FileOrdinal,
+        all_space: Option<&AllSpace>,
+        claim: &mut Claim,
+    ) -> Result<File, OpenError> {
         let entry = &self.files.manifest.files[file.0 as usize];
-        if self.files.is_oversized(file) {
-            return bucket.download_container(entry).await.map(|(file, allocation)| (file, Some(allocation)));
+        if stall::is_hung(entry) {
+            return Err(OpenError::Outcome(Exception::Unreadable));
         }
-        Box::pin(bucket.download(entry, self.files.max_file_bytes)).await.map(|file| (file, None))
+        let _downloading = Downloading::start(&self.files.source, &self.files.manifest, file);
+        if !self.files.is_oversized(file) {
+            return Box::pin(bucket.download(entry, self.files.max_file_bytes)).await;
+        }
+        if let Some(all_space) = all_space {
+            return bucket.download_container_into(entry, all_space).await;
+        }
+        let (file, allocation) = bucket.download_container(entry).await?;
+        claim.hold(allocation);
+        Ok(file)
     }
 }

@@ -1,11 +1,17 @@
 //! Tracks the scan of one segment: batches, retries and results.
 
 mod downloads;
+mod hangs;
 mod results;
 mod steals;
+mod temp_space;
+#[cfg(test)]
+mod temp_space_tests;
 
 pub use results::{FileOutcome, FileResult, TaskResult};
 pub use steals::{StealOffer, StolenFileResult};
+pub(super) use temp_space::FileSpace;
+pub use temp_space::TempAccess;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,8 +30,11 @@ use super::{
     program::{AnalyzedRules, Program},
     reuse::ReusedFile,
 };
-use downloads::{Downloaded, Downloads};
+use crate::origin::Origin;
+use crate::stall::Activity;
+use downloads::{Arrival, Downloaded, Downloads};
 use steals::Steal;
+use temp_space::{BatchSpace, HeldSpace};
 
 /// Maximum number of scanner crashes while compiling the same rules. After that, the task stops retrying those rules.
 const MAX_LOAD_CRASHES: u32 = 2;
@@ -37,6 +46,8 @@ pub struct Task {
     pub files: SegmentFiles,
     /// The rules of each ruleset, indexed by the ruleset's position in the job.
     parts: Vec<TargetRules>,
+    /// The job that created the task.
+    pub(super) activity: Option<Activity>,
     state: Mutex<State>,
 }
 
@@ -90,11 +101,14 @@ struct State {
     passes: Vec<PassState>,
     queue: VecDeque<Work>,
     downloads: Downloads,
+    held_space: HeldSpace,
     /// The groups of files that other workers have stolen, oldest first.
     steals: Vec<Steal>,
     in_flight: usize,
     /// Number of member hashes in `result`.
     member_hashes: usize,
+    /// The number of times that each file was scanned again because its storage had hung.
+    hang_retries: BTreeMap<FileOrdinal, u32>,
     result: TaskResult,
     /// The sender for the task's result. Becomes `None` when the task finishes or is cancelled.
     done: Option<oneshot::Sender<TaskResult>>,
@@ -146,6 +160,7 @@ pub struct Batch {
     pub isolated: bool,
     /// The objects among `files`, which have already been downloaded.
     pub(super) downloads: BTreeMap<FileOrdinal, Downloaded>,
+    pub(super) space: BatchSpace,
 }
 
 impl Task {
@@ -180,16 +195,18 @@ impl Task {
             passes: states,
             queue: work,
             downloads: Downloads::new(&files),
+            held_space: HeldSpace::default(),
             steals: Vec::new(),
             in_flight: 0,
             member_hashes: 0,
+            hang_retries: BTreeMap::new(),
             result: earlier,
             done: Some(done),
         };
         for (target, message) in state.result.failed.clone() {
             state.fail_target(target, &message, &parts);
         }
-        let task = Arc::new(Self { owner, files, parts, state: Mutex::new(state) });
+        let task = Arc::new(Self { owner, files, parts, activity: Activity::current(), state: Mutex::new(state) });
         task.store_reused(reused);
         task.finish_if_done(&mut task.lock());
         (task, result)
@@ -198,6 +215,9 @@ impl Task {
     /// Takes the next batch of queued files that are ready, if any. `weight` limits the number of bytes to scan. A batch
     /// always has at least one file, even if that file exceeds the limit.
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
+        if !self.may_start() {
+            return None;
+        }
         let mut state = self.lock();
         let State { queue, downloads, .. } = &mut *state;
         let index = queue.iter().position(|work| downloads.ready(work.files()).next().is_some())?;
@@ -224,8 +244,16 @@ impl Task {
         state.in_flight += files.len();
         let PassState { pass_targets, program, load_crashes: _, is_needed: _ } = &state.passes[pass];
         let (pass_targets, program) = (Arc::clone(pass_targets), Arc::clone(program));
-        let downloads = files.iter().filter_map(|file| Some((*file, state.downloads.take(*file)?))).collect();
-        Batch { task: Arc::clone(self), pass, pass_targets, program, files, isolated, downloads }
+        let mut downloads = BTreeMap::new();
+        let mut claims = Vec::new();
+        for file in files.iter().copied() {
+            if let Some(Arrival { downloaded, claim, .. }) = state.downloads.take(file) {
+                downloads.extend(downloaded.map(|downloaded| (file, downloaded)));
+                claims.push((file, claim));
+            }
+        }
+        let space = state.held_space.grant(self.files.temp_access.as_ref(), claims);
+        Batch { task: Arc::clone(self), pass, pass_targets, program, files, isolated, downloads, space }
     }
 
     fn take_files(
@@ -281,7 +309,7 @@ impl Task {
 
     /// Marks the rulesets that do not compile as failed, and continues scanning with the other rulesets.
     pub(super) fn rules_failed(&self, batch: Batch, failures: &[CompileFailure]) {
-        let Batch { task: _, pass, pass_targets, program, files, isolated: _, downloads: _ } = batch;
+        let Batch { task: _, pass, pass_targets, program, files, isolated: _, downloads: _, space: _ } = batch;
         let mut state = self.lock();
         state.in_flight -= files.len();
         if failures.len() >= pass_targets.len() && pass_targets.len() > 1 {
@@ -302,7 +330,7 @@ impl Task {
 
     /// Handles a scanner that crashed or hung while compiling this batch's program.
     pub(super) fn load_crashed(&self, batch: Batch, reason: &str) {
-        let Batch { task: _, pass, pass_targets, program: _, files, isolated: _, downloads: _ } = batch;
+        let Batch { task: _, pass, pass_targets, program: _, files, isolated: _, downloads: _, space: _ } = batch;
         let mut state = self.lock();
         state.in_flight -= files.len();
         state.passes[pass].load_crashes += 1;
@@ -334,6 +362,11 @@ impl Task {
         state.clear_queue();
         state.steals.clear();
         state.done = None;
+        state.result = TaskResult::default(); // a stuck thread may keep the task for good
+        // A dead mount may keep the files in flight forever, and other corpora would wait for their space.
+        if matches!(self.files.source, Origin::Directory(_)) {
+            state.held_space.release();
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {

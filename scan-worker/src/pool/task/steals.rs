@@ -155,6 +155,10 @@ impl Task {
     /// Takes stolen files back for a local scanner. Prefers files that another worker returned without a result.
     /// Otherwise takes the files that were stolen first, because their worker is the most likely to have failed.
     pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
+        let has_steals = !self.lock().steals.is_empty();
+        if !has_steals || !self.may_start() {
+            return None;
+        }
         let mut state = self.lock();
         let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);
         if state.downloads.is_used() && index < state.steals.len() {

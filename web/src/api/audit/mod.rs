@@ -68,7 +68,7 @@ async fn list(scope: Scope, Query(query): Query<AuditQuery>) -> Result<Json<Page
 /// because a router's status response has no log index.
 async fn applied_index(cluster: &Cluster) -> client::Result<u64> {
     let list = |channel| async move {
-        let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), include_superseded: false };
+        let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), ..Default::default() };
         ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_hunts(request).await
     };
     let response = cluster.call(REQUEST_TIMEOUT, list).await.map_err(Error::request("read the audit log"))?;

@@ -67,6 +67,7 @@ async fn get(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<Des
 async fn get_warnings(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<DestinationWarnings>, ApiError> {
     scope.require("Scan/ReadRuleset")?;
     scope.cluster().destination(&path.name).await?;
+    super::rules::sources::reserve_for_any(&scope).await?;
     Ok(Json(Box::pin(warnings::of_destination(scope.cluster(), &path.name)).await?))
 }
 

@@ -18,7 +18,7 @@ use types::Name;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use crate::{ApiError, AppState, Json, LimitedBody, Path, Query, Scope, login::Authenticated};
+use crate::{ApiError, AppState, Json, Path, Query, Scope, login::Authenticated, memory};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new().routes(routes!(receive, validate))
@@ -75,7 +75,7 @@ async fn receive(
     Query(EventsParams { wait }): Query<EventsParams>,
     body: Body,
 ) -> Result<(StatusCode, Json<EventsAccepted>), ApiError> {
-    let body = LimitedBody::new(body, notification::MAX_BYTES as u64)?.read_to_end().await?;
+    let body = Box::pin(memory::read_body(body, notification::MAX_BYTES as u64)).await?;
     let notification = notification::parse(&body).map_err(ApiError::invalid)?;
     drop(body);
     // A handshake has no changes, but the cluster still checks the role and the corpus.

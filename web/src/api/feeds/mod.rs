@@ -147,6 +147,8 @@ async fn poll(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<FeedPoll>
         (status = 409, description = "The held sources are not stored; poll the feed again"),
     ))]
 async fn get_held(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<HeldUpdate>, ApiError> {
+    // The size of the held sources is not listed, so they count as the largest possible.
+    crate::memory::reserve(super::rules::sources::memory_for(::types::MAX_RULESET_BYTES as u64)).await?;
     Ok(Json(scope.cluster().held_update(&path.ruleset).await?.into()))
 }
 

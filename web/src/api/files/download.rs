@@ -12,13 +12,12 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use client::{files::Download, samples::ProtectedZip};
-use futures::{StreamExt as _, stream};
-use protocol::files::DOWNLOAD_CHUNK_BYTES;
-use tokio::{io::AsyncReadExt as _, task::spawn_blocking};
+use futures::StreamExt as _;
+use tokio::task::spawn_blocking;
 
 use super::{
     locate::Content,
-    spool::{Permit, disk_error},
+    spool::{disk_error, file_body},
     types::{FileContent, FilePath, LocationQuery},
 };
 use crate::{ApiError, Path, Query, Scope};
@@ -56,7 +55,8 @@ pub(super) async fn download_file(
         (header::CONTENT_LENGTH, length.to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{sha256}.zip\"")),
     ];
-    Ok((headers, body(archive, permit, &scope)).into_response())
+    let chunks = file_body(archive, permit).take_until(scope.ended());
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 /// Writes the archive to `file`, and returns the rewound file and its length.
@@ -78,12 +78,4 @@ async fn write_archive(mut download: Download, sha256: Digest, mut file: File) -
 
 async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, ApiError> {
     spawn_blocking(work).await?.map_err(disk_error)
-}
-
-fn body(archive: File, permit: Permit, scope: &Scope) -> Body {
-    let chunks = stream::try_unfold((tokio::fs::File::from_std(archive), permit), |(mut file, permit)| async move {
-        let mut chunk = Vec::with_capacity(DOWNLOAD_CHUNK_BYTES);
-        io::Result::Ok((file.read_buf(&mut chunk).await? > 0).then_some((chunk, (file, permit))))
-    });
-    Body::from_stream(chunks.take_until(scope.ended()))
 }

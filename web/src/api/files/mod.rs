@@ -23,6 +23,7 @@ use axum::body::Body;
 use client::scan::MAX_UPLOAD_BYTES;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
+pub(crate) use self::spool::{Client as TransferClient, file_body};
 use self::{
     spool::{Received, Spool},
     types::FilePath,
@@ -55,7 +56,7 @@ fn parse_max_upload_size(text: &str) -> Result<u64, String> {
 
 /// The settings and state of file uploads and downloads.
 pub(crate) struct Files {
-    spool: Spool,
+    pub(crate) spool: Spool,
     uploads: Option<Uploads>,
     max_upload_bytes: u64,
 }

@@ -16,9 +16,11 @@ use super::{
     spool::Received,
     types::{FileContent, ScanFinding, ScanMetadata, ScanQuery, ScanResult, ScanRuleset, ScanVerdict},
 };
-use crate::{ApiError, Json, Query, Scope};
+use crate::{ApiError, Json, Query, Scope, memory};
 
 const MAX_NAME_CHARS: usize = 1024;
+/// Memory for sending a file to a worker, and for the result.
+pub(super) const SCAN_BYTES: usize = 4 << 20;
 
 /// Scan a file
 ///
@@ -46,6 +48,7 @@ pub(super) async fn scan_file(
     let parameters = query.parameters(&scope, password)?;
     let files = &scope.state().features.files;
     let received = files.spool.receive(&scope, body, files.max_upload_bytes).await?;
+    memory::reserve(SCAN_BYTES).await?;
     let response = scan(&scope, parameters, &query.name, &received).await?;
     Ok(Json(result(&scope, &query.name, &received, response)?))
 }

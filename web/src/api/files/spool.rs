@@ -14,8 +14,14 @@ use std::{
 
 use ::types::Digest;
 use axum::body::Body;
+use futures::{Stream, stream};
+use protocol::files::DOWNLOAD_CHUNK_BYTES;
 use sha2::{Digest as _, Sha256};
-use tokio::{io::AsyncWriteExt as _, task::spawn_blocking, time::Instant};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    task::spawn_blocking,
+    time::Instant,
+};
 use types::Lock as _;
 
 use crate::{ApiError, ErrorCode, LimitedBody, Scope};
@@ -37,13 +43,13 @@ pub(super) struct CreateError {
     source: io::Error,
 }
 
-pub(super) struct Spool {
+pub(crate) struct Spool {
     dir: PathBuf,
     users: Users,
 }
 
 /// A user, and the ID of the API token that the user sent.
-type Client = (String, Option<String>);
+pub(crate) type Client = (String, Option<String>);
 
 /// Counts each client's file transfers. A client is tracked while a transfer is in progress or its rate limit window is
 /// open.
@@ -57,7 +63,7 @@ struct Usage {
 }
 
 /// A permit for one upload or download. Hold the permit for as long as the transfer's temporary file is open.
-pub(super) struct Permit {
+pub(crate) struct Permit {
     users: Users,
     client: Client,
 }
@@ -65,7 +71,7 @@ pub(super) struct Permit {
 /// A request body on disk.
 pub(crate) struct Received {
     pub(crate) file: Arc<File>,
-    pub(super) size: u64,
+    pub(crate) size: u64,
     pub(super) sha256: Digest,
     _permit: Permit,
 }
@@ -81,7 +87,10 @@ impl Spool {
     /// Creates the temporary file for an upload or download, and acquires a permit. The file has no name, so it
     /// disappears when it is closed or the server crashes.
     pub(super) async fn create(&self, scope: &Scope) -> Result<(File, Permit), ApiError> {
-        let client = (scope.identity().name.to_string(), scope.token_id().map(str::to_owned));
+        self.create_for(client_of(scope)).await
+    }
+
+    pub(crate) async fn create_for(&self, client: Client) -> Result<(File, Permit), ApiError> {
         let permit = self.users.admit(client, Instant::now())?;
         let dir = self.dir.clone();
         Ok((spawn_blocking(move || tempfile::tempfile_in(dir)).await?.map_err(disk_error)?, permit))
@@ -89,8 +98,12 @@ impl Spool {
 
     /// Writes a request body of at most `limit` bytes to disk.
     pub(super) async fn receive(&self, scope: &Scope, body: Body, limit: u64) -> Result<Received, ApiError> {
+        self.receive_from(client_of(scope), body, limit).await
+    }
+
+    pub(crate) async fn receive_from(&self, client: Client, body: Body, limit: u64) -> Result<Received, ApiError> {
         let mut body = LimitedBody::new(body, limit)?;
-        let (file, permit) = self.create(scope).await?;
+        let (file, permit) = self.create_for(client).await?;
         let (mut file, mut hasher, mut size) = (tokio::fs::File::from_std(file), Sha256::new(), 0);
         while let Some(chunk) = body.next_chunk().await? {
             hasher.update(&chunk);
@@ -101,6 +114,18 @@ impl Spool {
         let sha256 = Digest::from_bytes(hasher.finalize().into());
         Ok(Received { file: Arc::new(file.into_std().await), size, sha256, _permit: permit })
     }
+}
+
+fn client_of(scope: &Scope) -> Client {
+    (scope.identity().name.to_string(), scope.token_id().map(str::to_owned))
+}
+
+/// Returns the rest of a file as the chunks of a response.
+pub(crate) fn file_body(file: File, permit: Permit) -> impl Stream<Item = io::Result<Vec<u8>>> {
+    stream::try_unfold((tokio::fs::File::from_std(file), permit), |(mut file, permit)| async move {
+        let mut chunk = Vec::with_capacity(DOWNLOAD_CHUNK_BYTES);
+        io::Result::Ok((file.read_buf(&mut chunk).await? > 0).then_some((chunk, (file, permit))))
+    })
 }
 
 pub(super) fn disk_error(error: io::Error) -> ApiError {

@@ -21,12 +21,14 @@ use super::{
     spool::Received,
     types::{AcceptedUpload, FileContent, ScanQuery, StoredUpload, UploadQuota},
 };
-use crate::{ApiError, ErrorCode, Json, Query, Scope, refusals::Check};
+use crate::{ApiError, ErrorCode, Json, Query, Scope, memory, refusals::Check};
 
 const CORPUS: &str = "uploads";
 /// Maximum length of an uploaded file's name in storage. File systems allow 255 bytes, and the rest is reserved for a
 /// temporary suffix during the write.
 const MAX_NAME_BYTES: usize = 200;
+/// Memory for the parts of a large file that are being written to storage.
+const MAX_PARTS_BYTES: u64 = 40 << 20;
 
 /// The storage for uploads, which has one prefix per tenant.
 pub(super) struct Uploads {
@@ -152,6 +154,7 @@ pub(super) async fn upload_file(
         || ApiError::conflict("this server does not store files; start `dragnet web` with --uploads URL");
     let uploads = files.uploads.as_ref().ok_or_else(unconfigured)?;
     let received = files.spool.receive(&scope, body, files.max_upload_bytes).await?;
+    memory::reserve(scan::SCAN_BYTES + memory::times(received.size.min(MAX_PARTS_BYTES), 1)).await?;
     let name = safe_name(&query.name);
     let key = format!("{}/{name}", received.sha256);
     let reservation = Box::pin(uploads.reserve(&scope, &key, received.size)).await?;

@@ -3,13 +3,14 @@
 use client::findings::{Download, is_lost_object};
 use findings::{Finding, FindingId};
 use findings_index::Entry;
+use service::budget;
 use tokio::task::spawn_blocking;
 
 use super::{
     types::{FindingDetail, FindingPath, FindingSummary},
     view::{View, query, query_complete},
 };
-use crate::{ApiError, ErrorCode, Json, Path, Scope};
+use crate::{ApiError, ErrorCode, Json, Path, Scope, memory};
 
 const DELETED: &str = "its corpus may have been removed, or retention may have deleted it after its file was \
                        deleted or its rule was changed or removed";
@@ -125,8 +126,14 @@ async fn find(scope: &Scope, id: FindingId) -> Result<Result<(Entry, FindingSumm
 }
 
 async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Finding>>, ApiError> {
-    let download = Download::fetch_current(&entry.object.to_wire(), scope.cluster()).await;
-    let decode = move || Ok(entry.select(download?.decode_rules(|name| name == entry.rule.name)?.findings));
+    let object = entry.object.to_wire();
+    // All findings of the object may have this rule.
+    let charge = budget::charge(memory::times(object.findings.into(), memory::FINDING_BYTES)).await?;
+    let download = Download::fetch_current(&object, scope.cluster()).await;
+    let decode = move || {
+        let _charge = charge;
+        Ok(entry.select(download?.decode_rules(|name| name == entry.rule.name)?.findings))
+    };
     Ok(spawn_blocking(decode).await?)
 }
 

@@ -8,10 +8,12 @@ use tokio::{sync::Mutex, time::timeout};
 use types::Name;
 
 use super::version_cache::{CurrentVersion, VersionCache};
-use crate::{ApiError, Scope};
+use crate::{ApiError, Scope, api::rules::sources, memory};
 
 /// Maximum time for searching the results of earlier ruleset versions.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// Memory for the objects that such a search reads ahead.
+const SEARCH_BYTES: usize = 32 << 20;
 
 /// A tenant's cache for explaining findings.
 pub(super) struct History {
@@ -27,6 +29,7 @@ impl History {
 
     /// Returns the first of the findings `ids` that a change of its rule has ended.
     pub(super) async fn find(&self, scope: &Scope, ids: &[FindingId]) -> Result<Option<Finding>, ApiError> {
+        memory::reserve(SEARCH_BYTES).await?;
         for id in ids {
             if let Some(finding) = Box::pin(self.find_one(scope, *id)).await? {
                 return Ok(Some(finding));
@@ -65,9 +68,12 @@ impl History {
         Ok(self.catalog(scope, &name, current).await?.status(finding))
     }
 
-    async fn catalog(&self, scope: &Scope, name: &Name, version: CurrentVersion) -> client::Result<Arc<RuleCatalog>> {
+    async fn catalog(&self, scope: &Scope, name: &Name, version: CurrentVersion) -> Result<Arc<RuleCatalog>, ApiError> {
+        if !self.catalogs.contains(name, &version).await {
+            memory::reserve(sources::memory_for(version.source_bytes)).await?;
+        }
         let read = RuleCatalog::read(scope.cluster(), name, Some(version.number));
-        self.catalogs.get(name, &version, read).await
+        Ok(self.catalogs.get(name, &version, read).await?)
     }
 }
 

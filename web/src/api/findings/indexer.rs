@@ -6,6 +6,7 @@ use client::findings::{Download, ObjectReader, is_lost_object, report_lost_objec
 use findings_index::{Batch, Index, ListedObject};
 use futures::{StreamExt as _, stream};
 use protocol::v1;
+use service::budget;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::{JoinError, spawn_blocking},
@@ -13,13 +14,15 @@ use tokio::{
 };
 use tracing::warn;
 
-use crate::Scope;
+use crate::{Scope, memory};
 
 /// Maximum number of objects that are fetched at once.
 const CONCURRENT_READS: usize = 32;
 /// Maximum number of findings in those objects. This bounds their bytes, which listings do not state. An object counts
 /// for at most a quarter, so 4 of any size are fetched at once.
 const CONCURRENT_FINDINGS: u32 = 20_000;
+/// Memory for the fetched objects, the batch and the merge of index files, beside the object that is being decoded.
+const BUFFER_BYTES: usize = 24 << 20;
 /// Maximum time for which findings are buffered before they are written to the index.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of unreadable findings objects to report to the leader in one indexing pass. The leader detects any
@@ -94,10 +97,14 @@ impl Indexer {
     }
 
     async fn add_objects(self: &Arc<Self>, scope: &Scope, objects: Vec<Arc<ListedObject>>) -> Result<(), Error> {
+        let objects: Vec<_> = objects.iter().map(|object| Arc::new(object.to_wire())).collect();
+        let largest = objects.iter().map(|object| object.findings).max().unwrap_or(0);
+        // This task has no request, so it waits for its memory however long that takes.
+        let _charge = budget::charge(BUFFER_BYTES + memory::times(largest.into(), memory::FINDING_BYTES)).await;
         let owned_scope = scope.clone();
-        let budget = Arc::new(Semaphore::new(CONCURRENT_FINDINGS as usize));
+        let permits = Arc::new(Semaphore::new(CONCURRENT_FINDINGS as usize));
         // Reserving in order ensures that the object that is needed next never waits for a later one.
-        let reserved = stream::iter(objects).then(move |object| reserve(budget.clone(), Arc::new(object.to_wire())));
+        let reserved = stream::iter(objects).then(move |object| reserve(permits.clone(), object));
         let downloads = reserved.map(move |(object, permit)| download(owned_scope.clone(), object, permit));
         let mut downloads = downloads.buffered(CONCURRENT_READS).boxed();
         let (mut batch, mut flushed_at, mut unreadable) = (Batch::default(), Instant::now(), 0);
@@ -133,10 +140,10 @@ impl Indexer {
 }
 
 async fn reserve(
-    budget: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     object: Arc<v1::FindingsObject>,
 ) -> (Arc<v1::FindingsObject>, OwnedSemaphorePermit) {
-    let permit = budget.acquire_many_owned(object.findings.min(CONCURRENT_FINDINGS / 4)).await;
+    let permit = permits.acquire_many_owned(object.findings.min(CONCURRENT_FINDINGS / 4)).await;
     (object, permit.expect("the semaphore is never closed"))
 }
 

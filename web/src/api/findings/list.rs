@@ -15,6 +15,9 @@ use super::{
 use crate::{ApiError, Json, Scope, Time};
 
 const MAX_FACET_VALUES: usize = 100;
+/// Number of items that the routes' declared memory covers, and the memory of each further one.
+const DECLARED_ITEMS: usize = 100;
+const ITEM_BYTES: usize = 4 << 10;
 
 /// List findings
 ///
@@ -30,6 +33,7 @@ const MAX_FACET_VALUES: usize = 100;
 )]
 pub(super) async fn list_findings(scope: Scope, params: Params) -> Result<Json<FindingPage>, ApiError> {
     let (filter, cursor, limit) = params.into_page()?;
+    crate::memory::reserve(limit.saturating_sub(DECLARED_ITEMS) * ITEM_BYTES).await?;
     page(&scope, filter, cursor, limit).await.map(Json)
 }
 
@@ -147,6 +151,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
         GroupBy::File => findings_index::GroupBy::File,
     };
     let (filter, cursor, limit) = params.into_page()?;
+    crate::memory::reserve(limit.saturating_sub(DECLARED_ITEMS) * ITEM_BYTES).await?;
     let warnings = check_filter(&scope, &filter).await?;
     let groups = query(&scope, move |view| {
         let page = view.snapshot.groups(by, &filter, &view.triage, cursor, limit)?;

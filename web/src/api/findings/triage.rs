@@ -20,7 +20,7 @@ use super::{
     types::{TriageRequest, TriageResponse},
     view::{View, check_filter, query, query_complete},
 };
-use crate::{ApiError, Json, Scope};
+use crate::{ApiError, Json, Scope, memory};
 
 /// The objects that hold the selected findings, by address.
 #[derive(Clone, Default)]
@@ -144,6 +144,7 @@ async fn existing(scope: &Scope, ids: &[String]) -> Result<Selection, ApiError> 
 }
 
 async fn matching(scope: &Scope, filter: Filter) -> Result<Selection, ApiError> {
+    memory::reserve(2 * MAX_TRIAGED_FINDINGS * size_of::<FindingId>()).await?;
     let warnings = check_filter(scope, &filter).await?;
     let selected = query_complete(scope, move |view| {
         let (mut ids, mut objects) = (Vec::new(), Objects::default());

@@ -9,6 +9,7 @@ use types::Name;
 /// Identifies a ruleset's current version.
 pub(crate) struct CurrentVersion {
     pub(crate) number: u32,
+    pub(crate) source_bytes: u64,
     digest: Vec<u8>,
     units: u32,
 }
@@ -17,7 +18,8 @@ impl CurrentVersion {
     pub(crate) fn of(mut ruleset: v1::Ruleset) -> Option<Self> {
         let current = ruleset.versions.pop()?;
         let v1::VersionRef { number, digest } = current.version?;
-        Some(Self { number, digest, units: current.units_new.saturating_add(current.units_carried) })
+        let units = current.units_new.saturating_add(current.units_carried);
+        Some(Self { number, source_bytes: current.source_bytes, digest, units })
     }
 }
 
@@ -38,6 +40,10 @@ struct Entry<T> {
 impl<T> VersionCache<T> {
     pub(super) fn new(budget: Arc<Semaphore>) -> Self {
         Self { budget, entries: Mutex::default() }
+    }
+
+    pub(crate) async fn contains(&self, name: &Name, version: &CurrentVersion) -> bool {
+        self.entries.lock().await.get(name).is_some_and(|entry| entry.digest == version.digest)
     }
 
     /// Returns the cached value for a version, or else awaits `read`. Keeps the result only if it fits in the budget.
@@ -66,7 +72,7 @@ mod tests {
     use super::*;
 
     async fn get(cache: &VersionCache<u32>, name: &str, digest: u8, fresh: u32) -> u32 {
-        let version = CurrentVersion { number: 1, digest: vec![digest], units: 2 };
+        let version = CurrentVersion { number: 1, source_bytes: 0, digest: vec![digest], units: 2 };
         *cache.get(&Name::new(name).unwrap(), &version, async { Ok::<_, String>(fresh) }).await.unwrap()
     }
 

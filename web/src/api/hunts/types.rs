@@ -65,6 +65,10 @@ pub(crate) struct Hunt {
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
     pub(crate) caught_up_at: Option<Time>,
+    /// The time since which the corpus's listing is due and has not advanced. New files may then be missing, even if the
+    /// hunt is caught up. Null if the listing is not overdue.
+    #[schema(required)]
+    pub(crate) listing_overdue_since: Option<Time>,
     /// Recent throughput, measured between two API requests for this hunt. The requests must be 1 s to 5 minutes apart.
     /// Null if there is no such measurement or the hunt is not running.
     #[schema(required)]

@@ -109,6 +109,7 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: O
         },
         started_at: Time::from_ms(receipt.started_at_ms),
         caught_up_at: receipt.caught_up_at_ms.map(Time::from_ms),
+        listing_overdue_since: receipt.listing_overdue_since_ms.map(Time::from_ms),
         bytes_per_second: measured.rate.map(|rate| rate.bytes),
         files_per_second: measured.rate.map(|rate| rate.files),
         seconds_left: measured.time_left.map(|time| time.as_secs()),
@@ -131,6 +132,7 @@ fn warnings(hunt: &v1::Hunt, receipt: &Receipt<'_>) -> Vec<String> {
     let warnings = [
         (!receipt.adds_up()).then(|| "the receipt does not add up; this is a bug in Dragnet".to_owned()),
         receipt.listing_error.map(|error| format!("the last listing failed, so files may be missing: {error}")),
+        receipt.listing_overdue_since_ms.map(|_| client::findings::incomplete::overdue_listing(receipt.corpus)),
         (unreadable > 0).then(|| format!("the listing could not read {}", plural(unreadable, "path"))),
         hunt.no_rules.then(|| types::Cause::NO_RULES_TEXT.to_owned()),
         hunt.retries.as_ref().map(retries),

@@ -6,21 +6,22 @@ mod paths;
 mod types;
 
 use ::types::Name;
-use client::look_up::{FilePlace, LookUpOptions, MAX_TEXT_BYTES, extract_hashes};
+use client::look_up::{FilePlace, LookUpOptions, MAX_BOUNDED_PLACES, MAX_TEXT_BYTES, extract_hashes};
 use indicators::SkippedReason;
-use tokio::task::spawn_blocking;
 use utoipa_axum::{
     router::{OpenApiRouter, UtoipaMethodRouterExt as _},
     routes,
 };
 
 use self::types::{FileQuery, HashLookup, LookUpHashes, LookUpPaths, PathLookup};
-use crate::{ApiError, AppState, Json, Query, Scope, json_limit};
+use crate::{ApiError, AppState, Json, Query, Scope, json_limit, memory};
 
 /// Size limit for a request with hashes. JSON needs up to 6 bytes for each byte of the text, and 64 KiB is left for the
 /// other fields.
 const MAX_BODY_BYTES: u64 = 6 * MAX_TEXT_BYTES as u64 + (64 << 10);
 const DEFAULT_MAX_PLACES: u32 = 100;
+/// Memory of one place, and of its JSON.
+const PLACE_BYTES: usize = 800;
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
@@ -43,8 +44,10 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     ))]
 async fn look_up_hashes(scope: Scope, Json(request): Json<LookUpHashes>) -> Result<Json<HashLookup>, ApiError> {
     let LookUpHashes { text, corpora, max_places, cursor } = request;
-    let (hashes, reading) = spawn_blocking(move || extract_hashes(&text)).await??;
+    let (hashes, reading) = memory::spawn_blocking(move || extract_hashes(&text)).await??;
     let max_places = max_places.unwrap_or(DEFAULT_MAX_PLACES) as usize;
+    let places = if max_places == 0 { usize::MAX } else { hashes.len().saturating_mul(max_places) };
+    memory::reserve(places.min(MAX_BOUNDED_PLACES) * PLACE_BYTES).await?;
     let options = LookUpOptions { corpora, max_places, is_bounded: true, cursor };
     let report = scope.cluster().look_up_hashes(&hashes, &options).await?;
     let ignored = reading.skipped.iter().find(|it| it.reason == SkippedReason::WrongLength).map_or(0, |it| it.count);

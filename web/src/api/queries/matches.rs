@@ -17,13 +17,18 @@ use client::{
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use serde::{Deserialize, Serialize};
+use service::budget::{self, Charge};
 use utoipa::{IntoParams, ToSchema};
 
 use super::QueryPath;
 use crate::{
     ApiError, Json, Path, Query, Scope,
     api::{common::page_size, page::PageQuery},
+    memory,
 };
+
+/// Memory for remembering one match: an ID in a hash table that may be half empty.
+const SEEN_BYTES: usize = 40;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct QueryMatchPage {
@@ -65,11 +70,18 @@ pub(super) async fn list(
     Query(PageQuery { cursor, limit }): Query<PageQuery>,
 ) -> Result<Json<QueryMatchPage>, ApiError> {
     let (cursor, limit) = (cursor.unwrap_or_default(), page_size(limit)?);
-    let RuleQuery { state, verdict, gaps, .. } = scope.cluster().query(&name).await?;
+    let query = scope.cluster().query(&name).await?;
+    memory::reserve(segment_bytes(&query)).await?;
+    let RuleQuery { state, verdict, gaps, .. } = query;
     let MatchPage { items, lost, next_cursor } = scope.cluster().query_matches(&name, &cursor, limit).await?;
     let verdict = if items.is_empty() { verdict } else { Verdict::Seen };
     let items = items.into_iter().map(QueryMatch::from).collect();
     Ok(Json(QueryMatchPage { state, verdict, gaps, items, lost_matches: lost, next_cursor }))
+}
+
+/// Returns the memory for decoding the matches of one segment, which may have all of them.
+fn segment_bytes(query: &RuleQuery) -> usize {
+    memory::times(query.counts.matches, memory::FINDING_BYTES)
 }
 
 /// Export a query's matches
@@ -99,7 +111,8 @@ pub(super) async fn export(
         SearchExportFormat::Ndjson => ("application/x-ndjson", "ndjson"),
     };
     let (format, ended) = (QueryExport(format), scope.ended().boxed());
-    let export = Export { scope, ended, format, query, reader, is_finished: false };
+    let _seen = budget::charge(memory::times(query.counts.matches, SEEN_BYTES)).await?;
+    let export = Export { scope, ended, format, query, reader, _seen, is_finished: false };
     let chunks = stream::iter([format.header()]).chain(stream::unfold(export, Export::next_chunk));
     let disposition = format!("attachment; filename=\"{name}.{extension}\"");
     let headers = [(header::CONTENT_TYPE, content_type.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
@@ -114,6 +127,8 @@ struct Export {
     format: QueryExport,
     query: RuleQuery,
     reader: MatchReader,
+    /// The memory of the IDs by which `reader` skips repeated matches.
+    _seen: Charge,
     is_finished: bool,
 }
 
@@ -123,15 +138,19 @@ impl Export {
         if self.is_finished {
             return None;
         }
-        let next = tokio::select! {
+        let read = async {
+            let charge = budget::charge(segment_bytes(&self.query)).await?;
+            Ok((self.reader.next(self.scope.cluster()).await?, charge))
+        };
+        let next: Result<_, ApiError> = tokio::select! {
             biased;
             () = &mut self.ended => Err(ApiError::unavailable("the session ended or the server stopped")),
-            matches = self.reader.next(self.scope.cluster()) => matches.map_err(ApiError::from),
+            matches = read => matches,
         };
-        self.is_finished = !matches!(next, Ok(Some(_)));
+        self.is_finished = !matches!(next, Ok((Some(_), _)));
         let chunk = match next {
-            Ok(Some(matches)) => matches.into_iter().map(|found| self.format.row(&found.into())).collect(),
-            Ok(None) => self.format.gaps(&self.query, self.reader.lost()),
+            Ok((Some(matches), _charge)) => matches.into_iter().map(|found| self.format.row(&found.into())).collect(),
+            Ok((None, _)) => self.format.gaps(&self.query, self.reader.lost()),
             Err(error) => self.format.error(format!("the export is incomplete: {error}")),
         };
         Some((chunk, self))

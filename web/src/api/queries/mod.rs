@@ -186,6 +186,7 @@ async fn unrouted(scope: &Scope, query: &RuleQuery) -> Result<Option<Unrouted>, 
     let Some(routes) = Routes::read(scope.cluster(), &query.name, &corpora).await? else {
         return Ok(Some(Unrouted::without_destinations()));
     };
+    super::rules::sources::reserve(scope, &query.name).await?;
     let (_, artifact) = scope.cluster().read_artifact(&query.name, Some(query.version)).await?;
     Ok(spawn_blocking(move || routes.unrouted(&artifact)).await?)
 }

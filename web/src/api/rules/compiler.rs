@@ -7,12 +7,13 @@ use authoring::{
     submission::{self, Accepted, Purpose, Rejected},
 };
 use rules::{HashList, Problem, Severity};
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::types::RuleSource;
 use crate::{
     ApiError,
     api::common::{Conventions, Engine},
+    memory::spawn_blocking,
 };
 
 /// Maximum time that a request waits for the rule compiler to become free.

@@ -36,6 +36,7 @@ pub(super) struct RuleReport {
 pub(super) async fn get(scope: Scope, Path(path): Path<RulePath>) -> Result<Json<RuleReport>, ApiError> {
     let RulePath { name, rule } = path;
     RuleRef { rule: rule.clone(), namespace: None }.validate().map_err(ApiError::invalid)?;
+    super::sources::reserve(&scope, &name).await?;
     let (header, artifact) = scope.cluster().read_artifact(&name, None).await?;
     let (facets, open, coverage) = Box::pin(findings::by_rule(&scope, &name, &rule)).await?;
     let overrides = Box::pin(overrides::select(&scope, &name, |other| other.rule == rule)).await?;

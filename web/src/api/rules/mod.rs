@@ -9,6 +9,7 @@ mod overrides;
 mod reads;
 mod rulesets;
 pub(super) mod settings;
+pub(super) mod sources;
 mod types;
 
 use utoipa_axum::{

@@ -75,6 +75,7 @@ pub(super) async fn get(
     ))]
 pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> Result<Json<RulesetSources>, ApiError> {
     let VersionPath { name, version } = path;
+    super::sources::reserve(&scope, &name).await?;
     let (digest, mut artifact) = read_version(scope.cluster(), &name, version).await?;
     let skipped = SkippedSource::from_sources(&artifact.sources).into_iter();
     let skipped = skipped.map(|it| SkippedRule { path: it.file, line: it.line, rule: it.rule, message: it.message });
@@ -120,6 +121,9 @@ pub(super) async fn save(
     let allow_engine_change = engine.is_some();
     let engine = engine.or(before.as_ref().map(|before| before.engine));
     let names = corpora.iter().map(Name::new).collect::<Result<Vec<_>, _>>()?;
+    if before.is_some() {
+        super::sources::reserve(&scope, &name).await?;
+    }
     let base = match before.filter(|before| before.version == base_version) {
         // Ignore a failure to read the base version. If its stored sources are lost, saving again is the way to repair
         // the ruleset.

@@ -95,6 +95,7 @@ pub(super) async fn get_warnings(
     if scope.cluster().ruleset(&name).await?.is_none() {
         return Err(client::Error::NoSuchRuleset(name).into());
     }
+    super::sources::reserve(&scope, &name).await?;
     Ok(Json(Box::pin(warnings::of_ruleset(scope.cluster(), &name)).await?))
 }
 

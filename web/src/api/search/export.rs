@@ -14,11 +14,14 @@ use axum::{
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use protocol::v1;
 use serde::Deserialize;
+use service::budget::{self, Charge};
 use types::Name;
 use utoipa::IntoParams;
 
 use crate::{ApiError, Query, Scope};
 
+/// Memory for remembering one match: a digest in a hash table that may be half empty.
+const SEEN_BYTES: usize = 72;
 /// The names of all query parameters. Others are rejected, because a misspelled one would change the result.
 const PARAMETERS: [&str; 7] = ["format", "pattern", "hex", "wide", "nocase", "exact", "corpus"];
 
@@ -76,7 +79,9 @@ pub(super) async fn export_search(
         ..v1::SearchRequest::default()
     };
     let ended = scope.ended().boxed();
-    let mut export = Export { scope, ended, format, request, seen: SeenMatches::default(), is_finished: false };
+    let seen = SeenMatches::default();
+    let seen_charge = budget::charge(0).await?;
+    let mut export = Export { scope, ended, format, request, seen, seen_charge, is_finished: false };
     // The response starts after the first page, so that a rejected search has an error status.
     let first = export.next_page().await?;
     let chunks = stream::iter([format.header(), first]).chain(stream::unfold(export, Export::next_chunk));
@@ -107,6 +112,8 @@ struct Export {
     /// The request for the next page.
     request: v1::SearchRequest,
     seen: SeenMatches,
+    /// The memory of `seen`.
+    seen_charge: Charge,
     is_finished: bool,
 }
 
@@ -133,6 +140,7 @@ impl Export {
         self.request.cursor.clone_from(&response.page.cursor);
         self.is_finished = response.page.cursor.is_empty();
         let mut page = SearchPage::from(response);
+        self.seen_charge.resize(self.seen_charge.bytes() + page.items.len() * SEEN_BYTES).await?;
         self.seen.remove_repeats(&mut page);
         Ok(self.format.page(&page))
     }

@@ -19,6 +19,9 @@ const MAX_RETRIES = 4;
 
 export const POOL_POLL_MS = 2000;
 
+/** Number of times that a request is sent again while the server has no memory for it. */
+const MAX_BUSY_RETRIES = 3;
+
 /** A request that can be sent again. Unlike `clone`, `repeat` costs nothing unless it is needed. */
 class RepeatableRequest extends Request {
   readonly repeat: () => Request;
@@ -59,7 +62,10 @@ export const queryClient = new QueryClient({
     queries: {
       networkMode: "always",
       retry: (failures, error) =>
-        failures < MAX_RETRIES && error instanceof ApiError && [0, 429, 502, 503, 504].includes(error.status),
+        failures < MAX_RETRIES &&
+        error instanceof ApiError &&
+        [0, 429, 502, 503, 504].includes(error.status) &&
+        error.code !== "busy", // `send` has retried it
       retryDelay: (failures) => 400 * 2 ** failures,
     },
   },
@@ -81,26 +87,33 @@ export async function unwrap<T>(request: Promise<{ data?: T; error?: unknown; re
   throw new ApiError(response.status, body?.code ?? "unknown", message);
 }
 
-/** Sends a request. If it needs a scan worker that is still starting, sends it again once that worker is ready. */
+/** Sends a request. Sends it again if the server is busy, or once the scan worker that it needs has started. */
 async function send(request: RepeatableRequest): Promise<Response> {
   const tenant = /\/tenants\/([^/]+)/.exec(new URL(request.url).pathname)?.[1];
   let response = await fetch(request);
   // The request has not been carried out, so it is safe to repeat.
-  while (tenant && (await isWorkerStarting(response))) {
-    await pause(request.signal);
-    await waitForWorker(decodeURIComponent(tenant), request.signal);
-    response = await fetch(request.repeat());
+  for (let busyRetries = 0; tenant; response = await fetch(request.repeat())) {
+    const code = await unavailableCode(response);
+    if (code === "worker_starting") {
+      await pause(request.signal);
+      await waitForWorker(decodeURIComponent(tenant), request.signal);
+    } else if (code === "busy" && busyRetries++ < MAX_BUSY_RETRIES) {
+      await pause(request.signal, 1000 * Number(response.headers.get("Retry-After")) || POOL_POLL_MS);
+    } else {
+      break;
+    }
   }
   return response;
 }
 
-async function isWorkerStarting(response: Response): Promise<boolean> {
-  if (response.status !== 503) return false;
+/** Returns the error code of a response with status 503. */
+async function unavailableCode(response: Response): Promise<unknown> {
+  if (response.status !== 503) return undefined;
   const body = await response
     .clone()
     .json()
     .catch(() => undefined);
-  return body?.error?.code === "worker_starting";
+  return body?.error?.code;
 }
 
 /** Wakes a worker pool that is scaled to zero, and waits for a worker. Throws if none is expected. */
@@ -117,8 +130,8 @@ export async function waitForWorker(tenant: string, signal?: AbortSignal): Promi
   }
 }
 
-async function pause(signal: AbortSignal | undefined) {
-  await new Promise((resolve) => setTimeout(resolve, POOL_POLL_MS));
+async function pause(signal: AbortSignal | undefined, ms = POOL_POLL_MS) {
+  await new Promise((resolve) => setTimeout(resolve, ms));
   signal?.throwIfAborted();
 }
 

@@ -2516,7 +2516,7 @@ export interface components {
         };
         /** @description One problem that needs attention. */
         AttentionItem: {
-            /** @description The corpus of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files. */
+            /** @description The corpus of stalled work, of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files. */
             corpus: string | null;
             /**
              * Format: int64
@@ -2538,7 +2538,7 @@ export interface components {
          * @description The kind of a problem, most urgent first.
          * @enum {string}
          */
-        AttentionKind: "held_tenant" | "failing_job" | "gate_holding" | "missing_dataset" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
+        AttentionKind: "held_tenant" | "expiring_certificate" | "failing_job" | "stalled_work" | "short_lived_workers" | "gate_holding" | "missing_dataset" | "failing_destination" | "lost_findings" | "held_feed" | "held_rules" | "failing_feed" | "broken_rules" | "destination_approval" | "feed_approval" | "failed_listing" | "destination_warning" | "unscanned_files";
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
         AuditRecord: {
             /** @description The gRPC call, such as `Scan/PutCorpus`, or `Audit/Gap`. */
@@ -3230,7 +3230,7 @@ export interface components {
          * @description The category of an error. Each has one HTTP status.
          * @enum {string}
          */
-        ErrorCode: "invalid_input" | "unauthenticated" | "permission_denied" | "not_found" | "method_not_allowed" | "request_timeout" | "conflict" | "gone" | "too_large" | "unsupported_media_type" | "unknown_host" | "rate_limited" | "internal" | "unsupported" | "unavailable" | "worker_starting";
+        ErrorCode: "invalid_input" | "unauthenticated" | "permission_denied" | "not_found" | "method_not_allowed" | "request_timeout" | "conflict" | "gone" | "too_large" | "unsupported_media_type" | "unknown_host" | "rate_limited" | "internal" | "unsupported" | "unavailable" | "worker_starting" | "busy";
         /** @description The body of every error response. */
         ErrorResponse: {
             error: components["schemas"]["ApiError"];
@@ -4492,6 +4492,7 @@ export interface components {
              * @description The number of clean files that were not read, because the content index excluded them.
              */
             index_excluded: number;
+            listing_overdue_since: components["schemas"]["Time"] | null;
             outcomes: components["schemas"]["HuntOutcomes"];
             /**
              * Format: int64
@@ -5207,6 +5208,7 @@ export interface components {
                  * @description The number of clean files that were not read, because the content index excluded them.
                  */
                 index_excluded: number;
+                listing_overdue_since: components["schemas"]["Time"] | null;
                 outcomes: components["schemas"]["HuntOutcomes"];
                 /**
                  * Format: int64
@@ -7431,7 +7433,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7534,7 +7536,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7597,7 +7599,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7676,7 +7678,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7751,7 +7753,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7816,7 +7818,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7899,7 +7901,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -7982,7 +7984,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8071,7 +8073,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8160,7 +8162,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8262,7 +8264,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8351,7 +8353,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8454,7 +8456,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8597,7 +8599,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8700,7 +8702,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -8843,7 +8845,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9001,7 +9003,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9111,7 +9113,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9234,7 +9236,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9323,7 +9325,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9426,7 +9428,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9578,7 +9580,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9688,7 +9690,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9831,7 +9833,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -9974,7 +9976,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10086,7 +10088,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10198,7 +10200,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10310,7 +10312,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10413,7 +10415,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10502,7 +10504,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10605,7 +10607,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10757,7 +10759,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -10867,7 +10869,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11010,7 +11012,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11153,7 +11155,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11265,7 +11267,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11377,7 +11379,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11493,7 +11495,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11613,7 +11615,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11729,7 +11731,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11845,7 +11847,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -11965,7 +11967,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12083,7 +12085,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12233,7 +12235,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12393,7 +12395,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12552,7 +12554,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12696,7 +12698,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12848,7 +12850,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -12937,7 +12939,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13075,7 +13077,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13193,7 +13195,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13293,7 +13295,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13384,7 +13386,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13522,7 +13524,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13627,7 +13629,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13718,7 +13720,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13814,7 +13816,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13903,7 +13905,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -13992,7 +13994,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14100,7 +14102,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14224,7 +14226,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14372,7 +14374,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14495,7 +14497,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14607,7 +14609,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14745,7 +14747,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14883,7 +14885,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -14972,7 +14974,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15061,7 +15063,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15150,7 +15152,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15239,7 +15241,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15377,7 +15379,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15480,7 +15482,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15581,7 +15583,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15684,7 +15686,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15827,7 +15829,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -15946,7 +15948,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16053,7 +16055,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16161,7 +16163,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16264,7 +16266,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16353,7 +16355,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16491,7 +16493,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16614,7 +16616,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16714,7 +16716,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16812,7 +16814,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -16924,7 +16926,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17064,7 +17066,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17164,7 +17166,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17302,7 +17304,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17406,7 +17408,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17522,7 +17524,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17622,7 +17624,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17722,7 +17724,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17855,7 +17857,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -17975,7 +17977,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18113,7 +18115,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18236,7 +18238,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18374,7 +18376,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18512,7 +18514,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18650,7 +18652,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18739,7 +18741,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18842,7 +18844,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -18976,7 +18978,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19119,7 +19121,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19213,7 +19215,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19347,7 +19349,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19450,7 +19452,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19544,7 +19546,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19689,7 +19691,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19810,7 +19812,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -19913,7 +19915,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20056,7 +20058,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20164,7 +20166,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20269,7 +20271,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20405,7 +20407,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20524,7 +20526,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20627,7 +20629,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20776,7 +20778,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -20914,7 +20916,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21040,7 +21042,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21178,7 +21180,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21287,7 +21289,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21376,7 +21378,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21514,7 +21516,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21634,7 +21636,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21741,7 +21743,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21830,7 +21832,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -21968,7 +21970,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22066,7 +22068,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22224,7 +22226,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22313,7 +22315,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22405,7 +22407,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22522,7 +22524,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;
@@ -22639,7 +22641,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The cluster is unreachable or busy, or a scan worker is starting (`worker_starting`); a retry may succeed */
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
             503: {
                 headers: {
                     [name: string]: unknown;

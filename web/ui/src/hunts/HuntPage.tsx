@@ -130,7 +130,7 @@ function Progress({ hunt }: { hunt: Hunt }) {
           waiting ? (
             <Text value={waiting} />
           ) : fileRate === null ? (
-            RATE_HINTS[hunt.state]
+            RATE_HINTS[hunt.listing_overdue_since ? "overdue" : hunt.state]
           ) : (
             `${formatCount(fileRate)} files/s`
           )
@@ -148,6 +148,7 @@ function Progress({ hunt }: { hunt: Hunt }) {
 const RATE_HINTS = {
   running: "Measuring",
   caught_up: "New files are scanned as they arrive",
+  overdue: "New files wait for the next listing",
   paused: "The ruleset is paused",
   retired: "The ruleset is retired",
 };

@@ -19,9 +19,11 @@ const CONNECTIONS = {
 
 export function HuntBadge({ hunt }: { hunt: Hunt }) {
   const state = hunt.awaits_approval ? "held" : hunt.state;
+  const { tone, label } = STATES[state];
+  const isOverdue = Boolean(hunt.listing_overdue_since);
   return (
-    <Badge tone={STATES[state].tone} dot>
-      {STATES[state].label}
+    <Badge tone={isOverdue ? "warning" : tone} dot>
+      {isOverdue ? `${label}, listing overdue` : label}
     </Badge>
   );
 }

@@ -16,7 +16,10 @@ const feedPage = ({ name }: Item) => `/feeds/${name}`;
 
 const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Item) => string }> = {
   held_tenant: { label: "Tenant on hold", tone: "warning" },
+  expiring_certificate: { label: "Expiring certificate", tone: "danger" },
   failing_job: { label: "Failing job", tone: "danger" },
+  stalled_work: { label: "Stalled work", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
+  short_lived_workers: { label: "Short-lived workers", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   gate_holding: { label: "Held files", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   missing_dataset: { label: "Missing dataset", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
   failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },

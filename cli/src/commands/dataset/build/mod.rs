@@ -40,7 +40,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     args.check()?;
     // The library logs a warning for anything that it cannot clean up.
     let log = telemetry::Args { log: "dataset=warn".parse()?, log_format: Some(telemetry::Format::Text) };
-    let _logging = telemetry::init(&log);
+    telemetry::init_for_command(&log);
     let _dir_guard = missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
     let repository = open_or_create(&args.to)?;
     let bar = Bar::new(ctx.out.is_json());

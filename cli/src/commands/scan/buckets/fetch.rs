@@ -6,7 +6,7 @@ use corpus::GlobFilter;
 use download::{Downloaded, Downloader, Failure, Reservation, Share, Usage, memfd::MAX_IN_MEMORY_BYTES};
 use futures::StreamExt as _;
 use local_scan::{Content, ListedFile};
-use store::Entry;
+use store::{Entry, OutageRetries};
 use tokio::{
     sync::mpsc::Sender,
     task::{JoinError, JoinSet},
@@ -14,7 +14,7 @@ use tokio::{
 use types::Exception;
 
 use super::{Event, ObjectUrl, open::Source, url::is_addressable};
-use crate::{commands::scan::selection::too_large, render::one_line};
+use crate::{commands::scan::selection::too_large, render::one_line, report::notify};
 
 /// Maximum number of download tasks, at a few KB each. The buffer usually admits fewer, but does not count a task that
 /// has failed and is waiting to report that.
@@ -32,6 +32,11 @@ pub(super) struct Fetcher {
 impl Fetcher {
     /// Sends one event for every entry of `sources`. Fails if a download panics.
     pub(super) async fn run(self, sources: Vec<Source>) -> Result<(), JoinError> {
+        let retries = OutageRetries::new(|reason| notify(format!("note: retrying: {}", one_line(reason))));
+        retries.clone().scope(Box::pin(self.fetch_all(sources, retries))).await
+    }
+
+    async fn fetch_all(self, sources: Vec<Source>, retries: OutageRetries) -> Result<(), JoinError> {
         let (fetcher, mut tasks) = (Arc::new(self), JoinSet::new());
         for Source { url, downloader, mut entries, is_prefix: _ } in sources {
             while let Some(listed) = entries.next().await {
@@ -51,7 +56,7 @@ impl Fetcher {
                     tasks.join_next().await.transpose()?;
                 }
                 let (path, room) = (url.path_of(&entry.key), fetcher.reserve(entry.bytes).await);
-                tasks.spawn(Arc::clone(&fetcher).fetch(downloader.clone(), entry, path, room));
+                tasks.spawn(retries.clone().scope(Arc::clone(&fetcher).fetch(downloader.clone(), entry, path, room)));
             }
         }
         while tasks.join_next().await.transpose()?.is_some() {}

@@ -106,6 +106,7 @@ impl Slice {
             | Command::SetRulesetState { .. }
             | Command::OpenSession { .. }
             | Command::EndSessions { .. }
+            | Command::ReturnJobs(_)
             | Command::SettleListing { .. }
             | Command::AllocateNode
             | Command::Rescan { .. }

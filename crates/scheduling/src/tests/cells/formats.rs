@@ -17,7 +17,9 @@ fn source() -> Scenario {
 
 #[test]
 fn tenant_without_triage_moves_in_format_8() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     let bytes = source.state.export(&tenant).to_chunks()[0].bytes().to_vec();
     assert!(bytes.starts_with(b"\x87\xa6format\x08"), "a copy in format 8 has 7 fields");
     source.move_to(&mut target, &tenant, 2);
@@ -26,7 +28,9 @@ fn tenant_without_triage_moves_in_format_8() {
 
 #[test]
 fn copy_with_triage_is_prepared_only_once_every_member_reads_it() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     let (findings, state, user) = (vec![1], TriageState::Resolved, "analyst".to_owned());
     let triage = Command::SetTriage(SetTriage { tenant: tenant.clone(), findings, state, note: None, user });
     source.accept(triage.clone());
@@ -47,7 +51,9 @@ fn copy_with_triage_is_prepared_only_once_every_member_reads_it() {
 
 #[test]
 fn pending_alerts_move_once_every_member_reads_them() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     let put = put_destination("hook", destination_spec(), true);
     source.accept(put.clone());
     source.scan_next(&found(1, 2, &[]));
@@ -84,6 +90,24 @@ fn reused_files_move_once_every_member_reads_them() {
 
     source.hand_over(&mut target, &tenant, 2);
     assert_eq!(target.hunt(corpus, rules, 1).reused_files, 6);
+}
+
+#[test]
+fn returned_attempts_move_once_every_member_reads_them() {
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
+    let job = source.grant_to("stopped").unwrap();
+    source.accept(Command::ReturnJobs(crate::ReturnedJobs::Session(job.session)));
+    source.freeze_for(&mut target, &tenant, 2);
+
+    let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
+    target.accept(stage(&tenant, 2, manifest, chunks));
+    target.accept(Command::EnableLifecycle);
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableFormat15));
+
+    source.hand_over(&mut target, &tenant, 2);
+    assert_eq!(target.coverage(job.corpus(), job.targets()[0].ruleset).attempts_of(job.segment()).returned, 1);
 }
 
 #[test]
@@ -125,7 +149,9 @@ fn formats_rescan_moves_once_every_member_reads_it() {
 
 #[test]
 fn yara_x_rulesets_move_once_every_member_reads_them() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     source.accept(push_yara_x("rules"));
     source.freeze_for(&mut target, &tenant, 2);
 
@@ -139,7 +165,9 @@ fn yara_x_rulesets_move_once_every_member_reads_them() {
 
 #[test]
 fn policy_moves_once_every_member_reads_it() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     let hash = SuppressionTarget::Hash(Digest::of(b"file"));
     let change = PolicyChange::Suppress { target: hash, reason: "signed".to_owned(), expires_at: None };
     let suppress = Command::Policy(PolicyCommand { tenant: tenant.clone(), user: "ada".to_owned(), change });
@@ -158,7 +186,9 @@ fn policy_moves_once_every_member_reads_it() {
 
 #[test]
 fn ledger_accepts_facts_about_a_frozen_tenant_and_stays_in_its_cell() {
-    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let mut source = source();
+    let mut target = Scenario::cell("west");
+    let tenant = Tenant::default();
     source.freeze_for(&mut target, &tenant, 2);
     let frozen = source.state.export(&tenant);
     let (kind, subject, detail) = (FactKind::Removed, "ada".to_owned(), String::new());

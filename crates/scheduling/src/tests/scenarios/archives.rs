@@ -7,7 +7,7 @@ use types::{
 
 use crate::{
     ARCHIVES_FORMAT, ArchiveRescans, AttemptResult, CONTAINERS_FORMAT, Capabilities, Command, Event,
-    FAILED_ATTEMPTS_LIMIT, HuntState, HuntView, RescanScope, RulesetState, ScanDone,
+    FAILED_ATTEMPTS_LIMIT, HuntState, HuntView, RescanScope, RetryTimers, RulesetState, ScanDone,
     tests::harness::{Job, Scenario, clean, failed, listed_archive, target},
 };
 
@@ -279,6 +279,41 @@ fn periodic_retry_skips_archives() {
     let (hunts, scope) = due(&fixture);
     fixture.scenario.commit(Command::Rescan { hunts, scope });
     fixture.expect_rescan("a", OLD, &[6]);
+}
+
+#[test]
+fn container_without_temporary_space_is_retried_with_backoff() {
+    const WAIT_MS: u64 = 100;
+    let mut fixture = Fixture::new();
+    fixture.upgrade("a");
+    fixture.set_archives(Some(CONTAINERS));
+    let mut timers = RetryTimers::default();
+    let mut job = fixture.start("a").unwrap();
+    let mut due = |scenario: &Scenario| timers.due(&scenario.state, scenario.now(), WAIT_MS);
+    assert_eq!(due(&fixture.scenario).0, []);
+    for delay_ms in [WAIT_MS, 2 * WAIT_MS] {
+        let mut done = fixture.result(&job, OLD);
+        // File 0 has a finding, and file 3 has none.
+        for file in [0, 3].map(FileOrdinal) {
+            let archive = listed_archive(&[ArchiveProblem::TemporarySpace], CONTAINERS, OLD);
+            done.archives.as_mut().unwrap().listed.get_mut(&file).unwrap().problems = archive.problems;
+        }
+        fixture.scenario.settle(&job, &AttemptResult::Done(done));
+        assert_eq!(due(&fixture.scenario).0, []);
+        fixture.scenario.wait_ms(delay_ms - 10);
+        assert_eq!(due(&fixture.scenario).0, []);
+        fixture.scenario.wait_ms(10);
+        let (hunts, scope) = due(&fixture.scenario);
+        for command in fixture.scenario.state.container_retries(&hunts) {
+            fixture.scenario.commit(command);
+        }
+        fixture.scenario.commit(Command::Rescan { hunts, scope });
+        job = fixture.start("a").unwrap();
+        assert_eq!(fixture.repeated(&job), [0, 3]);
+    }
+    fixture.scenario.settle(&job, &AttemptResult::Done(fixture.result(&job, OLD)));
+    fixture.scenario.wait_ms(100 * WAIT_MS);
+    assert_eq!(due(&fixture.scenario).0, []);
 }
 
 #[test]

@@ -29,6 +29,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let user = User::new(ctx)?;
     user.expect_output("login", "admin")?;
     user.expect_output("status", "3 of 3 voters reachable")?;
+    user.expect_output("diagnose --json", "processes/node-3/metrics.txt")?;
     check_hunt_commands(&user, ctx.namespace())?;
     check_rule_changes(&user)?;
     access::add_web_server(ctx, &user)?;

@@ -17,11 +17,8 @@ use tokio::{
 use types::{Lock as _, Name, Tenant};
 
 use super::refresh::{REFRESH_INTERVAL, Refreshers};
-use crate::{ApiError, Scope};
+use crate::{ApiError, Scope, api::rules::sources};
 
-/// Maximum memory of the cached rulesets, and also of those that one request searches. A public rule takes about
-/// 2 KiB, and an entry of a hash list under 500 bytes.
-pub(super) const MAX_BYTES: usize = 512 << 20;
 /// Maximum number of cached rulesets, including those that could not be read.
 const MAX_RULESETS: usize = 20_000;
 /// Maximum number of versions that are read and indexed at once. Each may take a few times its 64 MiB.
@@ -38,6 +35,8 @@ struct Slots {
     by_key: HashMap<(Tenant, Name), Slot>,
     /// The sum of the slots' sizes.
     bytes: usize,
+    /// The limit on `bytes`.
+    max_bytes: usize,
 }
 
 struct Slot {
@@ -77,17 +76,25 @@ pub(super) struct Loaded {
     pub(super) is_new: bool,
 }
 
-impl Default for Catalog {
-    fn default() -> Self {
-        Self { slots: Mutex::default(), reads: Semaphore::new(MAX_READS), refreshers: Refreshers::default() }
-    }
-}
-
 impl Catalog {
+    /// Creates a cache of `max_bytes`. A public rule takes about 2 KiB, and an entry of a hash list under 500 bytes.
+    pub(crate) fn new(max_bytes: usize) -> Self {
+        let slots = Mutex::new(Slots { max_bytes, ..Slots::default() });
+        Self { slots, reads: Semaphore::new(MAX_READS), refreshers: Refreshers::default() }
+    }
+
+    pub(super) fn max_bytes(&self) -> usize {
+        self.slots.locked().max_bytes
+    }
+
     /// Returns the current version of `ruleset`, and reads it if its sources are not cached.
     pub(super) async fn get(&self, scope: &Scope, name: &Name, ruleset: &v1::Ruleset) -> Result<Loaded, ApiError> {
         let key = (scope.tenant().clone(), name.clone());
         let entry = self.slots.locked().entry(&key);
+        let has_sources =
+            entry.cached.locked().as_ref().is_some_and(|cached| cached.rules.history.has_same_sources(ruleset));
+        let bytes = if has_sources { 0 } else { sources::memory_for(sources::current_bytes(ruleset)) };
+        let _charge = service::budget::charge(bytes).await?;
         let updating = entry.update.lock().await;
         let known = entry.cached.locked().clone();
         let (mut cached, is_new) = match known {
@@ -99,7 +106,7 @@ impl Catalog {
         };
         if is_new {
             *entry.cached.locked() = Some(cached.clone());
-            self.slots.locked().resize(&key, cached.rules.heap_bytes(), MAX_BYTES);
+            self.slots.locked().resize(&key, cached.rules.heap_bytes());
         }
         drop(updating);
         cached.rules.activity = ruleset.state().into();
@@ -145,21 +152,21 @@ impl Slots {
         let slot = self.by_key.entry(key.clone()).or_insert_with(new);
         slot.used_at = now;
         let entry = Arc::clone(&slot.entry);
-        self.evict(MAX_BYTES);
+        self.evict();
         entry
     }
 
-    fn resize(&mut self, key: &(Tenant, Name), bytes: usize, max_bytes: usize) {
+    fn resize(&mut self, key: &(Tenant, Name), bytes: usize) {
         if let Some(slot) = self.by_key.get_mut(key) {
             self.bytes = self.bytes - slot.bytes + bytes;
             slot.bytes = bytes;
         }
-        self.evict(max_bytes);
+        self.evict();
     }
 
-    /// Removes the least recently used rulesets until the rest is within the limits.
-    fn evict(&mut self, max_bytes: usize) {
-        while self.bytes > max_bytes || self.by_key.len() > MAX_RULESETS {
+    /// Removes the least recently used rulesets until the rest is within the limits, or only one is left.
+    fn evict(&mut self) {
+        while (self.bytes > self.max_bytes && self.by_key.len() > 1) || self.by_key.len() > MAX_RULESETS {
             let oldest = self.by_key.iter().min_by_key(|(_, slot)| slot.used_at).map(|(key, _)| key.clone());
             let Some(removed) = oldest.and_then(|key| self.by_key.remove(&key)) else { return };
             self.bytes -= removed.bytes;
@@ -177,14 +184,14 @@ mod tests {
     fn least_recently_used_rulesets_of_any_tenant_are_evicted() {
         let keys: [(Tenant, Name); 3] =
             ["red", "blue", "green"].map(|tenant| (tenant.parse().unwrap(), "public".parse().unwrap()));
-        let mut slots = Slots::default();
+        let mut slots = Slots { max_bytes: 10, ..Slots::default() };
         for (key, later) in keys.iter().zip([2, 1, 3]) {
             slots.entry(key);
             slots.by_key.get_mut(key).unwrap().used_at += Duration::from_secs(later);
-            slots.resize(key, 4, 10);
+            slots.resize(key, 4);
         }
         assert_eq!((keys.each_ref().map(|key| slots.by_key.contains_key(key)), slots.bytes), ([true, false, true], 8));
-        slots.resize(&keys[0], 1, 10);
+        slots.resize(&keys[0], 1);
         assert_eq!((slots.by_key.len(), slots.bytes), (2, 5));
     }
 }

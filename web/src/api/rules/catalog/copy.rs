@@ -53,6 +53,7 @@ pub(super) struct CopiedSource {
 pub(super) async fn copy(scope: Scope, Json(request): Json<CopyRules>) -> Result<Json<CopiedRules>, ApiError> {
     scope.require("Scan/ReadRuleset")?;
     let selected = selection::by_ruleset(request.rules)?;
+    crate::api::rules::sources::reserve_for_any(&scope).await?;
     let listed = scope.cluster().rulesets().await?;
     let (mut sources, mut bytes) = (Vec::new(), 0);
     for (name, rules) in selected {

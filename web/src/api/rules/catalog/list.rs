@@ -11,7 +11,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use types::{Lock as _, Name, Severity};
 use utoipa::{IntoParams, ToSchema};
 
-use super::cache::{Loaded, MAX_BYTES};
+use super::cache::Loaded;
 use crate::{
     ApiError, Json, Page, Query, Scope,
     api::{
@@ -21,10 +21,16 @@ use crate::{
             types::{FindingsCoverage, SeverityLevel},
         },
         page::{Pager, item_id},
+        rules::sources::current_bytes,
     },
+    memory,
 };
 
 const MAX_TEXT_BYTES: usize = 4096;
+/// Maximum memory of the rulesets that one request searches.
+const MAX_BYTES: usize = 512 << 20;
+/// An index takes at most about this many times the size of its sources.
+const INDEX_FACTOR: u64 = 3;
 /// Time for which a request waits for the refresh that it starts. It waits longer if it has had to read a ruleset.
 const SHORT_WAIT: Duration = Duration::from_millis(80);
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -114,6 +120,10 @@ pub(super) async fn find(scope: Scope, Query(params): Query<FindRules>) -> Resul
     let pager = Pager::new(params.cursor.as_deref(), page_size(params.limit)?)?;
     let query = params.query()?;
     let selected = params.select(scope.cluster().rulesets().await?)?;
+    // The request keeps the indexes that do not fit in the cache.
+    let index_bytes = memory::times(selected.iter().map(|(_, ruleset)| INDEX_FACTOR * current_bytes(ruleset)).sum(), 1);
+    let cached_bytes = scope.state().features.rule_catalog.max_bytes();
+    memory::reserve(index_bytes.min(MAX_BYTES).saturating_sub(cached_bytes)).await?;
     let (searched, counted) = tokio::join!(Box::pin(load(&scope, selected)), Box::pin(findings::by_all_rules(&scope)));
     let Searched { rulesets, warnings, mut notes, pending } = searched;
     let (counts, matcher, coverage) = match counted {
@@ -191,15 +201,13 @@ struct Searched {
     pending: bool,
 }
 
-/// Gets the rulesets from the cache, as far as they fit in it.
+/// Gets the rulesets from the cache, up to [`MAX_BYTES`].
 async fn load(scope: &Scope, mut selected: Vec<(Name, v1::Ruleset)>) -> Searched {
-    let source_bytes = |ruleset: &v1::Ruleset| ruleset.versions.last().map_or(0, |current| current.source_bytes);
     // If some rulesets do not fit, they should be few.
-    selected.sort_by_key(|(_, ruleset)| source_bytes(ruleset));
+    selected.sort_by_key(|(_, ruleset)| current_bytes(ruleset));
     let (mut searched, mut loaded, mut bytes) = (Searched::default(), Vec::new(), 0);
     for (name, ruleset) in &selected {
-        // An index takes at most about 3 times the size of its sources.
-        if bytes + 3 * source_bytes(ruleset) > MAX_BYTES as u64 {
+        if bytes + INDEX_FACTOR * current_bytes(ruleset) > MAX_BYTES as u64 {
             let reason = "there are too many rules to search at once; select this ruleset alone";
             searched.warnings.push(format!("ruleset {name} was not searched: {reason}"));
             continue;

@@ -118,6 +118,8 @@ async fn advance_history(scope: &Scope, entry: &Entry) -> bool {
 }
 
 async fn compare_version(scope: &Scope, rules: &IndexedRuleset, number: u32) -> Result<History, ApiError> {
+    // An earlier version has about the size of the current one, which its index exceeds.
+    let _charge = service::budget::charge(rules.heap_bytes().saturating_mul(2)).await?;
     let reads = &scope.state().features.rule_catalog.reads;
     let _permit = reads.acquire().await.map_err(|error| ApiError::internal(&error))?;
     let (_, artifact) = scope.cluster().read_artifact(rules.index.ruleset(), Some(number)).await?;

@@ -1,6 +1,9 @@
 //! Makes glibc's allocator return freed memory to the operating system.
 //!
-//! Jobs run on many threads, and each of their arenas would otherwise stay as large as it ever was.
+//! Work runs on many threads, and each of their arenas would otherwise stay as large as it ever was.
+
+#[cfg(feature = "task")]
+pub(crate) use self::trimming::{note_freed, start_trimming};
 
 #[cfg(target_env = "gnu")]
 mod glibc {
@@ -21,7 +24,7 @@ mod glibc {
 ///
 /// By default, glibc raises that limit to twice the largest freed block, up to 64 MiB, and [`trim`] does not release
 /// that memory. A fixed limit also stops it from adjusting the size at which it maps a block, so that is set too.
-pub(crate) fn configure() {
+pub fn configure() {
     #[cfg(target_env = "gnu")]
     {
         glibc::mallopt(glibc::M_TRIM_THRESHOLD, 1 << 20);
@@ -30,9 +33,56 @@ pub(crate) fn configure() {
 }
 
 /// Releases the free pages within all arenas. Blocks the calling thread.
-pub(crate) fn trim() {
+pub fn trim() {
     #[cfg(target_env = "gnu")]
     glibc::malloc_trim(0);
+}
+
+#[cfg(feature = "task")]
+mod trimming {
+    use std::{
+        sync::{
+            OnceLock,
+            atomic::{AtomicUsize, Ordering},
+        },
+        thread::{self, Thread},
+        time::Duration,
+    };
+
+    /// Amount of freed memory that justifies a pass over the arenas.
+    const MIN_FREED_BYTES: usize = 32 << 20;
+    const MIN_INTERVAL: Duration = Duration::from_millis(500);
+
+    static FREED_BYTES: AtomicUsize = AtomicUsize::new(0);
+    static THREAD: OnceLock<Option<Thread>> = OnceLock::new();
+
+    /// Starts the thread that trims. It has normal priority, because it holds the allocator's locks.
+    pub(crate) fn start_trimming() {
+        THREAD.get_or_init(|| {
+            let spawned = thread::Builder::new().name("heap".to_owned()).spawn(run);
+            let spawned = spawned.inspect_err(|error| tracing::warn!(%error, "failed to start the heap's thread"));
+            Some(spawned.ok()?.thread().clone())
+        });
+    }
+
+    /// Reports that about `bytes` have been freed.
+    pub(crate) fn note_freed(bytes: usize) {
+        if let Some(Some(thread)) = THREAD.get()
+            && FREED_BYTES.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) >= MIN_FREED_BYTES
+        {
+            thread.unpark();
+        }
+    }
+
+    fn run() {
+        loop {
+            thread::park();
+            // A charge may also be released just before its memory.
+            thread::sleep(MIN_INTERVAL);
+            FREED_BYTES.store(0, Ordering::Relaxed);
+            super::trim();
+        }
+    }
 }
 
 #[cfg(all(test, target_env = "gnu"))]

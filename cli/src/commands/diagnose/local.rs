@@ -1,0 +1,80 @@
+//! Collects the settings and log files of `dragnet up` from its data directory.
+
+use std::{fs, io, path::PathBuf};
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+use telemetry::redact;
+
+use super::{bundle::Bundle, listings::redact_json, logs};
+use crate::{dirs, report::UsageError};
+
+/// The data directory of `dragnet.service`.
+const SERVICE_DIR: &str = "/var/lib/dragnet";
+
+pub(super) struct LocalCluster {
+    dir: PathBuf,
+    /// The content of `up.json`, which is missing if the first start failed.
+    settings: Result<Value>,
+}
+
+impl LocalCluster {
+    pub(super) fn open(dir: PathBuf) -> Result<Self> {
+        let logs = dir.join("logs");
+        fs::metadata(&logs).with_context(|| {
+            UsageError(format!("failed to open {}; pass the data directory of `dragnet up`", logs.display()))
+        })?;
+        let read = || anyhow::Ok(serde_json::from_slice::<Value>(&fs::read(dir.join("up.json"))?)?);
+        let settings = read();
+        Ok(Self { dir, settings })
+    }
+
+    /// Returns the cluster in a default directory that has one of `addresses`.
+    pub(super) fn find(addresses: &[String]) -> Option<Self> {
+        let dirs = dirs::data_dir().into_iter().chain([SERVICE_DIR.into()]);
+        let is_selected = |local: &Self| local.addresses().iter().any(|address| addresses.contains(address));
+        dirs.filter_map(|dir| Self::open(dir).ok()).find(is_selected)
+    }
+
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let number = |name: &str| u16::try_from(self.settings.as_ref().ok()?[name].as_u64()?).ok();
+        let (Some(first), Some(members)) = (number("port"), number("orchestrators")) else { return Vec::new() };
+        (first..first.saturating_add(members)).map(|port| format!("127.0.0.1:{port}")).collect()
+    }
+
+    /// Returns the address at which `dragnet up` serves the metrics of all processes.
+    pub(super) fn metrics_address(&self, bundle: &mut Bundle) -> Option<String> {
+        let address = fs::read_to_string(self.dir.join("metrics/address")).ok();
+        if address.is_none() {
+            bundle.skip("the metrics of `dragnet up`".to_owned(), "it is not running, or belongs to another user");
+        }
+        address
+    }
+
+    pub(super) fn collect(&self, bundle: &mut Bundle) -> Result<()> {
+        match &self.settings {
+            Ok(settings) => {
+                bundle.add(&["up.json"], &format!("{:#}\n", redact_json("", settings.clone(), redact::setting)))?;
+            }
+            Err(error) => bundle.fail("the settings of `dragnet up`".to_owned(), error),
+        }
+        match self.log_files() {
+            Ok(files) => files.iter().try_for_each(|(name, path)| logs::collect(path, name, bundle))?,
+            Err(error) => bundle.fail("the log files of `dragnet up`".to_owned(), &error.into()),
+        }
+        Ok(())
+    }
+
+    /// Returns the name and the log file of each process.
+    fn log_files(&self) -> io::Result<Vec<(String, PathBuf)>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(self.dir.join("logs"))? {
+            let entry = entry?;
+            if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".log") {
+                files.push((name.to_owned(), entry.path()));
+            }
+        }
+        files.sort();
+        Ok(files)
+    }
+}

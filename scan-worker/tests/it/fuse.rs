@@ -1,0 +1,193 @@
+//! A FUSE file system of one directory, whose server can withhold the replies to one kind of request.
+//!
+//! The layouts of the messages are those of `<linux/fuse.h>`.
+
+use std::{
+    fs::File,
+    io::{Read as _, Write as _},
+    path::{Path, PathBuf},
+    process::Command,
+    sync::{Arc, Mutex},
+    thread,
+};
+
+use types::Lock as _;
+
+const LOOKUP: u32 = 1;
+const FORGET: u32 = 2;
+pub(crate) const GETATTR: u32 = 3;
+pub(crate) const OPEN: u32 = 14;
+pub(crate) const READ: u32 = 15;
+const RELEASE: u32 = 18;
+pub(crate) const FLUSH: u32 = 25;
+pub(crate) const INIT: u32 = 26;
+const OPENDIR: u32 = 27;
+pub(crate) const READDIR: u32 = 28;
+const RELEASEDIR: u32 = 29;
+const INTERRUPT: u32 = 36;
+const BATCH_FORGET: u32 = 42;
+
+const ROOT: u64 = 1;
+const HEADER_BYTES: usize = 40;
+const ENOENT: i32 = 2;
+const ENOSYS: i32 = 38;
+
+/// A mounted file system. Its files are named `0`, `1` and so on, and their inodes start at 2.
+pub(crate) struct Fuse {
+    mount_point: PathBuf,
+    server: Arc<Server>,
+}
+
+struct Server {
+    device: File,
+    files: Vec<Vec<u8>>,
+    hang: Mutex<Hang>,
+}
+
+#[derive(Default)]
+struct Hang {
+    operation: Option<u32>,
+    /// If set, only the reads that cover this offset hang.
+    offset: Option<u64>,
+    /// If set, only the requests for the files below this number hang.
+    files: Option<u64>,
+    withheld: Vec<Vec<u8>>,
+}
+
+impl Fuse {
+    /// Mounts `files`. The server starts by withholding the replies to `operation`, if there is one.
+    pub(crate) fn mount(mount_point: &Path, files: Vec<Vec<u8>>, operation: Option<u32>) -> Self {
+        std::fs::create_dir_all(mount_point).unwrap();
+        let device = File::options().read(true).write(true).open("/dev/fuse").unwrap();
+        let mut mount = Command::new("mount");
+        mount.args(["-i", "-t", "fuse", "-o", "fd=0,rootmode=40000,user_id=0,group_id=0", "test"]).arg(mount_point);
+        assert!(mount.stdin(device.try_clone().unwrap()).status().unwrap().success());
+        let server = Arc::new(Server { device, files, hang: Mutex::new(Hang { operation, ..Hang::default() }) });
+        let serving = Arc::clone(&server);
+        thread::spawn(move || serving.serve());
+        Self { mount_point: mount_point.to_owned(), server }
+    }
+
+    pub(crate) fn hang(&self, operation: u32) {
+        self.server.hang.locked().operation = Some(operation);
+    }
+
+    pub(crate) fn hang_reads_at(&self, offset: u64) {
+        *self.server.hang.locked() = Hang { operation: Some(READ), offset: Some(offset), ..Hang::default() };
+    }
+
+    /// Limits the hang to the first `count` files.
+    pub(crate) fn limit_hang(&self, count: u64) {
+        self.server.hang.locked().files = Some(count);
+    }
+
+    pub(crate) fn is_withholding(&self) -> bool {
+        !self.server.hang.locked().withheld.is_empty()
+    }
+
+    pub(crate) fn resume(&self) {
+        let hang = std::mem::take(&mut *self.server.hang.locked());
+        hang.withheld.iter().for_each(|request| self.server.reply(request));
+    }
+}
+
+impl Drop for Fuse {
+    fn drop(&mut self) {
+        self.resume();
+        let _ = Command::new("umount").args(["-i", "-l"]).arg(&self.mount_point).status();
+    }
+}
+
+impl Server {
+    fn serve(&self) {
+        let mut buffer = vec![0; 1 << 20];
+        while let Ok(length) = (&self.device).read(&mut buffer) {
+            let request = &buffer[..length];
+            let mut hang = self.hang.locked();
+            let covers = |offset: u64| {
+                let start = u64_at(request, HEADER_BYTES + 8);
+                let bytes = u32_at(request, HEADER_BYTES + 16);
+                (start..start + u64::from(bytes)).contains(&offset)
+            };
+            let is_affected = hang.files.is_none_or(|count| (2..count + 2).contains(&u64_at(request, 16)));
+            if hang.operation == Some(u32_at(request, 4)) && is_affected && hang.offset.is_none_or(covers) {
+                hang.withheld.push(request.to_vec());
+            } else {
+                self.reply(request);
+            }
+        }
+    }
+
+    fn reply(&self, request: &[u8]) {
+        let operation = u32_at(request, 4);
+        if matches!(operation, FORGET | BATCH_FORGET | INTERRUPT) {
+            return;
+        }
+        let (error, body) = match self.execute(operation, u64_at(request, 16), &request[HEADER_BYTES..]) {
+            Ok(body) => (0, body),
+            Err(error) => (-error, Vec::new()),
+        };
+        let length = u32::try_from(16 + body.len()).unwrap();
+        let reply = [&length.to_ne_bytes()[..], &error.to_ne_bytes(), &request[8..16], &body].concat();
+        let _ = (&self.device).write(&reply); // fails if the request was aborted
+    }
+
+    fn execute(&self, operation: u32, inode: u64, arguments: &[u8]) -> Result<Vec<u8>, i32> {
+        Ok(match operation {
+            // Version 7.31, with the readahead, the flags, the queue limits and the size of writes.
+            INIT => [words(&[7, 31, 1 << 17, 0, 0, 4096]), vec![0; 40]].concat(),
+            LOOKUP => {
+                let name = String::from_utf8_lossy(arguments);
+                let index: usize = name.trim_end_matches('\0').parse().map_err(|_| ENOENT)?;
+                self.files.get(index).ok_or(ENOENT)?;
+                let inode = index as u64 + 2;
+                [longs(&[inode, 0, 0, 0, 0]), self.attributes(inode)].concat()
+            }
+            GETATTR => [longs(&[0, 0]), self.attributes(inode)].concat(),
+            OPEN | OPENDIR => longs(&[0, 0]),
+            FLUSH | RELEASE | RELEASEDIR => Vec::new(),
+            READ => {
+                let offset = usize::try_from(u64_at(arguments, 8)).unwrap();
+                let rest = self.content(inode).get(offset..).unwrap_or_default();
+                rest[..rest.len().min(u32_at(arguments, 16) as usize)].to_vec()
+            }
+            READDIR => (u64_at(arguments, 8)..self.files.len() as u64).flat_map(directory_entry).collect(),
+            _ => return Err(ENOSYS),
+        })
+    }
+
+    fn content(&self, inode: u64) -> &[u8] {
+        &self.files[usize::try_from(inode).unwrap() - 2]
+    }
+
+    fn attributes(&self, inode: u64) -> Vec<u8> {
+        let (size, mode) = if inode == ROOT { (0, 0o40_755) } else { (self.content(inode).len() as u64, 0o100_644) };
+        [longs(&[inode, size, 0, 1, 1, 1]), words(&[0, 0, 0, mode, 1, 0, 0, 0, 4096, 0])].concat()
+    }
+}
+
+fn directory_entry(index: u64) -> Vec<u8> {
+    let name = index.to_string();
+    let regular_file = 8;
+    let mut entry =
+        [longs(&[index + 2, index + 1]), words(&[u32::try_from(name.len()).unwrap(), regular_file])].concat();
+    entry.extend(name.bytes());
+    entry.resize(entry.len().next_multiple_of(8), 0);
+    entry
+}
+
+fn words(values: &[u32]) -> Vec<u8> {
+    values.iter().flat_map(|value| value.to_ne_bytes()).collect()
+}
+
+fn longs(values: &[u64]) -> Vec<u8> {
+    values.iter().flat_map(|value| value.to_ne_bytes()).collect()
+}
+
+fn u32_at(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_ne_bytes(bytes[offset..offset + 4].try_into().unwrap())
+}
+
+fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_ne_bytes(bytes[offset..offset + 8].try_into().unwrap())
+}

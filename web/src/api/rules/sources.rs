@@ -1,0 +1,36 @@
+//! Reserves the memory for reading the stored sources of rulesets.
+
+use client::names::has_name;
+use protocol::v1;
+use types::{MAX_RULESET_BYTES, Name};
+
+use crate::{ApiError, Scope, memory};
+
+/// Memory per byte of sources: the stored artifact, its parsed form, and an index or a response.
+const BYTES_PER_SOURCE_BYTE: usize = 6;
+
+/// Returns the memory for reading a version whose sources have this size.
+pub(crate) fn memory_for(source_bytes: u64) -> usize {
+    memory::times(source_bytes, BYTES_PER_SOURCE_BYTE)
+}
+
+/// Returns the size of the sources of a ruleset's current version.
+pub(crate) fn current_bytes(ruleset: &v1::Ruleset) -> u64 {
+    ruleset.versions.last().map_or(0, |current| current.source_bytes)
+}
+
+/// Reserves the memory for reading any one version of a ruleset.
+///
+/// Queries and reports are not listed, so an unknown name counts as the largest possible ruleset.
+pub(crate) async fn reserve(scope: &Scope, name: &Name) -> Result<(), ApiError> {
+    let rulesets = scope.cluster().rulesets().await?;
+    let ruleset = rulesets.iter().find(|ruleset| has_name(ruleset.key.as_ref(), name.as_str()));
+    let largest = ruleset.and_then(|ruleset| ruleset.versions.iter().map(|version| version.source_bytes).max());
+    memory::reserve(memory_for(largest.unwrap_or(MAX_RULESET_BYTES as u64))).await
+}
+
+/// Reserves the memory for reading the current versions of the tenant's rulesets, one at a time.
+pub(crate) async fn reserve_for_any(scope: &Scope) -> Result<(), ApiError> {
+    let largest = scope.cluster().rulesets().await?.iter().map(current_bytes).max();
+    memory::reserve(memory_for(largest.unwrap_or(0))).await
+}

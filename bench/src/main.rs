@@ -17,6 +17,7 @@
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
 //! verdicts ──► cluster, MinIO, counting proxy ──► receiver ───────────► report ──► table, target/bench/verdicts.json
+//! memory ──► three orchestrators and a web server ◄── every read ─────► report ──► table, target/bench/memory.json
 //! index ──► cluster, S3 server, with and without the content index ───► report ──► table, target/bench/index.json
 //! bucket ──► cluster, curl and yara (the peer) ──► delaying proxy ────► report ──► table, target/bench/bucket.json
 //! compaction ──► cluster, a bulk load (the peer) ──► measure ─────────► report ──► table, target/bench/compaction.json
@@ -47,6 +48,7 @@ mod lookup;
 mod losses;
 mod machine;
 mod measure;
+mod memory;
 mod on_demand;
 mod operator;
 mod peer;
@@ -104,6 +106,8 @@ enum Bench {
     Events(events::Args),
     /// Measure verdicts: the leader's memory under concurrent calls, bursts of uploads, and reads after small changes
     Verdicts(verdicts::Args),
+    /// Measure the peak memory of the leader and the web server under every read call and every background job
+    Memory(memory::Args),
     /// Measure the content index: size, build speed, and hunts of single rules on a bucket with and without it
     Index(index::Args),
     /// Compare hunts on a bucket with simulated cloud delays with those without, and with a download and yara
@@ -144,6 +148,7 @@ fn main() -> ExitCode {
         Bench::Compaction(args) => compaction::run(&args),
         Bench::Events(args) => events::run(&args),
         Bench::Verdicts(args) => verdicts::run(&args),
+        Bench::Memory(args) => memory::run(&args),
         Bench::Index(args) => index::run(&args),
         Bench::Bucket(args) => bucket::run(&args),
         Bench::Listing(args) => listing::run(&args),

@@ -105,6 +105,11 @@ pub(crate) fn peak_memory(pid: u32) -> Result<f64> {
     memory(pid, "VmHWM:")
 }
 
+/// Lowers a process's peak resident memory to its current value. See `clear_refs` in proc(5).
+pub(crate) fn reset_peak_memory(pid: u32) -> Result<()> {
+    fs::write(format!("/proc/{pid}/clear_refs"), "5").context("failed to reset the peak memory of a process")
+}
+
 /// Returns a process's resident memory in MiB, excluding pages that are backed by a file on disk.
 pub(crate) fn anonymous_memory(pid: u32) -> Result<f64> {
     Ok(memory(pid, "RssAnon:")? + memory(pid, "RssShmem:")?)

@@ -27,7 +27,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     while Instant::now() < end || times[0].len() <= WARM_UP_CALLS {
         for (client, times) in clients.iter_mut().zip(&mut times) {
             let started = Instant::now();
-            let request = v1::ListHuntsRequest { tenant: TENANT.to_owned(), include_superseded: false };
+            let request = v1::ListHuntsRequest { tenant: TENANT.to_owned(), ..Default::default() };
             let hunts = client.list_hunts(request).await?.into_inner().hunts;
             times.push(started.elapsed().as_secs_f64() * 1e3);
             ensure!(hunts.len() == RULESETS as usize, "expected {RULESETS} hunts, found {}", hunts.len());

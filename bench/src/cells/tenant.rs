@@ -48,7 +48,7 @@ pub(super) async fn create(site: &Site, cell: &Cell, segments: u32, files_per_se
 
 /// Returns the tenant's current hunts, as served at `address`.
 pub(super) async fn hunts(address: &str) -> Result<Vec<v1::Hunt>> {
-    let request = v1::ListHuntsRequest { tenant: TENANT.to_owned(), include_superseded: false };
+    let request = v1::ListHuntsRequest { tenant: TENANT.to_owned(), ..Default::default() };
     Ok(ScanClient::new(channel(address)?).list_hunts(request).await?.into_inner().hunts)
 }
 

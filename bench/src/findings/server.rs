@@ -20,7 +20,7 @@ use crate::measure::peak_memory;
 const TENANT: &str = "/tenants/default";
 const FINDINGS: &str = "/tenants/default/findings";
 /// Timeout for startup, for building the index and for each read.
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Server {
@@ -86,13 +86,21 @@ impl Server {
     }
 
     /// Sends a POST request for `path`, which is relative to the tenant.
-    pub(super) fn post_to_tenant(&self, path: &str, body: &Value) -> Result<Value> {
+    pub(crate) fn post_to_tenant(&self, path: &str, body: &Value) -> Result<Value> {
         Ok(serde_json::from_reader(self.request("POST", &format!("{TENANT}{path}"), &body.to_string())?.1)?)
     }
 
     pub(super) fn download(&self, path: &str, to: &Path) -> Result<()> {
         let (_, mut body) = self.request("GET", &format!("{FINDINGS}{path}"), "")?;
         io::copy(&mut body, &mut File::create(to)?).map(drop).context("failed to save the export")
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
     }
 
     /// Returns the server's peak resident memory in MiB.

@@ -65,8 +65,14 @@ impl Chunk {
 
     /// Returns `start`, padded with zeros to one tar block, in a stored Deflate block.
     fn block(start: &[u8]) -> Self {
-        let (mut plain, length) = (start.to_vec(), TAR_BLOCK_BYTES as u64);
+        let mut plain = start.to_vec();
         plain.resize(TAR_BLOCK_BYTES, 0);
+        Self::stored(plain)
+    }
+
+    /// Returns `plain` in a stored Deflate block.
+    fn stored(plain: Vec<u8>) -> Self {
+        let length = plain.len() as u64;
         let mut deflated = little_endian(&[(0, 1), (length, 2), (!length, 2)]);
         deflated.extend(&plain);
         Self { plain, deflated }
@@ -81,7 +87,7 @@ impl Member<'_> {
     }
 
     fn size(&self) -> usize {
-        TAR_BLOCK_BYTES + self.body.len() * CHUNK_BYTES
+        self.head.plain.len() + self.body.len() * CHUNK_BYTES
     }
 }
 
@@ -109,6 +115,17 @@ pub(super) fn write(path: &Path, format: Format, bytes: usize) -> Result<usize> 
     // Otherwise writeback would slow down the first measurement.
     out.into_inner()?.sync_all()?;
     Ok(count)
+}
+
+/// Writes a ZIP file of `count` members that contain only their names.
+pub(crate) fn write_small_members(path: &Path, count: u32) -> Result<()> {
+    let members = (0..count).map(|number| {
+        let name = format!("{:03}/{number:07}.dat", number / 1000);
+        Member { head: Chunk::stored(name.clone().into_bytes()), name, body: Vec::new() }
+    });
+    let mut out = BufWriter::new(File::create(path)?);
+    write_zip(&mut out, members)?;
+    Ok(out.flush()?)
 }
 
 fn write_tar_gz<'p>(out: &mut impl Write, members: impl Iterator<Item = Member<'p>>) -> io::Result<()> {

@@ -3,7 +3,7 @@
 //! Both sides may use every core, and their times include compiling the rules. Only one archive and its extracted files
 //! are on disk at a time.
 
-mod archive;
+pub(crate) mod archive;
 
 use std::fs::{self, File};
 use std::io::Write as _;

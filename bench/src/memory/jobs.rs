@@ -1,0 +1,99 @@
+//! Gives work to the background jobs that have none while the data is only read.
+//!
+//! The scheduled ones, such as the scrub, backups, garbage collection and the consistency check, run throughout.
+
+use std::{fs, path::Path, thread::sleep, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use testkit::{receiver::Receiver, server};
+
+use super::{
+    Session,
+    data::{self, CORPUS, LOGS, RULESET},
+    deployment::Deployment,
+};
+use crate::{cluster::SWEEP_TIMEOUT, report::Row};
+
+pub(super) fn measure(session: &mut Session<'_>, dir: &Path) -> Result<()> {
+    type Work = fn(&Session<'_>, &Path) -> Result<()>;
+    let steps: [(&str, Work); 4] = [
+        ("jobs: record a second report", record_report),
+        ("jobs: follow a feed that loses findings", follow_feed),
+        ("jobs: pin triaged findings", pin_findings),
+        ("jobs: replay all findings as alerts", replay_alerts),
+    ];
+    let time = Duration::from_secs(session.args.seconds);
+    for (name, work) in steps {
+        if session.is_selected(name) {
+            session.measure(name, |session| work(session, dir).map(|()| String::new()))?;
+        }
+    }
+    let jobs = session.runtime.block_on(async { session.cluster.client().find_leader(time).await })?.jobs;
+    let mut failing = 0;
+    for job in &jobs {
+        if let Some(error) = &job.error {
+            println!("job {} is failing: {error}", job.name);
+            failing += 1;
+        } else if job.last_success_ms == 0 {
+            println!("job {} has had no work yet", job.name);
+        }
+    }
+    session.rows.push(Row::expect_equal(&format!("failing jobs, of {}", jobs.len()), "jobs", failing, 0));
+    Ok(())
+}
+
+fn run(cluster: &Deployment, line: &str) -> Result<Vec<serde_json::Value>> {
+    cluster.dragnet(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Adds a report with as many hits as the first, and removes it.
+fn record_report(session: &Session<'_>, dir: &Path) -> Result<()> {
+    let cluster = session.cluster;
+    let line = format!("report add {}/advisory.txt --title second --corpus {LOGS} --max-places 1", dir.display());
+    run(cluster, &line)?;
+    let reports = run(cluster, "report list")?;
+    let report = reports.iter().find(|report| report["title"] == "second").and_then(|report| report["name"].as_str());
+    run(cluster, &format!("report remove {}", report.context("the report is not listed")?)).map(drop)
+}
+
+/// Lets a feed add a rule that matches every log, and replaces the rule with one that matches none.
+fn follow_feed(session: &Session<'_>, dir: &Path) -> Result<()> {
+    let cluster = session.cluster;
+    let rule = |domain: u32| format!("rule relay {{ strings: $a = \"{} \" condition: $a }}", data::domain(domain));
+    let origin = server::serve(move |_| server::Reply::new(200, rule(0)));
+    run(cluster, &format!("feeds add relays --url http://{origin}/relays.yar --corpus {LOGS}"))?;
+    run(cluster, "feeds poll relays")?;
+    let watch = format!("hunt watch relays --until-caught-up --timeout {SWEEP_TIMEOUT}");
+    run(cluster, &watch)?;
+    run(cluster, "feeds remove relays")?;
+    fs::write(dir.join("relays.yar"), rule(999))?;
+    run(cluster, &format!("rules push {}/relays.yar --corpus {LOGS} --yes", dir.display()))?;
+    run(cluster, &watch)?;
+    run(cluster, "rules retire relays").map(drop)
+}
+
+/// Starts work on the findings of one rule, which are in every segment of a corpus.
+fn pin_findings(session: &Session<'_>, _: &Path) -> Result<()> {
+    for state in ["in_progress", "new"] {
+        let filter = json!({"ruleset": [RULESET], "corpus": [CORPUS], "rule": ["family_000"]});
+        session.web.post_to_tenant("/findings/triage", &json!({"filter": filter, "state": state}))?;
+    }
+    Ok(())
+}
+
+/// Delivers alerts until the time limit, but for at least 15 s.
+fn replay_alerts(session: &Session<'_>, _: &Path) -> Result<()> {
+    let cluster = session.cluster;
+    let receiver = Receiver::start();
+    run(cluster, &format!("alerts add bench --url {}", receiver.url("/alerts")))?;
+    run(cluster, "alerts replay bench")?;
+    let mut requests = 0;
+    for _ in 0..session.args.seconds.max(15) {
+        sleep(Duration::from_secs(1));
+        requests += receiver.take().len();
+    }
+    run(cluster, "alerts remove bench")?;
+    ensure!(requests > 0, "no alert was delivered");
+    Ok(())
+}

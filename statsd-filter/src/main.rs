@@ -5,11 +5,12 @@ use std::process::ExitCode;
 use clap::Parser;
 use statsd_filter::config::{Args, Command, Config};
 use statsd_filter::explain::explain;
-use statsd_filter::server::Server;
+use statsd_filter::server::{Server, block_signals};
 use telemetry::exit;
 
 fn main() -> ExitCode {
     let Args { command, settings, telemetry } = Args::parse();
+    let signals = block_signals();
     let telemetry = telemetry::init(&telemetry);
     let config = match Config::load(&settings) {
         Ok(config) => config,
@@ -19,7 +20,7 @@ fn main() -> ExitCode {
         println!("{}", explain(&config.policy.rules, &name));
         return ExitCode::SUCCESS;
     }
-    match Server::bind(settings, config).and_then(Server::run) {
+    match signals.and_then(|signals| Server::bind(settings, config, signals)).and_then(Server::run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => telemetry.fail(exit::FAILURE, &error),
     }

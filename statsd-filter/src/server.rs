@@ -63,11 +63,19 @@ enum Event {
     ThreadEnded,
 }
 
+/// Blocks the signals that the server handles, and returns them.
+///
+/// Call this before any thread starts, including the log's. Threads inherit the mask, so only the signal thread
+/// receives them.
+pub fn block_signals() -> Result<SigSet, Error> {
+    let signals: SigSet = [Signal::SIGHUP, Signal::SIGTERM, Signal::SIGINT].into_iter().collect();
+    signals.thread_block().map_err(Error::Signals)?;
+    Ok(signals)
+}
+
 impl Server {
-    pub fn bind(settings: Settings, config: Config) -> Result<Self, Error> {
-        // Block signals before opening any socket. Threads inherit the mask, so only the signal thread receives them.
-        let signals: SigSet = [Signal::SIGHUP, Signal::SIGTERM, Signal::SIGINT].into_iter().collect();
-        signals.thread_block().map_err(Error::Signals)?;
+    /// Opens the sockets. `signals` is the result of [`block_signals`].
+    pub fn bind(settings: Settings, config: Config, signals: SigSet) -> Result<Self, Error> {
         let Config { fixed, target, policy, pack } = config;
         let (mut listen, mut listeners) = (Vec::new(), Vec::new());
         for address in &fixed.listen {

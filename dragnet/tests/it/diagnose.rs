@@ -47,7 +47,8 @@ fn plant(cluster: &mut Cluster) -> Vec<String> {
     cluster.up(&[&flags[..], &["--archive-passwords", passwords.to_str().unwrap()]].concat());
 
     let webhook = format!("http://{closed}/planted-path?key=planted-query");
-    let destination = cluster.ok(&["alerts", "add", "hook", "--url", &webhook]);
+    let url_file = cluster.write_dir("secrets", &[("url", &webhook)]).join("url");
+    let destination = cluster.ok(&["alerts", "add", "hook", "--url-file", url_file.to_str().unwrap()]);
     let feed = format!("http://{closed}/planted-feed.yar");
     cluster.run(&["feeds", "add", "feed", "--url", &feed, "--token-file", passwords.to_str().unwrap()]);
     let token = cluster.ok(&["token", "create", "robot", "--role", "viewer"]);

@@ -35,8 +35,15 @@ const OWN_CRATES: &[&str] = &[
     "router", "scan_worker", "scanner", "service", "shadow", "shard", "site", "store", "verdicts", "web",
 ];
 /// The modules of those crates that format values into messages.
-const FORMATTING_MODULES: &[&str] =
-    &["kv_server::server", "orchestrator::artifacts", "orchestrator::proposer::actions", "scanner::notices"];
+const FORMATTING_MODULES: &[&str] = &[
+    "dataset::build::source::rocksdb",
+    "kv_server::server",
+    "operator::pki::ca",
+    "orchestrator::artifacts",
+    "orchestrator::proposer::actions",
+    "scanner::notices",
+    "scanner::process",
+];
 
 /// Returns whether the log messages of a module are string literals. A test checks this against the sources.
 pub fn has_literal_messages(target: &str) -> bool {

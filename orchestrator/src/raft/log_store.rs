@@ -61,17 +61,39 @@ impl raft_log::Types for WalTypes {
     }
 }
 
+/// Counts the log's syncs, so that a disk that no longer completes them is noticed.
+#[derive(Debug, Default)]
+pub(crate) struct Syncs {
+    requested: AtomicU64,
+    completed: AtomicU64,
+}
+
+impl Syncs {
+    /// Returns the number of completed syncs, or `None` if no further one is pending.
+    pub(crate) fn completed_while_pending(&self) -> Option<u64> {
+        let completed = self.completed.load(Ordering::Relaxed);
+        (self.requested.load(Ordering::Relaxed) > completed).then_some(completed)
+    }
+}
+
+/// The callback of a requested sync.
+pub(crate) struct Flushed {
+    recipient: Recipient,
+    syncs: Arc<Syncs>,
+}
+
 /// The recipient of a sync notification.
-pub(crate) enum Flushed {
+enum Recipient {
     Append(IOFlushed<TypeConfig>),
     Wait(oneshot::Sender<io::Result<()>>),
 }
 
 impl raft_log::Callback for Flushed {
     fn send(self, result: Result<(), io::Error>) {
-        match self {
-            Self::Append(callback) => callback.io_completed(result),
-            Self::Wait(waiter) => drop(waiter.send(result)), // the receiver may have stopped waiting
+        self.syncs.completed.fetch_add(1, Ordering::Relaxed);
+        match self.recipient {
+            Recipient::Append(callback) => callback.io_completed(result),
+            Recipient::Wait(waiter) => drop(waiter.send(result)), // the receiver may have stopped waiting
         }
     }
 }
@@ -81,6 +103,7 @@ impl raft_log::Callback for Flushed {
 pub struct LogStore {
     log: Shared<Mutex<RaftLog<WalTypes>>>,
     appended_bytes: Arc<AtomicU64>,
+    syncs: Arc<Syncs>,
 }
 
 impl LogStore {
@@ -93,12 +116,16 @@ impl LogStore {
         config.wal.flush_batch_wait = Some(FLUSH_WAIT);
         config.log_cache_capacity = Some(CACHE_BYTES);
         let log = RaftLog::open(Arc::new(config))?;
-        Ok(Self { log: Shared::new(Mutex::new(log)), appended_bytes: Arc::default() })
+        Ok(Self { log: Shared::new(Mutex::new(log)), appended_bytes: Arc::default(), syncs: Arc::default() })
     }
 
     /// Returns the number of bytes appended since the process started.
     pub fn appended_bytes(&self) -> u64 {
         self.appended_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn syncs(&self) -> Arc<Syncs> {
+        Arc::clone(&self.syncs)
     }
 
     /// Returns the total size of the log's files in bytes, or 0 if the log has failed.
@@ -136,6 +163,12 @@ impl LogStore {
         self.log.lock().map_err(|_| io::Error::other("the log's lock is poisoned"))
     }
 
+    /// Starts a sync of the changes so far, whose result goes to `recipient`.
+    fn request_sync(&self, log: &mut RaftLog<WalTypes>, recipient: Recipient) -> io::Result<()> {
+        self.syncs.requested.fetch_add(1, Ordering::Relaxed);
+        log.flush(true, Some(Flushed { recipient, syncs: self.syncs() }))
+    }
+
     /// Calls `write` and waits until its changes are synced to disk.
     async fn synced(
         &self,
@@ -145,7 +178,7 @@ impl LogStore {
         {
             let mut log = self.log()?;
             write(&mut log)?;
-            log.flush(true, Some(Flushed::Wait(sender)))?;
+            self.request_sync(&mut log, Recipient::Wait(sender))?;
         }
         receiver.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
     }
@@ -215,7 +248,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let record = log.append([(Packed(entry.log_id), Packed(entry.payload))])?;
             self.appended_bytes.fetch_add(record.size, Ordering::Relaxed);
         }
-        log.flush(true, Some(Flushed::Append(callback)))
+        self.request_sync(&mut log, Recipient::Append(callback))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

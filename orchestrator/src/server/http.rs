@@ -1,6 +1,6 @@
 //! HTTP endpoints for health checks and metrics, available as soon as the ports are bound.
 //!
-//! `/healthz` succeeds unless the event loop has stalled. `/readyz` also needs the node to be in contact with a leader,
+//! `/healthz` succeeds unless the member has stalled. `/readyz` also needs the node to be in contact with a leader,
 //! and to have caught up.
 
 use std::{

@@ -70,7 +70,8 @@ impl Server {
         health.set_node(&node);
         let serving = grpc::serve(Arc::clone(&node), authenticator, listener);
         tasks.spawn_fallible(serving.map_err(move |source| Error::Serve { address, source }));
-        health.watchdog.start(driver.pulse()).map_err(|error| Error::Task { reason: error.to_string() })?;
+        let watching = health.watchdog.start(driver.pulse(), node.replica.log.syncs());
+        watching.map_err(|error| Error::Task { reason: error.to_string() })?;
         tasks.spawn(driver.run(stop));
         tasks.spawn_loop(&node, |node| health.watchdog.clone().step_down_while_stalled(Arc::clone(&node.replica)));
         tasks.spawn_monitor(&node, last_write);

@@ -1,5 +1,5 @@
-//! Detects that the leader's event loop has stalled. The member then fails its health checks and steps down, and later
-//! exits.
+//! Detects that the event loop or the Raft log has stalled. The member then fails its health checks and steps down, and
+//! later exits. The log is watched separately, because a leader commits without its own disk if its followers have theirs.
 //!
 //! The watchdog has its own thread, because the runtime may be stuck too. It counts its own checks instead of reading a
 //! clock, so the time for which a machine is paused does not count. While other threads want to run, a check counts only
@@ -18,7 +18,10 @@ use std::{
 use cpu_time::ThreadTime;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Replica, transfer_leadership};
+use crate::{
+    cluster::{Replica, transfer_leadership},
+    raft::log_store::Syncs,
+};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without progress after which the member is unhealthy and steps down.
@@ -37,7 +40,7 @@ pub(super) struct Watchdog {
     is_stalled: Arc<AtomicBool>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
     Healthy,
     Stalled,
@@ -53,17 +56,17 @@ struct Silence {
 
 impl Watchdog {
     /// Starts the thread, which ends when `pulse` is dropped.
-    pub(super) fn start(&self, pulse: Weak<AtomicU64>) -> io::Result<()> {
+    pub(super) fn start(&self, pulse: Weak<AtomicU64>, syncs: Arc<Syncs>) -> io::Result<()> {
         let watchdog = self.clone();
-        thread::Builder::new().name("watchdog".to_owned()).spawn(move || watchdog.watch(&pulse)).map(drop)
+        thread::Builder::new().name("watchdog".to_owned()).spawn(move || watchdog.watch(&pulse, &syncs)).map(drop)
     }
 
     /// Returns the text of a health check, or the reason why it fails.
     pub(super) fn check(&self) -> Result<&'static str, String> {
-        if self.is_stalled() { Err("the event loop has stalled".to_owned()) } else { Ok("ok") }
+        if self.is_stalled() { Err("the event loop or the Raft log has stalled".to_owned()) } else { Ok("ok") }
     }
 
-    /// Hands leadership to another voter whenever the loop is stalled. Never returns.
+    /// Hands leadership to another voter whenever the member is stalled. Never returns.
     pub(super) async fn step_down_while_stalled(self, replica: Arc<Replica>) {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -71,7 +74,7 @@ impl Watchdog {
             let has_other_voters = || replica.members().iter().any(|member| is_other_voter(member.id, member.voter));
             if self.is_stalled() && replica.raft.is_leader() && has_other_voters() {
                 match transfer_leadership(&replica, None, TRANSFER_TIMEOUT).await {
-                    Ok(to) => tracing::warn!(to, "stepped down because the event loop has stalled"),
+                    Ok(to) => tracing::warn!(to, "stepped down because this member has stalled"),
                     Err(error) => tracing::warn!(error, "failed to step down"),
                 }
             }
@@ -82,20 +85,23 @@ impl Watchdog {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
-    fn watch(&self, pulse: &Weak<AtomicU64>) {
-        let mut silence = Silence::default();
+    fn watch(&self, pulse: &Weak<AtomicU64>, syncs: &Syncs) {
+        let mut event_loop = Silence::default();
+        let mut log = Silence::default();
         loop {
             thread::sleep(CHECK_INTERVAL);
             let Some(pulse) = pulse.upgrade().map(|pulse| pulse.load(Ordering::Relaxed)) else { return };
-            let verdict = silence.check(pulse, available_cpu_share);
+            let of_log = log.check_if_busy(syncs.completed_while_pending(), available_cpu_share);
+            let verdict = event_loop.check(pulse, available_cpu_share).max(of_log);
             let was_stalled = self.is_stalled.swap(verdict != Verdict::Healthy, Ordering::Relaxed);
-            let seconds = silence.counted.as_secs();
+            let seconds = event_loop.counted.max(log.counted).as_secs();
+            let kind = if of_log == Verdict::Healthy { "event_loop" } else { "raft_log" };
             match (verdict, was_stalled) {
-                (Verdict::Healthy, true) => tracing::info!("the event loop has recovered"),
-                (Verdict::Stalled, false) => tracing::error!(seconds, "the event loop has stalled"),
+                (Verdict::Healthy, true) => tracing::info!("this member has recovered from a stall"),
+                (Verdict::Stalled, false) => tracing::error!(kind, seconds, "this member has stalled"),
                 (Verdict::Healthy, false) | (Verdict::Stalled, true) => {}
                 (Verdict::Exit, _) => {
-                    tracing::error!(seconds, "exiting because the event loop has stalled; check the disk of --dir");
+                    tracing::error!(kind, seconds, "exiting because this member has stalled; check the disk of --dir");
                     telemetry::flush();
                     // An orderly shutdown would wait for the loop. All acknowledged entries are on disk.
                     process::exit(telemetry::exit::FAILURE.into());
@@ -106,6 +112,15 @@ impl Watchdog {
 }
 
 impl Silence {
+    /// Like [`Self::check`], for a part that has a pulse only while it has work.
+    fn check_if_busy(&mut self, pulse: Option<u64>, cpu_share: impl FnOnce() -> f64) -> Verdict {
+        let Some(pulse) = pulse else {
+            self.counted = Duration::ZERO;
+            return Verdict::Healthy;
+        };
+        self.check(pulse, cpu_share)
+    }
+
     /// Counts one check. `cpu_share` is called only if the pulse has not changed.
     fn check(&mut self, pulse: u64, cpu_share: impl FnOnce() -> f64) -> Verdict {
         if std::mem::replace(&mut self.pulse, pulse) == pulse {
@@ -158,6 +173,16 @@ mod tests {
     #[test]
     fn loop_that_lacks_cpu_time_gets_longer() {
         assert_eq!([1.0, 0.25, 0.0].map(checks_until_failure), [[15, 45], [60, 180], [150, 450]]);
+    }
+
+    #[test]
+    fn log_stalls_only_while_a_sync_is_pending() {
+        let mut silence = Silence::default();
+        let mut worst_verdict = |pulse, checks| (0..checks).map(|_| silence.check_if_busy(pulse, || 1.0)).max();
+        assert_eq!(worst_verdict(None, 100), Some(Verdict::Healthy));
+        assert_eq!(worst_verdict(Some(7), 16), Some(Verdict::Stalled));
+        assert_eq!(worst_verdict(None, 1), Some(Verdict::Healthy));
+        assert_eq!(worst_verdict(Some(7), 14), Some(Verdict::Healthy));
     }
 
     #[test]

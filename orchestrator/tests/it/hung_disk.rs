@@ -59,8 +59,8 @@ async fn only_member_fails_its_health_check_and_exits() {
             cluster.get(0, "/healthz").await.filter(|(status, _)| *status != 200)
         })
         .await;
-        assert_eq!(page, (503, "the event loop has stalled\n".to_owned()));
-        let is_exiting = async || cluster.log(0).contains("exiting because the event loop has stalled");
+        assert_eq!(page, (503, "the event loop or the Raft log has stalled\n".to_owned()));
+        let is_exiting = async || cluster.log(0).contains("exiting because this member has stalled");
         eventually("the member starts to exit", is_exiting).await;
     };
     tokio::select! {
@@ -81,9 +81,11 @@ async fn another_member_takes_over() {
     cluster.start_all().await;
     assert_eq!(cluster.wait_for_leader().await, 0);
 
+    // The followers are a majority, so the leader still commits.
     disk.freeze();
     cluster.put_plain_corpus("first").await;
-    cluster.put_plain_corpus("second").await;
     let is_leader = async |index| cluster.status(index).await.is_some_and(|status| status.leader_id == status.node_id);
     eventually("another member is the leader", async || is_leader(1).await || is_leader(2).await).await;
+    assert_eq!(cluster.wait_for_page(0, "/healthz").await.0, 503);
+    cluster.put_plain_corpus("second").await;
 }

@@ -1,4 +1,4 @@
-//! The process's standard error, which a server writes through a [`Queue`], so that a stalled reader cannot stop it.
+//! The process's standard error, which a server writes through a queue, so that a stalled reader cannot stop it.
 //!
 //! Lines that do not fit are dropped and counted. An event with a field named `audit` is an audit record, and is never
 //! dropped. A process that does not start the queue writes directly, and loses nothing.

@@ -98,7 +98,7 @@ fn text_body(indicator: &ReportIndicator) -> String {
     }
     let mut patterns = token::patterns(kind, value);
     let is_token = if block_list::applies_to(indicator) {
-        format!("({ANY_TOKEN} and not ({}))", block_list::condition())
+        format!("({ANY_TOKEN} and not ({}))", block_list::condition(patterns.len()))
     } else {
         ANY_TOKEN.to_owned()
     };
@@ -115,13 +115,12 @@ fn possible_body(indicator: &ReportIndicator, strong_rule: &str) -> String {
         patterns.extend(fragments);
         or_fragment(ANY_TOKEN)
     } else if block_list::applies_to(indicator) {
-        // Only the first pattern can be an entry.
-        patterns.truncate(1);
+        patterns.truncate(block_list::ENTRY_PATTERNS);
         if has_weak_fragments(indicator) {
             patterns.extend(fragments);
-            or_fragment("$text")
+            or_fragment(ANY_TOKEN)
         } else {
-            "$text".to_owned()
+            ANY_TOKEN.to_owned()
         }
     } else {
         patterns = fragments;

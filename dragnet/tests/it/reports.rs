@@ -254,6 +254,42 @@ fn name_outside_its_listed_directory_and_entry_of_a_block_list_are_only_possible
 }
 
 #[test]
+fn block_lists_are_told_from_records_in_both_encodings() {
+    let fixture = CorpusFixture::start();
+    let layouts = [
+        ("possible", "@\r\n"),
+        ("possible", "127.0.0.1\t@\n"),
+        ("possible", "http://@:8080/a/b.sh\n"),
+        ("possible", "    \"@\",\n"),
+        ("possible", r"0.0.0.0 @\n"),
+        ("possible", r#"{"action":{"type":"block"},"condition":{"urlFilter":"||@^"}},"#),
+        ("strong", "1700000000 @\n"),
+        ("strong", "@ 93.184.216.34\n"),
+        ("strong", "https://@/,2026-01-02\n"),
+        ("strong", "\"@\",\"@\",\"93.184.216.34\"\r\n"),
+        ("strong", r#"{"url":"https://@/a.html","time":1700000000},"#),
+        ("strong", r#"{"time":"2026-01-02T09:14:07Z","query":"@","rule":"||@^"},"#),
+    ];
+    let mut names: Vec<_> = (0..1500).map(|number| format!("ads{number}.example")).collect();
+    names.insert(700, "moth.example.com".to_owned());
+    let mut expected = Vec::new();
+    for (number, (grade, layout)) in layouts.into_iter().enumerate() {
+        let text: String = names.iter().map(|name| layout.replace('@', name)).collect();
+        let utf16: String = text.chars().flat_map(|character| [character, '\0']).collect();
+        for (host, content) in [(format!("utf8-{number}"), text), (format!("utf16-{number}"), utf16)] {
+            fixture.write(&format!("files/{host}/data"), &content);
+            expected.push(format!("{host} {grade} token"));
+        }
+    }
+    let _worker = start(&fixture, &[]);
+    fixture.write("iocs.txt", "moth.example.com\n");
+    let mut hits = Answer::of(&fixture, &["add", "iocs.txt"]).hits("moth.example.com");
+    hits.sort();
+    expected.sort();
+    assert_eq!(hits, expected);
+}
+
+#[test]
 fn only_strong_hits_that_are_not_dismissed_make_a_host_affected() {
     let fixture = CorpusFixture::start();
     fixture.write("files/ws-1/log", "CONNECT moth.example.com:443");

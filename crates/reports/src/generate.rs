@@ -7,7 +7,7 @@ use protocol::name_evidence::{STREAM_SEPARATORS, prefetch_stem};
 use types::{
     RulesetSource,
     lifecycle::IDENTITY_NAMESPACE,
-    report::{FRAGMENT_PREFIX, rule_suffix},
+    report::{FRAGMENT_PREFIX, prefetch_hashes, rule_suffix},
 };
 
 use crate::{
@@ -168,8 +168,13 @@ fn push_name_rules(text: &mut String, indicator: &ReportIndicator, title: &str) 
         push_rule(text, &rule, indicator, title, &format!("condition:\n        {has_name}"));
         return;
     }
-    let regexes = indicator.directories.iter().map(|directory| token::directory_regex(directory));
-    let is_in_place = regexes.map(|regex| format!("filepath matches {regex}")).collect::<Vec<_>>().join(" or ");
+    let mut places = Vec::new();
+    for directory in &indicator.directories {
+        places.push(format!("filepath matches {}", token::directory_regex(directory)));
+        let hashes = prefetch_hashes(directory, &indicator.value).join("|");
+        places.push(format!(r"filename matches /-({hashes})\.pf$/i"));
+    }
+    let is_in_place = places.join(" or ");
     push_rule(text, &rule, indicator, title, &format!("condition:\n        ({has_name}) and ({is_in_place})"));
     let elsewhere = format!("condition:\n        ({has_name}) and not ({is_in_place})");
     push_rule(text, &format!("{POSSIBLE_PREFIX}{rule}"), indicator, title, &elsewhere);

@@ -11,6 +11,8 @@ pub const DEFINITION_NAMESPACE: &str = "report";
 pub const ENTRY_PREFIX: &str = "// indicator ";
 /// The prefix of every pattern that matches text without one or both of its boundaries.
 pub const FRAGMENT_PREFIX: &str = "$part";
+/// Number of volumes on which a listed path is recognized in the name of a Prefetch file.
+const PREFETCH_VOLUMES: u32 = 16;
 
 /// The way in which a file has an indicator, from the most to the least conclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -123,8 +125,11 @@ impl StoredIndicator {
     /// Grades a file or member that a look-up has found.
     pub fn of_look_up(&self, path: &str, member: &[String]) -> (HitKind, Grade) {
         let kind = if self.is_hash() { HitKind::FileHash } else { HitKind::FileName };
+        let name = member.last().map_or(path, String::as_str);
         let is_in_place = self.directories.is_empty()
-            || self.directories.iter().any(|directory| is_in_directory(path, member, directory));
+            || self.directories.iter().any(|directory| {
+                is_in_directory(path, member, directory) || is_prefetch_file_of(name, directory, &self.value)
+            });
         (kind, if is_in_place { self.best_grade() } else { Grade::Possible })
     }
 
@@ -193,6 +198,27 @@ pub fn rule_suffix(value: &str) -> String {
     Digest::of(value.as_bytes()).to_string()[..12].to_owned()
 }
 
+/// Returns the hashes in the names of the Prefetch files of `program` in `directory`, one for each volume.
+///
+/// Since Vista, Windows hashes the program's device path. `directory` must start at the root of the volume.
+pub fn prefetch_hashes(directory: &str, program: &str) -> Vec<String> {
+    let hash_on = |volume: u32| {
+        let path = format!(r"\Device\HarddiskVolume{volume}\{directory}\{program}").to_uppercase();
+        let bytes = path.encode_utf16().flat_map(u16::to_le_bytes);
+        let hash = bytes.fold(314_159_u32, |hash, byte| hash.wrapping_mul(37).wrapping_add(u32::from(byte)));
+        format!("{hash:08x}")
+    };
+    (1..=PREFETCH_VOLUMES).map(hash_on).collect()
+}
+
+/// Returns whether the name at the end of `path` shows that `program` ran from `directory`.
+fn is_prefetch_file_of(path: &str, directory: &str, program: &str) -> bool {
+    let path = path.to_ascii_lowercase();
+    let Some((_, end)) = path.rsplit_once('-') else { return false };
+    let Some(found) = end.strip_suffix(".pf") else { return false };
+    prefetch_hashes(directory, program).iter().any(|hash| hash == found)
+}
+
 /// Returns whether the directory of a file or member ends with `directory`, in any case.
 fn is_in_directory(path: &str, member: &[String], directory: &str) -> bool {
     let names = [path].into_iter().chain(member.iter().map(String::as_str));
@@ -228,6 +254,19 @@ mod tests {
         let grade = |member: &str| name.of_look_up("/in/ws-1.zip", &[member.to_owned()]).1;
         assert_eq!(grade("C/programdata/cache/a.exe"), Grade::Strong);
         assert_eq!(grade("C/ProgramData/Cache/Old/a.exe"), Grade::Possible);
+    }
+
+    #[test]
+    fn prefetch_file_is_strong_if_its_name_has_the_hash_of_the_listed_path() {
+        let grade = |directory: &str, path: &str| {
+            let directories = vec![directory.to_owned()];
+            let name = StoredIndicator { value: "cmd.exe".to_owned(), directories, ..StoredIndicator::default() };
+            name.of_look_up(path, &[]).1
+        };
+        for path in ["/in/Prefetch/CMD.EXE-89305D47.pf", "/in/Prefetch/CMD.EXE-4A81B364.pf"] {
+            assert_eq!(grade(r"Windows\System32", path), Grade::Strong);
+            assert_eq!(grade(r"ProgramData\Cache", path), Grade::Possible);
+        }
     }
 
     #[test]

@@ -271,12 +271,13 @@ fn result(id: usize, entry: &Entry, places: Places, gaps: &Gaps, max_places: usi
     let mut hosts: Vec<_> = kept.iter().filter_map(|it| it.host.as_ref()).filter(|it| all_hosts.insert(*it)).collect();
     hosts.truncate(max_hosts);
     hosts.sort();
-    let ReportIndicator { kind, value, label, .. } = entry.indicator.clone();
+    let ReportIndicator { kind, value, label, directories, .. } = entry.indicator.clone();
     let result = IndicatorResult {
         id,
         kind,
         value,
         label,
+        directories,
         verdict,
         grade,
         dismissed: false,

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::{IndicatorResult, ReportAnswer, ReportPlace};
 
-const COLUMNS: [&str; 20] = [
+const COLUMNS: [&str; 21] = [
     "kind",
     "indicator",
     "label",
@@ -29,6 +29,7 @@ const COLUMNS: [&str; 20] = [
     "gone_reason",
     "grade",
     "evidence",
+    "listed_directories",
 ];
 
 /// The file format of an exported report.
@@ -61,11 +62,16 @@ fn csv(answer: &ReportAnswer) -> String {
         let (verdict, count) = (verdict.text().replace(' ', "_"), place_count.to_string());
         let reason = reason.as_deref().or(capped).unwrap_or_default();
         let start = [kind.name(), result.name(), label.as_str(), verdict.as_str(), reason, count.as_str()];
-        if places.is_empty() {
-            push(&start);
+        let directories = result.directories.join("; ");
+        let mut rows: Vec<_> = places.iter().map(place_cells).collect();
+        if rows.is_empty() {
+            rows.push(Default::default());
         }
-        for cells in places.iter().map(place_cells) {
-            push(&start.into_iter().chain(cells.iter().map(String::as_str)).collect::<Vec<_>>());
+        for cells in &rows {
+            let mut row = start.to_vec();
+            row.extend(cells.iter().map(String::as_str));
+            row.push(&directories);
+            push(&row);
         }
     }
     for left_out in &answer.excluded {

@@ -156,6 +156,9 @@ pub struct IndicatorResult {
     pub kind: IndicatorKind,
     pub value: String,
     pub label: String,
+    /// The ends of the directories in which a file name is strong evidence. Absent if its grade is the same in all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<String>,
     pub verdict: Verdict,
     /// The grade of the best hit. Null unless the verdict is `seen`.
     #[schema(value_type = Option<GradeSchema>, required)]

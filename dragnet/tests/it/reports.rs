@@ -137,7 +137,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
         "{csv}"
     );
     assert!(
-        csv.lines().any(|row| row.contains(&dropper) && row.ends_with(r#","deleted","strong","file_hash""#)),
+        csv.lines().any(|row| row.contains(&dropper) && row.ends_with(r#","deleted","strong","file_hash","""#)),
         "{csv}"
     );
     assert!(csv.contains(r#""excluded","a common file name""#), "{csv}");
@@ -250,6 +250,7 @@ fn name_outside_its_listed_directory_and_entry_of_a_block_list_are_only_possible
     };
     let names = ["ws-1 strong token", "ws-2 possible token", "ws-3 strong file_name", "ws-4 possible file_name"];
     assert_eq!(hits("lampsrv.exe"), names);
+    assert_eq!(answer.result("lampsrv.exe")["directories"], json!([r"ProgramData\Cache"]));
     assert_eq!(hits("moth.example.com"), ["ws-1 strong token", "ws-2 possible token", "ws-3 possible token"]);
 }
 

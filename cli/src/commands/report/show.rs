@@ -248,6 +248,9 @@ fn describe(result: &IndicatorResult, excerpts: &Excerpts) -> Vec<String> {
     }
     headline += &weakness(result.grade);
     let mut details: Vec<_> = result.reason.as_deref().map(one_line).into_iter().collect();
+    if !result.directories.is_empty() {
+        details.push(format!("listed in {}", one_line(&result.directories.join(", "))));
+    }
     if result.verdict == Verdict::Seen {
         let at_least = if result.place_count_capped { "at least " } else { "" };
         let hosts =

@@ -90,6 +90,7 @@ function Rows({ rows, report, onOpen }: { rows: Row[]; report: string; onOpen: (
             <tr key={`${row.kind} ${row.value}`}>
               <th scope="row" className="fill">
                 <IndicatorName indicator={row} />
+                <Directories directories={row.directories} />
               </th>
               <td className="muted">{KIND_NAMES[row.kind]}</td>
               <td>{"verdict" in row ? <ResultBadge result={row} /> : <Badge>Left out</Badge>}</td>
@@ -114,6 +115,15 @@ function Rows({ rows, report, onOpen }: { rows: Row[]; report: string; onOpen: (
       </Table>
       {more}
     </>
+  );
+}
+
+function Directories({ directories }: { directories: string[] | undefined }) {
+  if (!directories?.length) return null;
+  return (
+    <div className="report-reason muted">
+      <Text value={`Listed in ${directories.join(", ")}`} />
+    </div>
   );
 }
 

@@ -47,9 +47,9 @@ impl ChangedFiles {
         let corpus = state.corpus(id)?;
         // A backoff would keep the verdict of a replaced file, and delay that of its new version.
         self.backoff.record(id, if corpus.spec.is_gated() { Vec::new() } else { stored }, postponed, now);
-        for v1::UnverifiedFiles { segment, keys } in unverified {
-            if corpus.segment(SegmentOrdinal(segment)).is_some() {
-                self.unverified.record(state, id, SegmentOrdinal(segment), keys);
+        for files in unverified {
+            if corpus.segment(SegmentOrdinal(files.segment)).is_some() {
+                self.unverified.record(state, id, files);
             }
         }
         self.record_replacements(state, id, replacements);

@@ -53,10 +53,17 @@ pub(crate) enum Sender {
         request: u64,
     },
     /// The leader itself, which repeats a look-up.
-    Leader,
+    Leader {
+        /// Whether the look-up counts as an event, and so retries unreadable files.
+        is_event: bool,
+    },
 }
 
 impl Sender {
+    fn is_event(&self) -> bool {
+        !matches!(self, Self::Leader { is_event: false })
+    }
+
     pub(super) fn answer(self, sessions: &mut Sessions, result: Result<(), HintError>) {
         match self {
             Self::Caller(reply) => drop(reply.send(Ok(result))), // the caller may have disconnected
@@ -64,7 +71,7 @@ impl Sender {
                 let refusal = result.err().map(|error| error.to_string()).unwrap_or_default();
                 sessions.send(stream.session, Message::Answer(v1::Answer { request, refusal }));
             }
-            Self::Watch { .. } | Self::Leader => {}
+            Self::Watch { .. } | Self::Leader { .. } => {}
         }
     }
 }
@@ -206,7 +213,7 @@ impl Events {
             look_up.keys.sort_unstable();
             look_up.keys.dedup();
         }
-        let events = self.hints.running(id, lease).filter(|(sender, _)| !matches!(sender, Sender::Leader));
+        let events = self.hints.running(id, lease).filter(|(sender, _)| sender.is_event());
         let named: BTreeSet<&Vec<u8>> = events.flat_map(|(_, keys)| keys).collect();
         let named = (0..).zip(&look_up.keys).filter(|(_, key)| named.contains(key));
         look_up.event_keys = named.map(|(position, _)| position).collect();
@@ -294,7 +301,7 @@ impl Events {
     /// not, or may have been told that its keys are queued.
     fn collect_answers(&mut self, corpus: CorpusId) {
         let answers = self.hints.take_answers();
-        if answers.iter().any(|answer| matches!(answer, (Sender::Caller(_) | Sender::Leader, Err(_)))) {
+        if answers.iter().any(|answer| matches!(answer, (Sender::Caller(_) | Sender::Leader { .. }, Err(_)))) {
             self.record_loss(corpus);
         }
         self.answers.extend(answers);

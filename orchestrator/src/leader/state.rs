@@ -421,16 +421,22 @@ impl LeaderState {
     /// Queues look-ups for the changed files whose backoff has ended, and for the unverified files whose jobs have
     /// ended. Corpora without events or verdicts wait for their next listing instead.
     pub(crate) fn look_up_postponed(&mut self, view: &StateView) {
-        let mut due = self.changed.backoff.take_due(view.time());
-        for (corpus, check) in view.read(|state| self.changed.unverified.take_due(state)) {
-            match check {
-                Check::LookUp(keys) => due.push((corpus, keys)),
-                Check::List => self.events.record_loss(corpus),
-            }
+        let mut due = Vec::new();
+        for (corpus, keys) in self.changed.backoff.take_due(view.time()) {
+            // The postponed change may be an event's retry of an unreadable file. Storing the file ends these look-ups,
+            // so one retry cannot cause the next.
+            due.push((corpus, Check::LookUp { keys, is_event: true }));
         }
-        for (corpus, keys) in due {
-            if view.read(|state| state.corpus(corpus).is_some_and(has_look_ups)) {
-                self.enqueue_changes(view, corpus, Changes { keys, relist: false }, Sender::Leader);
+        due.extend(view.read(|state| self.changed.unverified.take_due(state)));
+        for (corpus, check) in due {
+            match check {
+                Check::LookUp { keys, is_event } => {
+                    if view.read(|state| state.corpus(corpus).is_some_and(has_look_ups)) {
+                        let changes = Changes { keys, relist: false };
+                        self.enqueue_changes(view, corpus, changes, Sender::Leader { is_event });
+                    }
+                }
+                Check::List => self.events.record_loss(corpus),
             }
         }
     }

@@ -245,16 +245,38 @@ async fn unverified_files_are_looked_up_after_the_scan_of_their_segment() {
     let pages: Vec<_> = pages.try_collect().await.unwrap();
     assert_eq!(pages.last().unwrap().being_read, [0]);
 
-    let unverified = vec![v1::UnverifiedFiles { segment: 0, keys: vec![b"a".to_vec()] }];
+    let files = |key: &[u8], has_event| v1::UnverifiedFiles { segment: 0, keys: vec![key.to_vec()], has_event };
+    let unverified = vec![files(b"a", false), files(b"b", true)];
     let changes = Some(v1::FileChanges { unverified, ..Default::default() });
     worker.send(Message::AppendSegments(v1::AppendSegments { request: 3, lease, changes, ..Default::default() })).await;
     worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
     worker.send(Message::Settle(v1::Settle { request: 4, lease: scan, ..Default::default() })).await;
     loop {
         match worker.next_job().await {
-            (_, Job::LookUp(look_up)) => return assert_eq!(look_up.keys, [b"a"]),
+            (_, Job::LookUp(look_up)) => {
+                assert_eq!(look_up.keys, [b"a", b"b"]);
+                return assert_eq!(look_up.event_keys, [1]);
+            }
             (lease, Job::List(_)) => worker.settle(lease, Listed::Done(v1::Skipped::default())).await,
             _ => {} // the scan is granted again
+        }
+    }
+}
+
+#[tokio::test]
+async fn look_up_after_a_backoff_counts_as_an_event() {
+    let (cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, Job::List(_)) = worker.next_job().await else { panic!() };
+    let postponed = vec![v1::FileVersion { key: b"a".to_vec(), version: "1".to_owned() }];
+    let changes = Some(v1::FileChanges { stored: vec![b"a".to_vec(); 4], postponed, ..Default::default() });
+    worker.send(Message::AppendSegments(v1::AppendSegments { request: 2, lease, changes, ..Default::default() })).await;
+    worker.settle(lease, Listed::Done(v1::Skipped::default())).await;
+    loop {
+        match worker.next_job().await {
+            (_, Job::LookUp(look_up)) => return assert_eq!(look_up.event_keys, [0]),
+            (lease, _) => worker.settle(lease, Listed::Done(v1::Skipped::default())).await,
         }
     }
 }

@@ -101,13 +101,22 @@ impl Changes {
     }
 
     /// Records files that must be checked again once the jobs that read their `segment` have ended.
-    pub(super) fn record_unverified(&self, segment: SegmentOrdinal, mut keys: Vec<Vec<u8>>) {
+    pub(super) fn record_unverified(&self, segment: SegmentOrdinal, keys: Vec<Vec<u8>>) {
+        self.push_unverified(v1::UnverifiedFiles { segment: segment.0, keys, has_event: false });
+    }
+
+    /// Records files whose events must be repeated once the jobs that read their `segment` have ended.
+    pub(super) fn record_deferred_events(&self, segment: SegmentOrdinal, keys: Vec<Vec<u8>>) {
+        self.push_unverified(v1::UnverifiedFiles { segment: segment.0, keys, has_event: true });
+    }
+
+    fn push_unverified(&self, mut files: v1::UnverifiedFiles) {
         let mut unreported = self.unreported.locked();
-        unreported.unverified_bytes += keys.iter().map(Vec::len).sum::<usize>();
+        unreported.unverified_bytes += files.keys.iter().map(Vec::len).sum::<usize>();
         if unreported.unverified_bytes > MAX_REPORTED_BYTES {
-            keys = Vec::new();
+            files.keys = Vec::new();
         }
-        unreported.unverified.push(v1::UnverifiedFiles { segment: segment.0, keys });
+        unreported.unverified.push(files);
     }
 
     /// Returns the old versions of the files in a new segment, or `None` if all its files are new.

@@ -145,8 +145,27 @@ impl Check<'_> {
             } else if let Some(files) = touched.remove(&status.ordinal) {
                 Box::pin(self.segment(&status, files, backfill_until, &mut rewritten)).await?;
             }
+            if status.is_being_read {
+                Box::pin(self.defer_events(&status)).await?;
+            }
         }
         Ok(rewritten)
+    }
+
+    /// Has the events for a segment's unchanged files repeated after its running jobs. One of those may have failed to
+    /// read a file before its event, and has not committed that outcome yet.
+    async fn defer_events(&self, status: &Status) -> Result<(), Error> {
+        let segment = status.ordinal;
+        let replaced = self.changes.replaced();
+        let mut named = self.doubts.of_segment(segment);
+        named.retain(|(file, doubt)| *doubt == Doubt::Event && !replaced.contains(&(segment, *file)));
+        if named.is_empty() {
+            return Ok(());
+        }
+        let Ok(manifest) = objects::manifest(status.descriptor.manifest).read(self.store).await? else { return Ok(()) };
+        let entries = named.iter().filter_map(|(file, _)| manifest.files.get(file.0 as usize));
+        self.changes.record_deferred_events(segment, entries.map(|entry| entry.key.clone()).collect());
+        Ok(())
     }
 
     /// Returns whether an event names a file that could not be read. It may be readable now, as after a restore.

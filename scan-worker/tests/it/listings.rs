@@ -170,7 +170,8 @@ async fn rewritten_file_without_a_hash_is_reported_only_while_a_job_reads_its_se
     fixture.leader.state().being_read.push(0);
     fixture.list().await;
     let state = fixture.leader.state();
-    assert_eq!(state.changes[0].unverified, [v1::UnverifiedFiles { segment: 0, keys: vec![b"rewritten".to_vec()] }]);
+    let expected = v1::UnverifiedFiles { segment: 0, keys: vec![b"rewritten".to_vec()], has_event: false };
+    assert_eq!(state.changes[0].unverified, [expected]);
     assert_eq!((state.segments.len(), state.gone.len()), (1, 0));
 }
 

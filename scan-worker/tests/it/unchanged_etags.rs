@@ -112,6 +112,20 @@ async fn only_an_event_has_an_unreadable_object_scanned_again() {
     assert_eq!(segments_after(&fixture, look_up(fixture.corpus(), vec![0])).await, 2);
 }
 
+#[tokio::test]
+async fn event_is_deferred_while_a_job_reads_its_file() {
+    let (in_bucket, _s3) = bucket().await;
+    for fixture in [directory().await, in_bucket] {
+        record_scan(&fixture, b"one").await;
+        fixture.leader.state().being_read.push(0);
+        assert_eq!(segments_after(&fixture, look_up(fixture.corpus(), Vec::new())).await, 1);
+        assert_eq!(fixture.leader.state().changes, []);
+        assert_eq!(segments_after(&fixture, look_up(fixture.corpus(), vec![0])).await, 1);
+        let deferred = v1::UnverifiedFiles { segment: 0, keys: vec![b"a".to_vec()], has_event: true };
+        assert_eq!(fixture.leader.state().changes[0].unverified, [deferred]);
+    }
+}
+
 /// Scans the segment with a rule that matches nothing, and returns the exceptions.
 async fn scan(fixture: &Fixture, segment: &Segment) -> Vec<FileException> {
     let rules = fixture.rules(1, r#"rule absent { strings: $a = "in none of the files" condition: $a }"#).await;

@@ -187,14 +187,15 @@ impl Events {
         self.wanted.get(&corpus)?.last_check(key)
     }
 
-    /// Records the skipped keys in the result of a look-up, if `from` runs it.
-    pub(super) fn record_skipped(&mut self, state: &State, from: SessionId, settle: &v1::SettleListing) {
+    /// Records the skipped and unknown keys in the result of a look-up, if `from` runs it.
+    pub(super) fn record_result(&mut self, state: &State, from: SessionId, settle: &v1::SettleListing) {
         if let Some(v1::settle_listing::Result::LookedUp(result)) = &settle.result
             && let Some(lease) = settle.lease.map(LeaseId::from)
             && state.lease(lease).is_some_and(|it| it.session == from)
             && let Some(wanted) = self.wanted.values_mut().find(|wanted| wanted.has_lease(lease))
         {
             wanted.mark_skipped(&result.skipped);
+            wanted.mark_unknown(&result.unknown);
         }
     }
 

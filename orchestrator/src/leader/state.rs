@@ -314,7 +314,7 @@ impl LeaderState {
                     self.queue.extend(lost.map(|command| (command, Origin::Driver)));
                 }
                 if let worker_message::Message::SettleListing(settle) = &message {
-                    view.read(|state| self.events.record_skipped(state, from.session, settle));
+                    view.read(|state| self.events.record_result(state, from.session, settle));
                 }
                 let uncover = view.read(|state| super::hash_index::uncover_changed(state, from.session, &message));
                 self.queue.extend(uncover.map(|command| (command, Origin::Driver)));

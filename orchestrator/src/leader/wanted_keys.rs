@@ -42,7 +42,9 @@ pub(crate) struct KeyCheck {
 enum Stage {
     Waiting,
     Running(KeyCheck),
-    /// A job that failed leaves no `check`.
+    /// The running job could not tell whether the file exists.
+    Inconclusive,
+    /// A job that failed or was inconclusive leaves no `check`.
     Done {
         check: Option<KeyCheck>,
         until: Timestamp,
@@ -67,7 +69,7 @@ impl WantedKeys {
     pub(super) fn last_check(&self, key: &[u8]) -> Option<KeyCheck> {
         match self.keys.get(key)? {
             Stage::Done { check, .. } => *check,
-            Stage::Waiting | Stage::Running(_) => None,
+            Stage::Waiting | Stage::Running(_) | Stage::Inconclusive => None,
         }
     }
 
@@ -103,13 +105,27 @@ impl WantedKeys {
         }
     }
 
+    /// Records the running job's report that it could not tell whether these keys exist.
+    pub(super) fn mark_unknown(&mut self, keys: &[Vec<u8>]) {
+        for key in keys {
+            if let Some(stage) = self.keys.get_mut(key)
+                && matches!(stage, Stage::Running(_))
+            {
+                *stage = Stage::Inconclusive;
+            }
+        }
+    }
+
     /// Records the end of the running job.
     pub(super) fn finish(&mut self, now: Timestamp, succeeded: bool) {
         self.lease = None;
         for stage in self.keys.values_mut() {
-            if let Stage::Running(check) = *stage {
-                *stage = Stage::Done { check: succeeded.then_some(check), until: now.plus_ms(REUSE_MS) };
-            }
+            let check = match *stage {
+                Stage::Running(check) if succeeded => Some(check),
+                Stage::Running(_) | Stage::Inconclusive => None,
+                Stage::Waiting | Stage::Done { .. } => continue,
+            };
+            *stage = Stage::Done { check, until: now.plus_ms(REUSE_MS) };
         }
     }
 
@@ -152,6 +168,19 @@ mod tests {
             wanted.finish(Timestamp(20), succeeded);
             assert_eq!(wanted.last_check(b"a"), expected);
         }
+    }
+
+    #[test]
+    fn inconclusive_look_up_checks_only_the_other_keys() {
+        let mut wanted = WantedKeys::default();
+        wanted.push(b"a", Timestamp(0));
+        wanted.push(b"b", Timestamp(0));
+        wanted.start(LeaseId { index: 1, slot: 0 }, Timestamp(10), &|_| true);
+        wanted.mark_unknown(&[b"a".to_vec()]);
+        wanted.finish(Timestamp(20), true);
+        assert_eq!([b"a", b"b"].map(|key| wanted.last_check(key).is_some()), [false, true]);
+        wanted.expire(Timestamp(20 + REUSE_MS));
+        assert!(wanted.push(b"a", Timestamp(20 + REUSE_MS)));
     }
 
     #[test]

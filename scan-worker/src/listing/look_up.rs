@@ -35,7 +35,7 @@ impl Lister {
         keys.sort_unstable();
         keys.dedup();
         if keys.is_empty() {
-            return Ok(Outcome::LookedUp { skipped: Vec::new() });
+            return Ok(Outcome::LookedUp(v1::LookedUp::default()));
         }
 
         let origin = self.open_origin(job).await?;
@@ -56,13 +56,18 @@ impl Lister {
             check_root(&job.corpus.mounts, &origin).await?;
             job.request_listing().await;
         }
-        let (mut settled, mut found, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let mut settled = Vec::new();
+        let mut found = Vec::new();
+        let mut result = v1::LookedUp::default();
         for (key, presence) in keys.into_iter().zip(presences) {
             match presence {
                 Presence::Present(file) => found.push(file),
                 Presence::Absent => {}
-                Presence::Skipped => skipped.push(key.clone()),
-                Presence::Unknown => continue,
+                Presence::Skipped => result.skipped.push(key.clone()),
+                Presence::Unknown => {
+                    result.unknown.push(key);
+                    continue;
+                }
             }
             settled.push(key);
         }
@@ -75,6 +80,6 @@ impl Lister {
         let differences = corpus::reconcile(known, found, &ListingSummary::default(), &job.corpus.patterns);
         let packer = SegmentPacker::after(stored.next as usize, job.corpus.scope).without_large_segments();
         Box::pin(self.commit(job, &origin, &stored, differences, doubts, packer)).await?;
-        Ok(Outcome::LookedUp { skipped })
+        Ok(Outcome::LookedUp(result))
     }
 }

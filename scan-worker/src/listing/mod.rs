@@ -127,7 +127,7 @@ enum Outcome {
     Listed { skipped: Skipped, mounts: Vec<Mount> },
     Split,
     Ranges { ranges: Vec<v1::KeyRange>, mounts: Vec<Mount> },
-    LookedUp { skipped: Vec<Vec<u8>> },
+    LookedUp(v1::LookedUp),
 }
 
 impl Lister {
@@ -273,9 +273,7 @@ async fn settle(lease: LeaseId, corpus: &str, session: &leader::Handle, outcome:
         Ok(Outcome::Ranges { ranges, mounts }) => session.complete_ranges(lease, ranges, to_wire(mounts)).await,
         // The first range job chooses the boundaries, since it reads the stored keys anyway.
         Ok(Outcome::Split) => session.settle_listing(lease, settle_listing::Result::Split(v1::Split::default())).await,
-        Ok(Outcome::LookedUp { skipped }) => {
-            session.settle_listing(lease, settle_listing::Result::LookedUp(v1::LookedUp { skipped })).await
-        }
+        Ok(Outcome::LookedUp(result)) => session.settle_listing(lease, settle_listing::Result::LookedUp(result)).await,
         Err(error @ (Error::Rejected(_) | Error::Dropped)) => {
             debug!(%lease, corpus = %corpus, %error, "listing dropped");
             return JobEnd::Dropped;

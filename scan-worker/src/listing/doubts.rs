@@ -58,6 +58,12 @@ impl Doubts {
         files.map(|((_, file), doubt)| (*file, *doubt)).collect()
     }
 
+    /// Returns the files of a segment that events named, ascending.
+    pub(super) fn named_in(&self, segment: SegmentOrdinal) -> Vec<FileOrdinal> {
+        let named = self.of_segment(segment).into_iter().filter(|(_, doubt)| *doubt == Doubt::Event);
+        named.map(|(file, _)| file).collect()
+    }
+
     /// Keeps only the files that the job found with their stored etag.
     pub(super) fn retain_kept(&mut self, kept: &[CatalogEntry]) {
         let positions = kept.iter().map(|entry| (entry.segment, entry.file));

@@ -157,13 +157,13 @@ impl Check<'_> {
     async fn defer_events(&self, status: &Status) -> Result<(), Error> {
         let segment = status.ordinal;
         let replaced = self.changes.replaced();
-        let mut named = self.doubts.of_segment(segment);
-        named.retain(|(file, doubt)| *doubt == Doubt::Event && !replaced.contains(&(segment, *file)));
+        let mut named = self.doubts.named_in(segment);
+        named.retain(|file| !replaced.contains(&(segment, *file)));
         if named.is_empty() {
             return Ok(());
         }
         let Ok(manifest) = objects::manifest(status.descriptor.manifest).read(self.store).await? else { return Ok(()) };
-        let entries = named.iter().filter_map(|(file, _)| manifest.files.get(file.0 as usize));
+        let entries = named.iter().filter_map(|file| manifest.files.get(file.0 as usize));
         self.changes.record_deferred_events(segment, entries.map(|entry| entry.key.clone()).collect());
         Ok(())
     }
@@ -395,7 +395,8 @@ impl Check<'_> {
         )?;
         let Ok(manifest) = &manifest else { return Ok(Vec::new()) };
         let (identities, hashes) = (&identities.unwrap_or_default(), &hashes.unwrap_or_default());
-        ScannedVersions { bucket, manifest, hashes, identities, is_being_read }.compare(suspects).await
+        let named = &self.doubts.named_in(status.ordinal);
+        ScannedVersions { bucket, manifest, hashes, identities, is_being_read, named }.compare(suspects).await
     }
 }
 

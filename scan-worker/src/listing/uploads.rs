@@ -2,13 +2,18 @@
 //!
 //! Such an upload has no tag yet, and may have other content, because many ETags are MD5 hashes. It therefore counts as
 //! a new file. [`super::rewrites`] selects the suspects.
+//!
+//! Google Cloud Storage can also give a version another `Content-Encoding`, which only an event reveals.
 
 use corpus::{FileEntry, Hashes, Identities, Manifest, TouchedFile};
 use futures::future::try_join_all;
 use types::{FileOrdinal, Timestamp};
 
 use super::{Error, rewrites::Content};
-use crate::origin::{Bucket, CONCURRENT_HEADS};
+use crate::{
+    job::new_encoding::was_ignored,
+    origin::{Bucket, CONCURRENT_HEADS},
+};
 
 /// The records of the versions that scans read in one segment.
 pub(super) struct ScannedVersions<'a> {
@@ -17,6 +22,8 @@ pub(super) struct ScannedVersions<'a> {
     pub(super) hashes: &'a Hashes,
     pub(super) identities: &'a Identities,
     pub(super) is_being_read: bool,
+    /// The files that events named, ascending.
+    pub(super) named: &'a [FileOrdinal],
 }
 
 impl ScannedVersions<'_> {
@@ -58,6 +65,8 @@ impl ScannedVersions<'_> {
             (None, None) => times.is_none_or(|(scanned, current)| scanned == current),
             (scanned, current) => scanned == current.as_ref(),
         };
-        Ok(if is_same { Content::Same } else { Content::Different })
+        let has_new_encoding = self.named.binary_search(&file).is_ok()
+            && was_ignored(current.encoding, entry, file, self.hashes, self.identities);
+        Ok(if is_same && !has_new_encoding { Content::Same } else { Content::Different })
     }
 }

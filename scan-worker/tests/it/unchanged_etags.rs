@@ -157,3 +157,16 @@ async fn new_content_encoding_is_a_change() {
         assert_eq!(segments_after(&fixture, job).await, 2);
     }
 }
+
+#[tokio::test]
+async fn event_finds_a_new_content_encoding_of_the_same_gated_version() {
+    let (fixture, s3) = bucket().await;
+    let segment = listed(&fixture, 0).await;
+    let corpus = identities::job(&fixture, &segment, ALL_HASHES, Vec::new()).corpus.unwrap();
+    let corpus = v1::CorpusRef { is_gated: true, ..corpus };
+    assert!(scan(&fixture, &segment).await.is_empty());
+    assert_eq!(segments_after(&fixture, look_up(corpus.clone(), vec![0])).await, 1);
+
+    s3.bucket().encodings.insert("a".to_owned(), "br");
+    assert_eq!(segments_after(&fixture, look_up(corpus, vec![0])).await, 2);
+}

@@ -217,8 +217,22 @@ impl Drop for Prober {
 }
 
 /// Reads the first page from the storage itself, because the page cache also answers for a dead mount.
+///
+/// Fails on a file system without `O_DIRECT`, where no read proves that the storage answers.
 fn read_uncached(file: &File) -> io::Result<usize> {
-    let _ = fcntl_setfl(file, fcntl_getfl(file)? | OFlags::DIRECT); // a few local file systems lack the flag
+    fcntl_setfl(file, fcntl_getfl(file)? | OFlags::DIRECT)?;
     let mut page = Page([0; 4096]);
     file.read_at(&mut page.0, 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_system_without_direct_reads_gives_no_answer() {
+        let file = File::open("/proc/version").unwrap();
+        assert!(file.read_at(&mut [0; 1], 0).is_ok());
+        assert_eq!(read_uncached(&file).unwrap_err().kind(), io::ErrorKind::InvalidInput);
+    }
 }

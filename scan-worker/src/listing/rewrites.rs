@@ -39,6 +39,8 @@ use crate::{
 /// listings handle the rest, because reading a large corpus all at once could delay the discovery of new files for
 /// hours.
 const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
+/// Number of bytes that are hashed between two checks for cancellation.
+const HASH_STEP_BYTES: u64 = 16 << 20;
 
 /// The result of checking for rewritten files.
 #[derive(Debug, Default)]
@@ -214,7 +216,8 @@ impl Check<'_> {
         let identities = &identities.unwrap_or_default();
         let hashes = &hashes.unwrap_or_default();
         let is_being_read = status.is_being_read;
-        let scanned = ScannedObjects { bucket, corpus: self.corpus, hashes, identities, is_being_read };
+        let scanned =
+            ScannedObjects { bucket, corpus: self.corpus, hashes, identities, is_being_read, cancel: self.cancel };
         compared.extend(Box::pin(scanned.compare(suspects)).await?);
 
         let mut unverified = Vec::new();
@@ -360,13 +363,11 @@ impl Check<'_> {
                 }
                 let Some(entry) = manifest.files.get(touched.file.0 as usize) else { continue };
                 let is_moved = has_moved(&touched, &ctimes);
+                let is_missing = missing.binary_search_by_key(&touched.file, |(file, _)| *file).is_ok();
                 let content = match (hashes.get(touched.file), ctimes.get(touched.file)) {
-                    // Hashing a container would hold up the listing.
-                    (Some(_), _) if oversized.contains(&entry.size) => {
-                        let is_missing = missing.iter().any(|(file, _)| *file == touched.file);
-                        if is_moved || is_missing { Content::Different } else { Content::Same }
-                    }
-                    (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes)?,
+                    // Hashing a container holds up the listing, so it is done only if nothing else suggests a change.
+                    (Some(_), _) if oversized.contains(&entry.size) && (is_moved || is_missing) => Content::Different,
+                    (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes, &cancel)?,
                     (None, _) if is_being_read && unread.contains(&touched.file) => Content::Unknown,
                     (None, _) if !is_moved => Content::Same,
                     // The file was touched after its scan, and there is no hash to show that its content is unchanged.
@@ -420,6 +421,7 @@ pub(super) fn compare_file(
     entry: &FileEntry,
     expected: Digest,
     max_bytes: u64,
+    cancel: &CancellationToken,
 ) -> Result<Content, Error> {
     let opened = origin.opener(u64::MAX)(entry);
     let file = match opened {
@@ -434,7 +436,18 @@ pub(super) fn compare_file(
     }
     // Allow reading past the listed size, because some file systems under-report file sizes.
     let mut content = BeatingReader((&*file).take(entry.size.max(max_bytes)));
-    Ok(match Digest::of_stream(|hasher| io::copy(&mut content, hasher).map(drop)) {
+    let digest = Digest::of_stream(|hasher| {
+        while io::copy(&mut (&mut content).take(HASH_STEP_BYTES), hasher)? > 0 {
+            if cancel.is_cancelled() {
+                return Err(io::Error::other("the job has ended"));
+            }
+        }
+        Ok(())
+    });
+    if cancel.is_cancelled() {
+        return Err(Error::Dropped);
+    }
+    Ok(match digest {
         _ if !origin.is_unchanged(entry, &file) => Content::Gone,
         Ok(found) if found == expected => Content::Same,
         Ok(_) => Content::Different,

@@ -4,6 +4,7 @@
 
 use corpus::{FileEntry, Hashes, Identities};
 use futures::future::try_join_all;
+use tokio_util::sync::CancellationToken;
 use types::{ContentEncoding, FileOrdinal};
 
 use super::{
@@ -23,6 +24,7 @@ pub(super) struct ScannedObjects<'a> {
     pub(super) hashes: &'a Hashes,
     pub(super) identities: &'a Identities,
     pub(super) is_being_read: bool,
+    pub(super) cancel: &'a CancellationToken,
 }
 
 impl ScannedObjects<'_> {
@@ -51,15 +53,19 @@ impl ScannedObjects<'_> {
 
     async fn compare_download(&self, file: FileOrdinal, entry: &FileEntry) -> Result<Content, Error> {
         let max_bytes = self.corpus.max_file_bytes;
-        // Hashing a container would hold up the listing.
+        // Downloading a container would hold up the listing, so the scan that missed its hashed content is believed.
         if entry.size > max_bytes {
-            return self.compare_header(file, entry).await;
+            return Ok(match self.compare_header(file, entry).await? {
+                Content::Same if self.hashes.get(file).is_some() => Content::Different,
+                content => content,
+            });
         }
         let Some(expected) = self.hashes.get(file) else { return Ok(Content::Same) };
         let origin = Origin::Bucket(self.bucket.clone());
         let listed = entry.clone();
+        let cancel = self.cancel.clone();
         let compare = move || {
-            let content = compare_file(&origin, &listed, expected, max_bytes);
+            let content = compare_file(&origin, &listed, expected, max_bytes, &cancel);
             (content, origin.object_reads(&listed).encoding)
         };
         Ok(match crate::stall::blocking(compare).await? {

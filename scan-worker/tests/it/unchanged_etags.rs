@@ -4,7 +4,7 @@ use corpus::{Ctime, CtimeAge, Ctimes, Hashes};
 use protocol::v1::{self, FileException, SegmentFiles, grant::Job};
 use store::keys;
 use testbucket::s3::S3;
-use types::{Digest, FileOrdinal};
+use types::{ArchiveLimits, Digest, FileOrdinal};
 
 use crate::{
     archives::{pack, run},
@@ -71,6 +71,28 @@ async fn event_finds_a_write_that_moved_no_time() {
     record_scan(&fixture, b"old").await;
     assert_eq!(segments_after(&fixture, look_up(fixture.corpus(), vec![0])).await, 2);
     assert_eq!(fixture.leader.state().gone, only_file());
+}
+
+/// Returns the corpus with limits under which the only file is opened as a container.
+fn with_containers(fixture: &Fixture) -> v1::CorpusRef {
+    let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
+    v1::CorpusRef { max_file_bytes: 1, archives: Some(limits.into()), ..fixture.corpus() }
+}
+
+#[tokio::test]
+async fn event_finds_a_write_to_a_container_that_moved_no_time() {
+    let fixture = directory().await;
+    record_scan(&fixture, b"one").await;
+    assert_eq!(segments_after(&fixture, look_up(with_containers(&fixture), vec![0])).await, 1);
+    record_scan(&fixture, b"old").await;
+    assert_eq!(segments_after(&fixture, look_up(with_containers(&fixture), vec![0])).await, 2);
+}
+
+#[tokio::test]
+async fn listing_stores_a_container_in_a_bucket_again_if_a_scan_missed_its_content() {
+    let (fixture, _s3) = bucket().await;
+    record_scan(&fixture, b"old").await;
+    assert_eq!(segments_after(&fixture, recheck(with_containers(&fixture))).await, 2);
 }
 
 #[tokio::test]

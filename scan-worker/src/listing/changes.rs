@@ -59,6 +59,16 @@ struct Unreported {
     unverified_bytes: usize,
 }
 
+impl Unreported {
+    fn record_replaced(&mut self, key: &[u8], old: Position) {
+        self.replaced.insert(key.to_vec(), old);
+        self.stored_bytes += key.len();
+        if self.stored_bytes <= MAX_REPORTED_BYTES {
+            self.stored.push(key.to_vec());
+        }
+    }
+}
+
 impl Changes {
     pub(super) fn new(backoff: Option<v1::RescanBackoff>, confirm_only: bool) -> Self {
         let Some(v1::RescanBackoff { files, missing }) = backoff else {
@@ -87,11 +97,20 @@ impl Changes {
             unreported.postponed.push(v1::FileVersion { key: key.to_vec(), version: version.to_owned() });
             return Decision::Keep;
         }
-        unreported.replaced.insert(key.to_vec(), old);
-        unreported.stored_bytes += key.len();
-        if unreported.stored_bytes <= MAX_REPORTED_BYTES {
-            unreported.stored.push(key.to_vec());
+        unreported.record_replaced(key, old);
+        Decision::Replace
+    }
+
+    /// Like [`Self::decide`], for a changed file that is listed exactly as before. Never returns [`Decision::Remove`].
+    ///
+    /// A later listing would take the file for a new one. It could then repeat the manifest of a segment that has been
+    /// merged or dropped, and inherit the hashes of the old content.
+    pub(super) fn decide_unchanged_entry(&self, key: &[u8], version: &str, old: Position) -> Decision {
+        let decision = self.decide(key, version, old);
+        if decision != Decision::Remove {
+            return decision;
         }
+        self.unreported.locked().record_replaced(key, old);
         Decision::Replace
     }
 

@@ -176,9 +176,17 @@ impl Check<'_> {
     }
 
     /// Ends a file's entry and stores the file again, as far as the job may do so.
-    fn replace(&self, old: Position, entry: FileEntry, ctime: Option<Ctime>, rewritten: &mut Rewritten) {
+    ///
+    /// `is_moved` is true if the file has another change time than its entry.
+    fn replace(&self, old: Position, file: ListedFile, is_moved: bool, rewritten: &mut Rewritten) {
+        let ListedFile { entry, ctime } = file;
         let version = format!("{}@{}", entry.etag, ctime.map_or(0, |ctime| ctime.ns));
-        let decision = self.changes.decide(&entry.key, &version, old);
+        let decision = if is_moved {
+            self.changes.decide(&entry.key, &version, old)
+        } else {
+            rewritten.looks_unchanged = true;
+            self.changes.decide_unchanged_entry(&entry.key, &version, old)
+        };
         if decision != Decision::Keep {
             rewritten.gone.push(ended::replaced(&entry.key, old.0, old.1));
         }
@@ -224,8 +232,7 @@ impl Check<'_> {
         for (file, entry, content) in compared {
             match content {
                 Content::Different => {
-                    rewritten.looks_unchanged = true;
-                    self.replace((segment, file), entry, None, rewritten);
+                    self.replace((segment, file), ListedFile { entry, ctime: None }, false, rewritten);
                 }
                 Content::Unknown => unverified.push(entry.key),
                 Content::Same | Content::Unreadable | Content::Gone => {}
@@ -304,8 +311,8 @@ impl Check<'_> {
             match content {
                 Content::Same => same.push(touched),
                 Content::Different => {
-                    rewritten.looks_unchanged |= !has_moved(&touched, &stored);
-                    self.replace((segment, touched.file), entry, Some(touched.ctime), rewritten);
+                    let file = ListedFile { entry, ctime: Some(touched.ctime) };
+                    self.replace((segment, touched.file), file, has_moved(&touched, &stored), rewritten);
                 }
                 Content::Unreadable => rewritten.unreadable += 1,
                 Content::Gone => {}

@@ -126,6 +126,19 @@ async fn listing_stores_a_file_again_if_a_scan_found_other_content() {
 }
 
 #[tokio::test]
+async fn confirm_only_listing_gives_a_file_that_looks_unchanged_a_new_manifest() {
+    let (in_bucket, _s3) = bucket().await;
+    for fixture in [directory().await, in_bucket] {
+        record_scan(&fixture, b"old").await;
+        let Job::List(job) = recheck(fixture.corpus()) else { panic!("a recheck is a listing") };
+        assert_eq!(segments_after(&fixture, Job::List(v1::ListJob { confirm_only: true, ..job })).await, 2);
+        assert_eq!(fixture.leader.state().gone, only_file());
+        let old = listed(&fixture, 0).await.manifest.descriptor().manifest;
+        assert_ne!(listed(&fixture, 1).await.manifest.descriptor().manifest, old);
+    }
+}
+
+#[tokio::test]
 async fn only_an_event_has_an_unreadable_object_scanned_again() {
     let (fixture, _s3) = bucket().await;
     assert_eq!(segments_after(&fixture, look_up(fixture.corpus(), vec![0])).await, 1);

@@ -2,7 +2,7 @@
 //! must not decode to other identities, because a look-up would then report a stored file as never seen.
 
 use corpus::{Contents, Identities, Identity, MemberIdentity, Summary};
-use types::{ContentHashes, Digest, FileOrdinal, MAX_SEGMENT_FILES, Timestamp};
+use types::{ContentEncoding, ContentHashes, Digest, FileOrdinal, MAX_SEGMENT_FILES, Timestamp};
 
 pub(crate) fn check(data: &[u8]) {
     let manifest = Digest::from_bytes([1; 32]);
@@ -11,7 +11,9 @@ pub(crate) fn check(data: &[u8]) {
     let rows = || data.split(|byte| *byte == 0).take(MAX_SEGMENT_FILES);
     let ids = (0..).map(FileOrdinal).zip(rows()).filter(|(_, row)| (2..100).contains(&row.len()));
     let versions = ids.map(|(file, row)| (file, String::from_utf8_lossy(row).into_owned())).collect();
-    let identities = Identities { files: rows().map(identity).collect(), versions };
+    let encoding = |(file, row): (FileOrdinal, &[u8])| Some((file, ContentEncoding::from_bytes(*row.first_chunk()?)));
+    let encodings = (0..).map(FileOrdinal).zip(rows()).filter_map(encoding).collect();
+    let identities = Identities { files: rows().map(identity).collect(), versions, encodings };
     let (object, summary) = (identities.encode(&manifest).to_vec(), Summary::of(&identities));
     assert_eq!(Identities::decode(&manifest, &object).unwrap(), identities);
     assert_eq!(Summary::decode(&manifest, &object[..Summary::encoded_len(&object).unwrap()]).unwrap(), summary);
@@ -22,13 +24,14 @@ pub(crate) fn check(data: &[u8]) {
     let position = usize::from(u16::from_le_bytes([low, high])) % object.len();
     let mut flipped = object.clone();
     flipped[position] ^= mask;
-    // Damage to the modification times or the version IDs only makes them unknown.
+    // Damage to the modification times, the version IDs or the encodings only makes them unknown.
     let mut undated = identities.clone();
     undated.files.iter_mut().flatten().for_each(|file| file.modified_at = None);
     for damaged in [flipped, object[..position].to_vec(), [&object[..position], data].concat()] {
-        if let Ok(Identities { files, versions }) = Identities::decode(&manifest, &damaged) {
+        if let Ok(Identities { files, versions, encodings }) = Identities::decode(&manifest, &damaged) {
             assert!(files == identities.files || files == undated.files);
             assert!(versions == identities.versions || versions.is_empty());
+            assert!(encodings == identities.encodings || encodings.is_empty());
         }
         assert!(Summary::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == summary));
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 const MAX_CODINGS: usize = 5;
 
 /// An HTTP content coding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Coding {
     Gzip,
     /// A zlib stream, or a raw Deflate stream.
@@ -17,7 +17,7 @@ pub enum Coding {
 }
 
 /// The codings that clients remove from an object when they download it. The default has none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct ContentEncoding([Option<Coding>; MAX_CODINGS]);
 
 impl ContentEncoding {
@@ -46,6 +46,30 @@ impl ContentEncoding {
     /// Returns the codings in the order in which they must be removed.
     pub fn codings(self) -> impl Iterator<Item = Coding> {
         self.0.into_iter().flatten()
+    }
+
+    /// Returns the stored form, which has one byte per coding and is padded with zeros.
+    pub fn to_bytes(self) -> [u8; MAX_CODINGS] {
+        self.0.map(|coding| match coding {
+            None => 0,
+            Some(Coding::Gzip) => 1,
+            Some(Coding::Deflate) => 2,
+            Some(Coding::Brotli) => 3,
+            Some(Coding::Zstd) => 4,
+            Some(Coding::Unsupported) => 5,
+        })
+    }
+
+    /// Reverses [`Self::to_bytes`]. A coding of a newer release is unsupported.
+    pub fn from_bytes(bytes: [u8; MAX_CODINGS]) -> Self {
+        Self(bytes.map(|byte| match byte {
+            0 => None,
+            1 => Some(Coding::Gzip),
+            2 => Some(Coding::Deflate),
+            3 => Some(Coding::Brotli),
+            4 => Some(Coding::Zstd),
+            _ => Some(Coding::Unsupported),
+        }))
     }
 }
 

@@ -33,6 +33,7 @@ impl MergedIdentities {
             for (old, new) in source.moves() {
                 rows.files[new.0 as usize] = stored.files.get_mut(old.0 as usize).and_then(Option::take);
                 rows.versions.extend(stored.versions.remove(&old).map(|id| (new, id)));
+                rows.encodings.extend(stored.encodings.remove(&old).map(|encoding| (new, encoding)));
             }
         }
         if !rows.fits(MemberBudget::OBJECT) {

@@ -184,9 +184,9 @@ impl Runner {
         scanned.superseded = changes::superseded(stored_hashes.as_ref(), &scanned.result);
         if job.corpus.is_gated {
             scanned.superseded.extend(versions::replaced(&identities.known, &scanned));
-        } else if scanned.files.decodes_objects() && !job.is_full_rescan {
-            // A full rescan corrects the records in place.
-            let affected = new_encoding::affected(&scanned.files, stored_hashes.as_ref(), &identities.known);
+        } else if scanned.files.decodes_objects() {
+            let affected =
+                new_encoding::affected(&scanned.files, stored_hashes.as_ref(), &identities.known, job.is_full_rescan);
             scanned.superseded.extend(affected);
         }
         Box::pin(unsettled::record_reasons(&scanned, prepared)).await;

@@ -13,7 +13,7 @@ use super::{
     rewrites::{Content, compare_file},
 };
 use crate::{
-    job::{Corpus, new_encoding::was_ignored},
+    job::{Corpus, new_encoding::has_changed},
     origin::{Bucket, CONCURRENT_HEADS, Origin},
 };
 
@@ -86,11 +86,11 @@ impl ScannedObjects<'_> {
     }
 
     fn compare_encoding(&self, file: FileOrdinal, entry: &FileEntry, encoding: ContentEncoding) -> Content {
-        if self.corpus.archives.is_none() || !encoding.is_encoded() {
+        if self.corpus.archives.is_none() {
             Content::Same
-        } else if was_ignored(encoding, entry, file, self.hashes, self.identities) {
+        } else if has_changed(encoding, entry, file, self.hashes, self.identities) {
             Content::Different
-        } else if self.is_being_read && self.hashes.get(file).is_none() {
+        } else if self.is_being_read && (self.hashes.get(file).is_none() || self.identities.get(file).is_none()) {
             Content::Unknown
         } else {
             Content::Same

@@ -11,7 +11,7 @@ use types::{FileOrdinal, Timestamp};
 
 use super::{Error, rewrites::Content};
 use crate::{
-    job::new_encoding::was_ignored,
+    job::new_encoding::has_changed,
     origin::{Bucket, CONCURRENT_HEADS},
 };
 
@@ -66,7 +66,7 @@ impl ScannedVersions<'_> {
             (scanned, current) => scanned == current.as_ref(),
         };
         let has_new_encoding = self.named.binary_search(&file).is_ok()
-            && was_ignored(current.encoding, entry, file, self.hashes, self.identities);
+            && has_changed(current.encoding, entry, file, self.hashes, self.identities);
         Ok(if is_same && !has_new_encoding { Content::Same } else { Content::Different })
     }
 }

@@ -34,6 +34,11 @@ pub struct ObjectReads {
 }
 
 impl ObjectReads {
+    /// Returns the object's encoding, or `None` if the object was not downloaded.
+    pub fn downloaded_encoding(&self) -> Option<ContentEncoding> {
+        if self.version_ids.is_empty() { None } else { Some(self.encoding) }
+    }
+
     /// Returns the ID of the version that was read, unless there were several.
     pub fn version_id(mut self) -> Option<String> {
         self.version_ids.pop_first()?.filter(|_| self.version_ids.is_empty())

@@ -205,3 +205,35 @@ async fn event_finds_a_new_content_encoding_of_the_same_gated_version() {
     s3.bucket().encodings.insert("a".to_owned(), "br");
     assert_eq!(segments_after(&fixture, look_up(corpus, vec![0])).await, 2);
 }
+
+#[tokio::test]
+async fn content_encoding_of_an_unpacked_object_is_compared() {
+    let changes = [(Some("deflate"), Some("br")), (Some("deflate"), None), (None, Some("deflate"))];
+    for (before, after) in changes {
+        for is_event in [true, false] {
+            let s3 = S3::start();
+            let set_header = |header: Option<&'static str>| {
+                s3.bucket().encodings.clear();
+                s3.bucket().encodings.extend(header.map(|header| ("a".to_owned(), header)));
+            };
+            let fixture = Fixture::with_bucket(s3.environment(), "s3://files").await;
+            let gzip = pack(fixture.dir.path(), "gzip -n < text");
+            s3.put("a", if before.is_some() { &gzip[10..gzip.len() - 8] } else { &gzip[..] });
+            set_header(before);
+            fixture.list().await;
+            let segment = listed(&fixture, 0).await;
+            let corpus = identities::job(&fixture, &segment, ALL_HASHES, Vec::new()).corpus.unwrap();
+            assert!(scan(&fixture, &segment).await.is_empty());
+            assert_eq!(segments_after(&fixture, look_up(corpus.clone(), vec![0])).await, 1);
+
+            set_header(after);
+            let job = if is_event {
+                look_up(corpus, vec![0])
+            } else {
+                assert_eq!(scan(&fixture, &segment).await, [FileException::Gone]);
+                recheck(corpus)
+            };
+            assert_eq!(segments_after(&fixture, job).await, 2, "{before:?} to {after:?}");
+        }
+    }
+}

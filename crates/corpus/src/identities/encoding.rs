@@ -10,13 +10,14 @@
 //! ```
 //!
 //! `optional` is the byte 0, or the byte 1 and a value. Numbers and lengths are `u32`. Integers are little-endian.
-//! [`member_times`], [`versions`] and [`modified_times`] describe the frames that may follow.
+//! [`content_encodings`], [`member_times`], [`versions`] and [`modified_times`] describe the frames that may follow.
 
 use bytes::Bytes;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
 use super::{
-    Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, member_times, modified_times, versions,
+    Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, content_encodings, member_times,
+    modified_times, versions,
 };
 use crate::{
     Error,
@@ -60,6 +61,7 @@ impl Identities {
         let (digest, rows) = frame::pack(KIND, &payload);
         drop(payload);
         object.extend_from_slice(&rows);
+        object.extend(content_encodings::encode(&digest, &self.encodings));
         object.extend(member_times::encode(&digest, &self.files));
         object.extend(versions::encode(&digest, &self.versions));
         object.extend(modified_times::encode(&digest, &self.files));
@@ -77,7 +79,8 @@ impl Identities {
         let mut identities = rows.and_then(parse).ok_or(Error::Corrupt { reason: "invalid list of identities" })?;
         let mut rest = modified_times::decode_into(&mut identities.files, &digest, object);
         identities.versions = versions::take(&digest, &mut rest).unwrap_or_default();
-        member_times::decode_into(&mut identities.files, &digest, rest);
+        member_times::decode_into(&mut identities.files, &digest, &mut rest);
+        identities.encodings = content_encodings::decode(&digest, rest).unwrap_or_default();
         Ok(identities)
     }
 }

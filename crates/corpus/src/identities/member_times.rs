@@ -1,6 +1,6 @@
 //! The stored form of [`MemberIdentity::modified_at`]: Unix milliseconds or 0, as one `u64` per member.
 //!
-//! An identities object has the list in a compressed [`trailer`]. It directly follows the rows, because release 0.5
+//! An identities object has the list in a compressed [`trailer`]. It precedes the version IDs, because release 0.5
 //! looks for its own frames at the end of the object. If the frame is missing or damaged, the times are unknown.
 
 use types::{Digest, Timestamp};
@@ -42,9 +42,9 @@ pub(super) fn encode(rows: &Digest, files: &[Option<Identity>]) -> Vec<u8> {
     trailer::encode(SKIPPABLE_MAGIC, rows, &body)
 }
 
-/// Gives the members of `files` the times in the frame at the end of `bytes`, if it has an intact one.
-pub(super) fn decode_into(files: &mut [Option<Identity>], rows: &Digest, mut bytes: &[u8]) {
-    let Some(body) = trailer::take(SKIPPABLE_MAGIC, rows, &mut bytes) else { return };
+/// Removes the frame at the end of `bytes`, if it has an intact one, and gives its times to the members of `files`.
+pub(super) fn decode_into(files: &mut [Option<Identity>], rows: &Digest, bytes: &mut &[u8]) {
+    let Some(body) = trailer::take(SKIPPABLE_MAGIC, rows, bytes) else { return };
     let count: usize = files.iter().flatten().map(|file| file.contents.members().len()).sum();
     let lists = files.iter_mut().flatten().filter_map(|file| match &mut file.contents {
         Contents::Archive { members, .. } => Some(members),

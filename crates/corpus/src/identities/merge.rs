@@ -15,6 +15,7 @@ impl Identities {
     ///
     /// A file with another SHA-256 is replaced. Otherwise it keeps its first-seen and modification times, even unknown
     /// ones, its version ID, and every hash that either side has. Members are removed only by a complete result.
+    /// A newer encoding replaces the stored one.
     pub fn merge(&mut self, newer: Self) {
         self.extend_to(newer.files.len());
         let sha256 = |all: &Self, file| all.get(file).map(|identity| identity.hashes.sha256);
@@ -26,6 +27,10 @@ impl Identities {
             versions.entry(*file).or_insert_with(|| id.clone());
         }
         self.versions = versions;
+        let mut encodings = mem::take(&mut self.encodings);
+        encodings.retain(|file, _| newer.get(*file).is_none() || sha256(&newer, *file) == sha256(self, *file));
+        encodings.extend(newer.encodings);
+        self.encodings = encodings;
         for (stored, newer) in self.files.iter_mut().zip(newer.files) {
             let Some(newer) = newer else { continue };
             *stored = Some(match stored.take() {
@@ -51,6 +56,7 @@ impl Identities {
             row.take_if(|identity| identity.hashes.sha256 != sha256);
             if row.is_none() {
                 self.versions.remove(&file);
+                self.encodings.remove(&file);
             }
             let identity = row.get_or_insert(Identity {
                 hashes: ContentHashes::new(sha256),

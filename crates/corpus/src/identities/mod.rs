@@ -1,13 +1,14 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has up to five parts. Most look-ups read only the first.
+//! The stored object has up to six parts. Most look-ups read only the first.
 //!
 //! ```text
 //! summary (counts and hash prefixes) | frame with one row per file
-//!     | members' times, if any | version IDs, if any | modification times, if any
+//!     | content encodings, if any | members' times, if any | version IDs, if any | modification times, if any
 //! ```
 
 mod budget;
+mod content_encodings;
 pub(crate) mod encoding;
 pub(crate) mod member_times;
 mod merge;
@@ -21,7 +22,9 @@ mod versions;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveReport, ContentHashes, FileOrdinal, Timestamp};
+use types::{
+    ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveReport, ContentEncoding, ContentHashes, FileOrdinal, Timestamp,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use budget::MemberBudget;
@@ -33,6 +36,9 @@ pub struct Identities {
     pub files: Vec<Option<Identity>>,
     /// The version IDs of objects in a bucket with versioning. If the file has an identity, that version was read.
     pub versions: BTreeMap<FileOrdinal, String>,
+    /// The `Content-Encoding` with which a scan unpacked each object in a bucket. It is the default for an archive that
+    /// had none. Other files have no entry, and neither do those that release 0.6 scanned.
+    pub encodings: BTreeMap<FileOrdinal, ContentEncoding>,
 }
 
 /// The facts that identify the content of a stored file.
@@ -78,9 +84,9 @@ pub struct MemberIdentity {
 }
 
 impl Identities {
-    /// Creates identities without version IDs.
+    /// Creates identities without version IDs and encodings.
     pub fn new(files: Vec<Option<Identity>>) -> Self {
-        Self { files, versions: BTreeMap::new() }
+        Self { files, versions: BTreeMap::new(), encodings: BTreeMap::new() }
     }
 
     /// Creates the identities of a segment with `files` files. All are initially unknown.

@@ -244,7 +244,8 @@ fn merge_keeps_the_first_modification_time_even_if_unknown() {
 
 fn versioned(content: Option<u8>, id: Option<&str>) -> Identities {
     let row = content.and_then(|content| file(sha256_only(content), None, Contents::Unknown));
-    Identities { files: vec![row], versions: id.map(|id| (types::FileOrdinal(0), id.to_owned())).into_iter().collect() }
+    let versions = id.map(|id| (FileOrdinal(0), id.to_owned())).into_iter().collect();
+    Identities { versions, ..Identities::new(vec![row]) }
 }
 
 #[test]
@@ -276,6 +277,27 @@ fn version_id_stays_with_the_content_that_was_read_from_it() {
         let mut merged = versioned(older.0, older.1);
         merged.merge(versioned(newer.0, newer.1));
         assert_eq!(merged.versions, versioned(None, expected).versions, "{older:?} {newer:?}");
+    }
+}
+
+#[test]
+fn encodings_round_trip_beside_the_other_frames() {
+    let encoding = ContentEncoding::parse("compress, zstd, br, deflate, gzip");
+    assert_eq!(encoding.to_bytes(), [1, 2, 3, 4, 5]);
+    for mut identities in [sample(), sample_modified_at(2, 7)] {
+        identities.versions.insert(FileOrdinal(0), "v1".to_owned());
+        identities.encodings = [(FileOrdinal(0), encoding), (FileOrdinal(2), ContentEncoding::default())].into();
+        assert_eq!(Identities::decode(&MANIFEST, &identities.encode(&MANIFEST)).unwrap(), identities);
+    }
+}
+
+#[test]
+fn encoding_stays_with_its_content() {
+    for (content, is_kept) in [(None, true), (Some(1), true), (Some(2), false)] {
+        let mut merged = versioned(Some(1), None);
+        merged.encodings.insert(FileOrdinal(0), ContentEncoding::parse("br"));
+        merged.merge(versioned(content, None));
+        assert_eq!(merged.encodings.contains_key(&FileOrdinal(0)), is_kept, "{content:?}");
     }
 }
 

@@ -10,7 +10,10 @@ use types::{ContentHashes, Digest, FileOrdinal, IdentityLevel};
 use super::{IdentityUpdate, SegmentIdentities, is_away, is_incomplete, take_rows};
 use crate::{
     identities::{Error, StoredIdentities},
-    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment, verdict::transient_failure, versions},
+    job::{
+        Runner, ScanJob, new_encoding, prepare::PreparedTarget, scan::ScannedSegment, verdict::transient_failure,
+        versions,
+    },
     leader::cluster_time,
     pool::{FileOutcome, FileResult, SegmentFiles},
 };
@@ -47,9 +50,13 @@ impl Runner {
         let level = identities.reached_level(job, scanned);
         let Some(stored) = identities.stored else { return Ok(None) };
         let mut rows = take_rows(&scanned.files, &mut scanned.result.results, hashes);
-        // The stored row shows a listing that the object's encoding is new, so it must stay as it is.
-        for file in scanned.superseded.iter().filter(|file| scanned.files.is_encoded(**file)) {
+        // The stored row shows a listing that the object's encoding has changed, so it must stay as it is.
+        let compares_encodings = scanned.files.decodes_objects() && !job.corpus.is_gated;
+        for file in scanned.superseded.iter().filter(|file| compares_encodings || scanned.files.is_encoded(**file)) {
             rows.files[file.0 as usize] = None;
+        }
+        if scanned.files.decodes_objects() {
+            new_encoding::record(&scanned.files, &identities.known, job.is_full_rescan, &mut rows);
         }
         let first_seen = Some(cluster_time());
         for (file, sha256) in self.first_seen_files(job, &stored, before, hashes).await? {

@@ -1,9 +1,11 @@
 //! Builds the request that makes a worker estimate a hunt, and converts read plans to and from messages.
 
 use protocol::v1;
-use scheduling::{Corpus, ReadPlan, ReadStage, State, WithheldRule};
+use scheduling::{Corpus, ReadPlan, ReadStage, Ruleset, State, WithheldRule};
 use tonic::Status;
-use types::{CorpusId, Digest, IdentityLevel, ReadEstimate, RulesetId, SegmentDescriptor, SegmentOrdinal};
+use types::{
+    CorpusId, Digest, Engine, IdentityLevel, ReadEstimate, RulesetId, RulesetVersion, SegmentDescriptor, SegmentOrdinal,
+};
 
 use crate::leader::job;
 
@@ -23,13 +25,15 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
     let disabled = ruleset.disabled_rules(current.number);
     let disabled_before = from.map(|from| coverage.rules_not_run(ruleset, from)).unwrap_or_default();
     let adds_no_units = current.units_new == 0 && from.is_some_and(|from| from.0 + 1 == current.number.0);
+    // Removing YARA-X rules can change the match lengths of others. The worker finds those that must run again.
+    let may_repeat_units = current.engine == Engine::YaraX && removes_units(ruleset);
     let waiting = coverage.read_plan(current.number).filter(|plan| plan.stage == ReadStage::Estimating);
     let mut existing = coverage.existing(corpus);
     // These files arrived during the wait, and have been scanned with all rules.
     if let Some(done) = waiting.and(coverage.done_at(current.number)) {
         existing -= done;
     }
-    if existing.is_empty() || (adds_no_units && disabled_before.is_subset(&disabled)) {
+    if existing.is_empty() || (adds_no_units && !may_repeat_units && disabled_before.is_subset(&disabled)) {
         return Ok(None);
     }
     let has_index =
@@ -62,6 +66,13 @@ pub(super) fn build(state: &State, id: CorpusId, ruleset: RulesetId) -> Result<O
         lacking_any_hash: lacking(corpus.spec.identity_level()),
         ..v1::EstimateReadsOrder::default()
     }))
+}
+
+/// Returns whether the current version lacks units of the previous one, or may do so because that one was deleted.
+fn removes_units(ruleset: &Ruleset) -> bool {
+    let current = ruleset.current();
+    let previous = ruleset.version(RulesetVersion(current.number.0.saturating_sub(1)));
+    previous.is_none_or(|previous| previous.units_new.saturating_add(previous.units_carried) != current.units_carried)
 }
 
 fn sample(corpus: &Corpus, segments: &[(SegmentOrdinal, &SegmentDescriptor)]) -> Vec<v1::WeightedSegment> {
@@ -184,6 +195,34 @@ mod tests {
         commit(&mut state, 104, Command::PutCorpus { key: stored.key, spec });
         let order = build(&state, CorpusId(1), RulesetId(1)).unwrap().unwrap();
         assert_eq!([order.lacking_sha256, order.lacking_any_hash].map(|it| it.unwrap().bytes), [1, 2]);
+    }
+
+    #[test]
+    fn removal_is_estimated_only_under_yara_x() {
+        use scheduling::{Command, Priority};
+        use types::{Conventions, CorpusSelection};
+
+        use crate::testing::fixtures::{commit, state_with};
+
+        for (engine, is_estimated) in [(Engine::default(), false), (Engine::YaraX, true)] {
+            let mut state = state_with(&[("default", 3)]);
+            let key = state.ruleset(RulesetId(1)).unwrap().key.clone();
+            for (index, units) in [(100, vec![1, 2]), (101, vec![1])] {
+                let push = Command::PutRuleset {
+                    key: key.clone(),
+                    digest: Digest::of(&units),
+                    units: units.iter().map(|unit| Digest::from_bytes([*unit; 32])).collect(),
+                    corpora: CorpusSelection::All,
+                    source_bytes: 1,
+                    priority: Priority::default(),
+                    engine,
+                    conventions: Conventions::default(),
+                    by: None,
+                };
+                commit(&mut state, index, push);
+            }
+            assert_eq!(build(&state, CorpusId(1), RulesetId(1)).unwrap().is_some(), is_estimated);
+        }
     }
 
     #[test]

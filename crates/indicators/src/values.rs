@@ -97,10 +97,11 @@ impl Scanner<'_> {
 
     /// Reads a URL whose authority starts at the offset `host_start`.
     fn url(&mut self, url: &str, host_start: usize) {
-        let url = trim_link_text(trim_url(url));
+        let url = trim_link_text(trim_url(url).trim_end_matches("%20"));
         let authority = url[host_start..].split(['/', '?', '#', '\\']).next().unwrap_or_default();
-        if !authority.contains(char::is_alphanumeric) {
-            return self.pieces(&url[host_start..]);
+        // The start of the host was a placeholder, as in `https://<id>.example`, or is a stray bracket.
+        if !authority.contains(char::is_alphanumeric) || authority.starts_with(['.', ']']) {
+            return self.pieces(url[host_start..].trim_start_matches('.'));
         }
         if url.len() > MAX_URL_BYTES {
             return self.skip(url);
@@ -108,6 +109,10 @@ impl Scanner<'_> {
         let host_and_port = authority.rsplit('@').next().unwrap_or(authority);
         let (scheme, user) = (&url[..host_start], &authority[..authority.len() - host_and_port.len()]);
         let path = &url[host_start + authority.len()..];
+        // The scheme is not searched for, so only a word would remain of `http://domain/`.
+        if !authority.contains(['.', '[']) && path.trim_matches('/').is_empty() {
+            return self.skip(url);
+        }
         let value = [scheme.to_lowercase().as_str(), user, host_and_port.to_lowercase().as_str(), path].concat();
         self.push(url, IndicatorKind::Url, value, IndicatorRole::Listed);
         if let Some(address) = host_and_port.split(['[', ']']).nth(1).and_then(|it| it.parse::<Ipv6Addr>().ok()) {

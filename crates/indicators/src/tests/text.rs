@@ -148,3 +148,15 @@ fn link_text_and_footnotes_are_not_part_of_a_url() {
         assert_eq!(reading.indicators[0].value, expected);
     }
 }
+
+#[test]
+fn url_needs_a_whole_host() {
+    assert_finds(&[
+        ("hxxps://[.]com/", ""),
+        ("hxxps://.a[.]example/x", "url a.example/x, domain a.example (Embedded)"),
+        ("hxxps[:]//]a[.]example/x", "url a.example/x, domain a.example (Embedded)"),
+        ("hxxp://192.0.2[.]1%20", "url http://192.0.2.1, ipv4 192.0.2.1 (Embedded)"),
+        ("http://domain/", "1 unsupported"),
+        ("http://intranet/gate.php", "url http://intranet/gate.php"),
+    ]);
+}

@@ -147,7 +147,8 @@ impl Scanner<'_> {
         let is_absolute = path.contains('\\') || path.starts_with(['/', '~', '.', '$']);
         let has_extension = name.rsplit('.').next().is_some_and(|ending| ending.len() <= 4);
         if DottedName::new(name).is_some_and(|it| it.is_file_name() || (is_absolute && has_extension)) {
-            self.push(path, IndicatorKind::FileName, name.to_owned(), IndicatorRole::Listed);
+            let role = if is_detection_name(path) { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
+            self.push(path, IndicatorKind::FileName, name.to_owned(), role);
         }
     }
 
@@ -254,6 +255,18 @@ fn ipv6(text: &str) -> Option<Ipv6Addr> {
     let (first, rest) = text.split_once(':')?;
     let is_plausible = first.len() == 4 && first.contains(|it: char| it.is_ascii_digit()) && rest != ":";
     if is_plausible { text.parse().ok() } else { None }
+}
+
+/// Returns whether `path` is rather an antivirus name whose variant looks like an extension, such as `PHP/Agent.JS`.
+fn is_detection_name(path: &str) -> bool {
+    let Some((platform, name)) = path.split_once('/') else { return false };
+    let Some((family, variant)) = name.rsplit_once('.') else { return false };
+    platform.starts_with(char::is_uppercase)
+        && !platform.contains(['.', '\\'])
+        && !platform.ends_with(':')
+        && !family.contains(['/', '\\'])
+        && family.contains(char::is_lowercase)
+        && variant.chars().all(char::is_uppercase)
 }
 
 fn is_mail_address(word: &str) -> bool {

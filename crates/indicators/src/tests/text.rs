@@ -160,3 +160,13 @@ fn url_needs_a_whole_host() {
         ("http://intranet/gate.php", "url http://intranet/gate.php"),
     ]);
 }
+
+#[test]
+fn detection_name_is_only_mentioned() {
+    assert_finds(&[
+        ("- PHP/Agent.JS", "file_name Agent.JS (Mentioned)"),
+        ("Backdoor:Linux/Moth.SH", "file_name Moth.SH (Mentioned)"),
+        ("Temp/Agent.js", "file_name Agent.js"),
+        ("C:/Agent.JS", "file_name Agent.JS"),
+    ]);
+}

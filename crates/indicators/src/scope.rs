@@ -20,6 +20,8 @@ const FIELD_GAP: usize = 2;
 const LIST_GAP: usize = 20;
 const MAX_HEADING_WORDS: usize = 6;
 const HEADING_WORDS: [&str; 4] = ["indicator", "ioc", "filename", "file_name"];
+/// The words after `file` in the name of a field or a column of files.
+const FILE_FIELDS: [&str; 3] = ["location", "name", "path"];
 /// The first words of the headings that follow the indicators of a report.
 const CLOSING_WORDS: [&str; 6] = ["about", "bibliography", "contact", "endnote", "reference", "source"];
 
@@ -170,10 +172,10 @@ impl Scope {
     }
 }
 
-/// Returns whether `text` is a short heading that says indicator, IOC or file name.
+/// Returns whether `text` is a short heading that says indicator, IOC, or file name, path or location.
 pub(crate) fn announces_indicators(text: &str) -> bool {
     let words = || text.split_whitespace();
-    let is_file_name = |(first, second): (&str, &str)| is_any(first, &["file"]) && is_any(second, &["name"]);
+    let is_file_name = |(first, second): (&str, &str)| is_any(first, &["file"]) && is_any(second, &FILE_FIELDS);
     // A table of contents has rows of dots.
     let is_heading = words().nth(MAX_HEADING_WORDS).is_none() && !text.ends_with('.') && !text.contains("..");
     is_heading && (words().any(|word| is_any(word, &HEADING_WORDS)) || words().zip(words().skip(1)).any(is_file_name))

@@ -104,3 +104,11 @@ fn name_beside_a_hash_only_labels_a_sample_of_a_report() {
         assert_eq!(names(1, rows), [Declared, Declared], "{rows}");
     }
 }
+
+#[test]
+fn location_of_a_sample_keeps_its_directory() {
+    let chapter = SENTENCE.repeat(5);
+    let report = reading(&format!("{chapter}- MD5: {MD5}\n- File location: C:\\ProgramData\\Moth\\lamp.dll"));
+    assert_eq!(report.indicators[1].placement, Sample);
+    assert_eq!(report.indicators[1].directories, [r"ProgramData\Moth"]);
+}

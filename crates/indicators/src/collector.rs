@@ -7,7 +7,11 @@ use indexmap::{IndexMap, map::Entry};
 
 use crate::{
     Indicator, IndicatorKind, IndicatorRole, Limits, MAX_DIRECTORIES, Placement, ReadError, Reading, SkippedExample,
-    SkippedReason, SkippedValues, reading::MAX_EXAMPLES, samples::Samples, scope::Scope, unread,
+    SkippedReason, SkippedValues,
+    reading::MAX_EXAMPLES,
+    samples::{Name, Samples},
+    scope::Scope,
+    unread,
 };
 
 const MAX_LABEL_BYTES: usize = 200;
@@ -187,8 +191,11 @@ impl Collector {
             self.samples.start_list();
         }
         let is_in_report = self.scope.is_in_report();
-        let is_sample = is_in_report && record.items.iter().any(|item| item.listed_hash().is_some());
-        if is_sample {
+        // JSON has no lines by which to tell that a name is beside a hash.
+        let may_have_samples = is_in_report || line > 0;
+        let has_hash = record.items.iter().any(|item| item.listed_hash().is_some());
+        let is_sample = is_in_report && has_hash;
+        if may_have_samples && has_hash {
             self.samples.add_hash(line);
         }
         // A row may have a file's name in one column, and its path in another.
@@ -203,10 +210,13 @@ impl Collector {
                     } else {
                         Location { directories, is_anywhere: !has_path && !is_sample }
                     };
-                    if is_in_report && kind == IndicatorKind::FileName && placement > Placement::Sample {
+                    if may_have_samples && kind == IndicatorKind::FileName && placement > Placement::Sample {
                         // A hash may still follow, so `end_part` restores the placement of the listed names.
-                        if !is_sample {
-                            self.samples.add_name(line, value.to_ascii_lowercase(), placement);
+                        let name = Name { value: value.to_ascii_lowercase(), placement, is_in_report };
+                        if has_hash {
+                            self.samples.add_label(name);
+                        } else {
+                            self.samples.add_name(line, name);
                         }
                         placement = Placement::Sample;
                     }
@@ -272,8 +282,8 @@ impl Collector {
 
     /// Settles the placement of a part's file names, and records its format if it is the first.
     pub(crate) fn end_part(&mut self, format: &str, is_prose: bool) {
-        for (name, placement) in mem::take(&mut self.samples).finish() {
-            if let Some(spelling) = self.spellings.get(&name)
+        for Name { value, placement, .. } in mem::take(&mut self.samples).finish() {
+            if let Some(spelling) = self.spellings.get(&value)
                 && let Some(known) = self.indicators.get_mut(&(IndicatorKind::FileName, spelling.clone()))
             {
                 known.placement = known.placement.max(placement);

@@ -37,7 +37,7 @@ pub enum Placement {
     /// In a sentence or a description, or in a list among prose.
     #[default]
     Prose,
-    /// In a report's row that names a sample beside its hash. Only file names have this placement.
+    /// In a row that names a sample beside its hash. Only file names have this placement.
     Sample,
     /// In a list without a heading for indicators. A cover page looks the same.
     List,

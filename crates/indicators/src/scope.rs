@@ -91,7 +91,7 @@ impl Scope {
         } else if self.gap > 0 && resumes_list(text) {
             self.gap = 0;
         }
-        self.starts_file_list |= self.is_in_report() && names_files(text);
+        self.starts_file_list |= names_files(text);
     }
 
     fn is_suspended(&self) -> bool {

@@ -112,3 +112,17 @@ fn location_of_a_sample_keeps_its_directory() {
     assert_eq!(report.indicators[1].placement, Sample);
     assert_eq!(report.indicators[1].directories, [r"ProgramData\Moth"]);
 }
+
+#[test]
+fn three_names_beside_hashes_make_a_list_one_of_samples() {
+    for (text, expected) in [
+        ("a.dll\n{md5}\nb.sys\n{sha1}\nc.sys\n{sha256}", [Sample, Sample, Sample]),
+        ("hash,filename\n{md5},a.dll\n{sha1},b.sys\n{sha256},c.sys", [Sample, Sample, Sample]),
+        ("{md5}\n{sha1}\n{sha256}\na.dll\nb.sys\nc.sys", [List, List, List]),
+        ("{md5} a.dll\n{sha1} b.sys\n{sha256} c.sys\nDropped files\nc.sys", [Sample, Sample, List]),
+    ] {
+        let mut list = reading(text);
+        list.indicators.retain(|found| found.kind == IndicatorKind::FileName);
+        assert_eq!(placements(&list), expected, "{text}");
+    }
+}

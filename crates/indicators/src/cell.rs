@@ -15,6 +15,7 @@ use crate::{
 
 /// Returns the items in a cell. Values in a description are listed; the caller decides whether to demote them.
 pub(crate) fn read(text: &str, hint: Hint) -> Vec<Item> {
+    let text = without_code_marks(text);
     if hint::is_blank(text) {
         return Vec::new();
     }
@@ -72,6 +73,12 @@ pub(crate) fn read_typed(type_name: &str, value: &str) -> Vec<Item> {
 /// Returns the hint of a type, or of its second part.
 pub(crate) fn hint_of_type(type_name: &str) -> Hint {
     Hint::of(type_name.rsplit('|').next().unwrap_or(type_name))
+}
+
+/// Removes the backticks with which Markdown and AsciiDoc format a whole cell as code.
+fn without_code_marks(text: &str) -> &str {
+    let inner = text.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
+    inner.filter(|inner| !inner.contains('`')).unwrap_or(text)
 }
 
 fn text_values(text: &str, hint: Hint) -> Vec<Item> {

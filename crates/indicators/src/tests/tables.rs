@@ -106,3 +106,9 @@ fn keys_of_a_table_are_not_file_names() {
     let sheet = from_rows(&[&["Filename", "mothd"], &["Size", "14 KB"], &["MD5", "{md5}"]]);
     assert_eq!((describe(&sheet).as_str(), sheet.unread[0].line), ("{md5}", 1));
 }
+
+#[test]
+fn backticks_are_not_part_of_a_file_name() {
+    let table = reading("|MD5|Filename\n|`{md5}`|`Pay slip.doc`\n|`{other}`|`N/A`");
+    assert_eq!(describe(&table), "{md5}, file_name Pay slip.doc, {other}");
+}

@@ -97,7 +97,9 @@ impl Scanner<'_> {
 
     /// Reads a URL whose authority starts at the offset `host_start`.
     fn url(&mut self, url: &str, host_start: usize) {
-        let url = trim_link_text(trim_url(url).trim_end_matches("%20"));
+        let url = trim_url(url).trim_end_matches("%20");
+        let target = self.link_target(url);
+        let url = target.unwrap_or_else(|| trim_link_text(url));
         let authority = url[host_start..].split(['/', '?', '#', '\\']).next().unwrap_or_default();
         // The start of the host was a placeholder, as in `https://<id>.example`, or is a stray bracket.
         if !authority.contains(char::is_alphanumeric) || authority.starts_with(['.', ']']) {
@@ -114,7 +116,8 @@ impl Scanner<'_> {
             return self.skip(url);
         }
         let value = [scheme.to_lowercase().as_str(), user, host_and_port.to_lowercase().as_str(), path].concat();
-        self.push(url, IndicatorKind::Url, value, IndicatorRole::Listed);
+        let role = if target.is_some() { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
+        self.push(url, IndicatorKind::Url, value, role);
         if let Some(address) = host_and_port.split(['[', ']']).nth(1).and_then(|it| it.parse::<Ipv6Addr>().ok()) {
             return self.push(url, IndicatorKind::Ipv6, address.to_string(), IndicatorRole::Embedded);
         }
@@ -122,6 +125,23 @@ impl Scanner<'_> {
         if let Some(kind) = self.host_kind(host, Evidence::Certain) {
             self.push(url, kind, host.to_lowercase(), IndicatorRole::Embedded);
         }
+    }
+
+    /// Returns the target if `url` is a link in Markdown or AsciiDoc. Reports link to references, and not to malware.
+    fn link_target<'u>(&self, url: &'u str) -> Option<&'u str> {
+        let range = self.range(url);
+        if self.source.is_changed(&range) {
+            return None;
+        }
+        if self.source.text[..range.start].ends_with("](") {
+            return Some(url);
+        }
+        let (target, text) = url.rsplit_once('[')?;
+        // A placeholder such as `[id]` or `[GUID]` is not capitalized.
+        let is_title = text.starts_with(char::is_uppercase)
+            && text.contains(char::is_lowercase)
+            && text.trim_end_matches(']').chars().all(char::is_alphabetic);
+        (is_title && target.contains("://") && !target.contains('?')).then_some(target)
     }
 
     /// Reads an address, a path, or names with a label or a port.

@@ -25,7 +25,7 @@ fn punctuation_of_the_sentence_is_not_part_of_a_value() {
     assert_finds(&[
         ("It calls (A.example), then 192.0.2.1:443.", "domain a.example, ipv4 192.0.2.1"),
         ("(see hxxp://A[.]example/Gate.php?id=1).", "url http://a.example/Gate.php?id=1, domain a.example (Embedded)"),
-        ("[report](https://a.example/x)", "url https://a.example/x, domain a.example (Embedded)"),
+        ("[report](https://a.example/x)", "url https://a.example/x (Mentioned), domain a.example (Embedded)"),
         ("a.example/p.php, “b.example”", "url a.example/p.php, domain a.example (Embedded), domain b.example"),
         ("域名a.example是, 哈希{md5}是", "{md5}, domain a.example"),
         ("[2001:DB8:0::1]:443 or 2001:db8::2.", "ipv6 2001:db8::1, ipv6 2001:db8::2"),
@@ -168,5 +168,14 @@ fn detection_name_is_only_mentioned() {
         ("Backdoor:Linux/Moth.SH", "file_name Moth.SH (Mentioned)"),
         ("Temp/Agent.js", "file_name Agent.js"),
         ("C:/Agent.JS", "file_name Agent.JS"),
+    ]);
+}
+
+#[test]
+fn target_of_a_link_is_only_mentioned() {
+    assert_finds(&[
+        ("https://a.example/[Moth Labs]", "url https://a.example/ (Mentioned), domain a.example (Embedded)"),
+        ("[https://a.example/x](https://a.example/x)", "url https://a.example/x, domain a.example (Embedded)"),
+        ("https://a.example/[GUID]", "url https://a.example/[GUID], domain a.example (Embedded)"),
     ]);
 }

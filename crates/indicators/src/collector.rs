@@ -7,7 +7,7 @@ use indexmap::{IndexMap, map::Entry};
 
 use crate::{
     Indicator, IndicatorKind, IndicatorRole, Limits, MAX_DIRECTORIES, Placement, ReadError, Reading, SkippedExample,
-    SkippedReason, SkippedValues,
+    SkippedReason, SkippedValues, hint,
     reading::MAX_EXAMPLES,
     samples::{Name, Samples},
     scope::Scope,
@@ -52,6 +52,20 @@ pub(crate) struct Record {
     pub(crate) label: String,
     /// The role of the whole record.
     pub(crate) role: IndicatorRole,
+}
+
+impl Record {
+    /// Makes the value of a row informational if its label says that it is harmless. With several values, it is unknown
+    /// which one the label describes.
+    fn demote_harmless(&mut self) {
+        let mut listed = self.items.iter_mut().filter(|item| item.is_listed_text());
+        if let Some(Item::Value { role, .. }) = listed.next()
+            && listed.next().is_none()
+            && hint::says_harmless(&self.label)
+        {
+            *role = IndicatorRole::Informational;
+        }
+    }
 }
 
 impl Item {
@@ -108,6 +122,15 @@ impl Item {
             }
             Self::Value { .. } | Self::Rule { .. } | Self::Skipped { .. } => {}
         }
+    }
+
+    /// Returns whether the item is a listed domain, address, URL or bare file name outside a sentence.
+    fn is_listed_text(&self) -> bool {
+        let is_listed = matches!(
+            self,
+            Self::Value { kind, role: IndicatorRole::Listed, is_in_prose: false, .. } if !kind.is_hash()
+        );
+        is_listed && !self.has_directory()
     }
 
     fn has_directory(&self) -> bool {
@@ -179,7 +202,8 @@ impl Collector {
     }
 
     /// Adds a record, and counts it.
-    pub(crate) fn add(&mut self, line: u64, record: Record, placement: Placement) -> Result<(), ReadError> {
+    pub(crate) fn add(&mut self, line: u64, mut record: Record, placement: Placement) -> Result<(), ReadError> {
+        record.demote_harmless();
         self.reading.records += 1;
         self.add_uncounted(line, record, placement)
     }

@@ -222,6 +222,12 @@ pub(crate) fn says_allowed(value: &str) -> bool {
     WORDS.iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
+/// Returns whether the description of a value says that it is harmless in itself, as a service that malware uses is.
+pub(crate) fn says_harmless(label: &str) -> bool {
+    let label = label.to_ascii_lowercase();
+    ["not malicious", "not inherently malicious", "non-malicious"].iter().any(|phrase| label.contains(phrase))
+}
+
 /// Returns the role that a field gives its record. `name` must be normalized.
 pub(crate) fn role_of(name: &str, value: &str) -> Option<IndicatorRole> {
     let is_any = |words: &[&str]| words.contains(&normalize(value).as_str());

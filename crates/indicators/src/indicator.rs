@@ -66,7 +66,7 @@ pub enum IndicatorKind {
 pub enum IndicatorRole {
     /// An indicator in its own right.
     Listed,
-    /// A MISP attribute whose `to_ids` is false.
+    /// A MISP attribute whose `to_ids` is false, or a value in a row that calls it not malicious.
     Informational,
     /// A value that is marked as allowed or benign.
     Allowed,

@@ -179,3 +179,15 @@ fn target_of_a_link_is_only_mentioned() {
         ("https://a.example/[GUID]", "url https://a.example/[GUID], domain a.example (Embedded)"),
     ]);
 }
+
+#[test]
+fn row_that_calls_its_value_harmless_makes_it_informational() {
+    for (row, expected) in [
+        ("- a[.]example - address check (not inherently malicious)", "domain a.example (Informational)"),
+        ("- a[.]example, b[.]example (not malicious)", "domain a.example, domain b.example"),
+        ("Most scanners still rate a[.]example as not malicious.", "domain a.example"),
+        (r"C:\ProgramData\lamp.exe (not malicious)", "file_name lamp.exe"),
+    ] {
+        assert_eq!(describe(&reading(row)), expected, "{row}");
+    }
+}

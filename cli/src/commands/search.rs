@@ -197,6 +197,7 @@ impl Printer {
                 count(counts.unreadable_files),
             );
             notify(gaps.summarize(headline, None));
+            coverage::notify_skipped(gaps);
             if is_limited {
                 let note = format!("stopped at the limit, with {} not searched", plural(remaining_files, "file"));
                 notify(&note);

@@ -1,9 +1,9 @@
 //! Prints the gaps of an answer, and turns its verdict into an exit code.
 
 use anyhow::Result;
-use client::coverage::{Coverage, GapKind, Verdict};
+use client::coverage::{Coverage, GapKind, SkippedEvidence, Verdict};
 
-use super::one_line;
+use super::{bytes, one_line, plural};
 use crate::report::{CheckFailed, notify};
 
 /// Exit code for an answer that is unknown or incomplete.
@@ -17,6 +17,26 @@ pub fn warn(gaps: &Coverage) {
     for gap in gaps.open_gaps().filter(|gap| gap.kind != GapKind::Unfinished).chain(empty) {
         notify(format!("warning: {}", one_line(&gap.message)));
         gap.action.iter().for_each(|action| notify(format!("   help: {}", one_line(action))));
+    }
+}
+
+/// Formats the total of the skipped contents, and the largest items with their remedies. Empty if nothing was skipped.
+pub fn describe_skipped(skipped: &SkippedEvidence) -> Vec<String> {
+    if skipped.files == 0 {
+        return Vec::new();
+    }
+    let weight = if skipped.decisive { ", including most of a host or collection" } else { "" };
+    let mut lines = vec![format!("skipped: {} in {}{weight}", bytes(skipped.bytes), plural(skipped.files, "file"))];
+    for file in &skipped.largest {
+        lines.push(format!("  {}  {}: {}", bytes(file.bytes), one_line(&file.path), one_line(&file.remedy)));
+    }
+    lines
+}
+
+/// Prints the contents that a look-up or a search has skipped.
+pub fn notify_skipped(gaps: &Coverage) {
+    for line in describe_skipped(gaps.skipped()) {
+        notify(line);
     }
 }
 

@@ -43,8 +43,8 @@ pub enum ReportExportFormat {
 impl ReportExportFormat {
     /// Returns the content of the exported file.
     ///
-    /// CSV has a row for each place, and one for each indicator without any. Rows of the kinds `unsearched_host`, `gap`
-    /// and `note` follow, so that the file does not look more complete than the answer is.
+    /// CSV has a row for each place, and one for each indicator without any. Rows of the kinds `unsearched_host`,
+    /// `skipped`, `skipped_file`, `gap` and `note` follow, so that the file looks no more complete than the answer is.
     pub fn render(self, answer: &ReportAnswer) -> String {
         match self {
             Self::Csv => csv(answer),
@@ -84,6 +84,16 @@ fn csv(answer: &ReportAnswer) -> String {
     }
     if answer.unnamed_files > 0 {
         push(&["unsearched_host", "", "", "", "files whose hosts are not named", &answer.unnamed_files.to_string()]);
+    }
+    let skipped = &answer.skipped;
+    if skipped.files > 0 {
+        let reason = if skipped.decisive { "includes most of a host or collection" } else { "" };
+        let files = skipped.files.to_string();
+        push(&["skipped", "", "", "", reason, &files, "", "", "", "", "", &skipped.bytes.to_string()]);
+    }
+    for file in &skipped.largest {
+        let reason = format!("{}: {}", file.causes.join(", "), file.remedy);
+        push(&["skipped_file", "", "", "", &reason, "", "", &file.corpus, &file.path, "", "", &file.bytes.to_string()]);
     }
     answer.gaps.iter().for_each(|gap| push(&["gap", "", "", "", &gap.message]));
     answer.notes.iter().for_each(|note| push(&["note", "", "", "", note]));

@@ -199,6 +199,8 @@ fn host_is_unsearched_only_if_most_of_it_was_skipped_or_came_later() {
     assert_eq!(summary["skipped"]["bytes"], 400);
 
     let name = summary["report"]["name"].as_str().unwrap();
+    let csv = fixture.ok(&["report", "export", name]);
+    assert!(csv.lines().any(|row| row.starts_with(r#""skipped_file""#) && row.contains("help.chm")), "{csv}");
     let mut number = 0;
     eventually("a host that arrives after the search is named", || {
         // A host that arrives before the leader has closed the search is still searched.
@@ -231,4 +233,19 @@ fn large_files_and_members_are_rescanned_when_the_setting_is_turned_on() {
         receipt["matched"] == 2 && receipt["clean"] == 1
     });
     assert_eq!(lines(&fixture, &["corpus", "show", "files"])[0]["scan_large_files"], true);
+}
+
+#[test]
+fn look_ups_and_searches_print_what_was_skipped() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/help.chm", &format!("ITSF\x03\0\0\0\x60\0\0\0\x01{}", "\0".repeat(387)));
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files"]);
+    fixture.hunt("rules");
+    let hash = "ab".repeat(32);
+    for args in [["lookup", hash.as_str()], ["search", "absent text"]] {
+        eventually("the file is named with its remedy", || {
+            stderr(&fixture.run(&args)).contains("help.chm: extract it")
+        });
+    }
 }

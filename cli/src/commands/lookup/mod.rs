@@ -19,7 +19,7 @@ use super::{Context, findings::describe_gone};
 use crate::{
     render::{
         Out, bytes, count,
-        coverage::{EXIT_UNKNOWN, check_list, warn},
+        coverage::{EXIT_UNKNOWN, check_list, notify_skipped, warn},
         one_line, plural, utc,
     },
     report::{CheckFailed, notify},
@@ -145,6 +145,7 @@ fn print_summary(totals: &Totals, input: &Input, out: &mut Out) -> Result<()> {
         let (files, members) = (plural(coverage.files, "file"), plural(coverage.members, "archive member"));
         let [total, seen, not_seen, unknown] = [input.hashes.len() as u64, *seen, *not_seen, *unknown].map(count);
         notify(format!("{seen} of {total} seen in {files} and {members}; {not_seen} not seen, {unknown} unknown"));
+        notify_skipped(gaps);
     }
     input.warn();
     warn(gaps);
@@ -232,6 +233,7 @@ fn print_paths(report: &PathReport, no_members: bool, out: &mut Out) -> Result<(
             }
         };
         notify(gaps.summarize(headline, None));
+        notify_skipped(gaps);
     }
     warn(gaps);
     check_paths(*verdict, gaps)

@@ -21,7 +21,11 @@ use super::{
 };
 use crate::{
     commands::{Context, findings::describe_gone, rules::reads},
-    render::{Align, Out, Table, bytes, count, coverage::EXIT_UNKNOWN, one_line, plural, utc},
+    render::{
+        Align, Out, Table, bytes, count,
+        coverage::{EXIT_UNKNOWN, describe_skipped},
+        one_line, plural, utc,
+    },
     report::{CheckFailed, notify},
 };
 
@@ -196,12 +200,8 @@ fn print_unsearched(answer: &ReportAnswer, out: &mut Out) -> Result<()> {
     if answer.unnamed_files > 0 {
         out.line(format!("not fully searched, on hosts that are not named: {}", plural(answer.unnamed_files, "file")))?;
     }
-    let skipped = &answer.skipped;
-    if skipped.files > 0 {
-        out.line(format!("\nskipped: {} in {}", bytes(skipped.bytes), plural(skipped.files, "file")))?;
-    }
-    for file in &skipped.largest {
-        out.line(format!("  {}  {}: {}", bytes(file.bytes), one_line(&file.path), one_line(&file.remedy)))?;
+    if answer.skipped.files > 0 {
+        out.line(format!("\n{}", describe_skipped(&answer.skipped).join("\n")))?;
     }
     Ok(())
 }

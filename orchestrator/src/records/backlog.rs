@@ -105,7 +105,9 @@ impl CorpusBacklog {
         for (block, stamp) in self.stamps.iter() {
             let current = part.look_ups.get(block).filter(|done| {
                 let has_gaps = !done.name_gaps.is_empty() || !done.hash_gaps.is_empty();
-                done.stamp.contents == stamp.contents && (!has_gaps || done.stamp.causes == stamp.causes)
+                done.has_name_evidence
+                    && done.stamp.contents == stamp.contents
+                    && (!has_gaps || done.stamp.causes == stamp.causes)
             });
             let decode = v1::AnswerCoverage::from_bytes;
             match current.and_then(|done| decode(&done.name_gaps).zip(decode(&done.hash_gaps))) {

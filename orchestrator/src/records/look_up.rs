@@ -19,11 +19,14 @@ const PAGE_TIME_MS: u64 = 1_000;
 const PAUSE: Duration = Duration::from_millis(5);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// Returns the kind of order that a worker must support for its look-ups in `corpus` to be recorded.
+/// Returns the kind of order that a worker must support for these `queries` in `corpus` to be recorded.
 ///
 /// Workers that look up names also report the ordinals of files, which hits need. Those that cannot open containers
-/// report an unhashed one as too large, which is a permanent gap.
-pub(super) fn order_kind(corpus: &Corpus) -> OrderKind {
+/// report an unhashed one as too large, which is a permanent gap. Release 0.6 misses streams and Prefetch files.
+pub(super) fn order_kind(corpus: &Corpus, queries: &[Query]) -> OrderKind {
+    if queries.iter().any(|query| matches!(query, Query::Names(_))) {
+        return OrderKind::NameEvidence;
+    }
     orders::kind_for_containers(OrderKind::LookUpNames, corpus.spec.max_container_bytes())
 }
 
@@ -61,7 +64,7 @@ impl<'a> LookUp<'a> {
             segments: segments.collect(),
             time_limit_ms: PAGE_TIME_MS,
         };
-        Self { records, tenant: &corpus.key.tenant, kind: order_kind(corpus), order }
+        Self { records, tenant: &corpus.key.tenant, kind: order_kind(corpus, std::slice::from_ref(query)), order }
     }
 
     pub(super) async fn next_page(&mut self) -> Result<Option<v1::LookUpFilesResponse>, Status> {

@@ -73,6 +73,9 @@ pub(super) struct LookedUp {
     /// Encoded `AnswerCoverage` messages, which are empty without gaps.
     pub(super) name_gaps: Vec<u8>,
     pub(super) hash_gaps: Vec<u8>,
+    /// False for a look-up of release 0.6, which missed streams and Prefetch files and must be repeated.
+    #[serde(default)]
+    pub(super) has_name_evidence: bool,
 }
 
 pub(super) fn key_of(corpus: &Corpus) -> (String, String) {

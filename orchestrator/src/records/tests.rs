@@ -58,7 +58,8 @@ fn change_spec(state: &mut State, index: u64, change: impl FnOnce(&mut CorpusSpe
 fn look_up_all(record: &mut Record, state: &State, name_gaps: &v1::AnswerCoverage) {
     record.header = Some(Header { has_look_ups: true, has_problem: false, may_have_expired: false });
     for (block, stamp) in StampCache::default().get(state, CORPUS).iter() {
-        let done = LookedUp { stamp: *stamp, name_gaps: name_gaps.to_bytes(), hash_gaps: Vec::new() };
+        let done =
+            LookedUp { stamp: *stamp, name_gaps: name_gaps.to_bytes(), hash_gaps: Vec::new(), has_name_evidence: true };
         record.part_mut(state.corpus(CORPUS).unwrap()).look_ups.insert(*block, done);
     }
 }
@@ -153,13 +154,20 @@ fn full_record_keeps_the_earliest_hit_of_each_host() {
 #[test]
 fn look_ups_in_a_corpus_with_containers_need_a_worker_that_opens_them() {
     let mut corpus = state_with_report(1).corpus(CORPUS).unwrap().clone();
-    assert_eq!(order_kind(&corpus), v1::OrderKind::LookUpNames);
+    assert_eq!(order_kind(&corpus, &[]), v1::OrderKind::LookUpNames);
     corpus.spec.archives = Some(ArchiveLimits { max_container_bytes: 1 << 35, ..ArchiveLimits::DEFAULT });
-    assert_eq!(order_kind(&corpus), v1::OrderKind::Preview);
+    assert_eq!(order_kind(&corpus, &[]), v1::OrderKind::Preview);
+}
+
+#[test]
+fn names_are_recorded_only_by_a_worker_that_finds_streams_and_prefetch_files() {
+    let state = state_with_report(1);
+    let names = protocol::look_up::Query::Names(vec!["moth.exe".to_owned()]);
+    assert_eq!(order_kind(state.corpus(CORPUS).unwrap(), &[names]), v1::OrderKind::NameEvidence);
 }
 
 #[tokio::test]
-async fn record_of_7114a51d_keeps_its_hits_and_is_still_current() {
+async fn record_of_7114a51d_keeps_its_hits_and_repeats_only_its_look_ups() {
     let release = testkit::package_path("testdata/7114a51d");
     let state = compat::restore(&release).await;
     let (id, _) = state.rulesets().find(|(_, it)| it.key.name.as_str().starts_with("report-loader-")).unwrap();
@@ -185,5 +193,8 @@ async fn record_of_7114a51d_keeps_its_hits_and_is_still_current() {
     // The corpus has container limits, a gone file, exceptions and incomplete archives, which all enter its stamp.
     let stamps = StampCache::default();
     assert_eq!(stamps.get(&state, corpus_id)[&0], part.look_ups[&0].stamp);
-    assert!(Backlog::new(subject, &record, &stamps).is_done());
+    assert_eq!(Backlog::new(subject, &record, &stamps).corpora[0].look_ups, [0]);
+    let mut repeated = record.clone();
+    repeated.part_mut(corpus).look_ups.get_mut(&0).unwrap().has_name_evidence = true;
+    assert!(Backlog::new(subject, &repeated, &stamps).is_done());
 }

@@ -192,7 +192,7 @@ impl Update<'_> {
         for backlog in self.records.backlog(self.subject, &self.record).corpora {
             let id = backlog.id;
             let Some((reference, corpus)) = job::corpus_ref(state, id).zip(state.corpus(id)) else { continue };
-            if !self.records.dispatcher.supports(&corpus.key.tenant, order_kind(corpus)) {
+            if !self.records.dispatcher.supports(&corpus.key.tenant, order_kind(corpus, &self.definition.queries)) {
                 continue;
             }
             let mut blocks = backlog.times;
@@ -254,7 +254,8 @@ impl Update<'_> {
         if let Some(error) = error {
             return Err(Status::unavailable(error));
         }
-        let done = LookedUp { stamp, name_gaps: names.to_bytes(), hash_gaps: hashes.to_bytes() };
+        let done =
+            LookedUp { stamp, name_gaps: names.to_bytes(), hash_gaps: hashes.to_bytes(), has_name_evidence: true };
         self.record.part_mut(corpus).look_ups.insert(block, done);
         Ok(())
     }

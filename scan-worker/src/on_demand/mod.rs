@@ -64,6 +64,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::ReadContent,
     v1::OrderKind::HashIndex,
     v1::OrderKind::LookUpNames,
+    v1::OrderKind::NameEvidence,
     v1::OrderKind::EstimateReads,
     v1::OrderKind::Lanes,
     v1::OrderKind::Preview,

@@ -16,6 +16,8 @@ use super::{
 };
 use crate::{leader::orders, node::Node};
 
+const PLAIN_NAMES: &str = "the workers' release finds no names of streams or Prefetch files; upgrade the workers";
+
 /// Looks up `query` in `page`, which must include gone files. Adds the page's gaps to `gaps`.
 pub(super) async fn run(
     node: &Node,
@@ -28,8 +30,17 @@ pub(super) async fn run(
         gaps.add(page.suspended_gap());
         return Ok(skip_suspended(page));
     };
-    let kind = if matches!(query, Query::Names(_)) { OrderKind::LookUpNames } else { OrderKind::LookUpFiles };
-    let kind = adapt_to_workers(kind, &mut corpus, |kind| node.on_demand.supports(tenant, kind));
+    let supports = |kind: OrderKind| node.on_demand.supports(tenant, kind);
+    let kind = if !matches!(query, Query::Names(_)) {
+        adapt_to_workers(OrderKind::LookUpFiles, &mut corpus, supports)
+    } else if has_only_plain_names(supports) {
+        gaps.add(
+            v1::CoverageGap::new(v1::CoverageGapKind::NotSearched, page.name.as_str(), 0).with_detail(PLAIN_NAMES),
+        );
+        adapt_to_workers(OrderKind::LookUpNames, &mut corpus, supports)
+    } else {
+        OrderKind::NameEvidence
+    };
     let store = &node.storage.store;
     let order = Part::LookUpFiles(v1::LookUpFilesOrder {
         storage_url: store.url().to_owned(),
@@ -48,6 +59,11 @@ pub(super) async fn run(
     gaps.add_look_up(page.name.as_str(), &response, &query.kinds());
     gaps.add_ignored_members(page.name.as_str(), &response, query);
     Ok(response)
+}
+
+/// Returns whether the connected workers look up names, but not in those of streams and Prefetch files.
+fn has_only_plain_names(supports: impl Fn(OrderKind) -> bool) -> bool {
+    supports(OrderKind::LookUpNames) && !supports(OrderKind::NameEvidence)
 }
 
 /// Returns the kind of order for a look-up in `corpus`, given the kinds that the connected workers support.
@@ -121,6 +137,14 @@ mod tests {
             let mut corpus = v1::CorpusRef { max_file_bytes: 1, archives, ..Default::default() };
             let kind = adapt_to_workers(old, &mut corpus, |kind| kinds.contains(&kind));
             assert_eq!((kind, corpus.max_file_bytes), expected);
+        }
+    }
+
+    #[test]
+    fn older_worker_looks_up_names_only_if_there_is_no_other() {
+        let old = OrderKind::LookUpNames;
+        for (kinds, expected) in [(vec![old], true), (vec![old, OrderKind::NameEvidence], false), (vec![], false)] {
+            assert_eq!(has_only_plain_names(|kind| kinds.contains(&kind)), expected, "{kinds:?}");
         }
     }
 

@@ -10,7 +10,7 @@ use super::{Context, file::sightings};
 use crate::{
     render::{
         Align, Out, Table, count,
-        coverage::{EXIT_UNKNOWN, warn},
+        coverage::{EXIT_UNKNOWN, describe_skipped, warn},
         one_line, plural, shell_quote, utc,
     },
     report::{CheckFailed, notify},
@@ -24,7 +24,7 @@ pub enum Command {
     /// List the hosts with their findings and coverage, most urgent first
     #[command(after_help = "\
 A corpus's --host-pattern says which part of a path names the host. Exits with 4 if there is no host, if a corpus \
-is not fully listed, or if a host without open findings is not fully scanned.
+is not fully listed, or if a host is incomplete.
 
 Examples:
   dragnet corpus set fleet --host-pattern 'collections/*/{host}/'
@@ -37,7 +37,7 @@ Examples:
     },
     /// Show a host's findings, the hits of reports, and which of its files were not scanned
     #[command(after_help = "\
-Exits with 4 if the host has no open findings, and is unknown or not fully scanned.
+Exits with 4 if the host is unknown or incomplete.
 
 Examples:
   dragnet host show WS-01
@@ -165,6 +165,9 @@ fn print_detail(detail: &HostDetail, hits: &Sightings, out: &mut Out) -> Result<
         out.object(detail)?;
     } else {
         describe(detail).into_iter().try_for_each(|line| out.line(one_line(&line)))?;
+        for line in describe_skipped(&host.skipped) {
+            out.line(line)?;
+        }
         sightings::print(hits, out)?;
         if let Some(name) = shell_quote(&host.name).filter(|_| host.findings.total > 0) {
             notify(format!("`dragnet findings --gone --host={name}` lists the findings"));

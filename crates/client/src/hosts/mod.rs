@@ -60,6 +60,8 @@ pub struct Survey {
     /// The hosts that have files which arrived after the search of a report.
     awaiting_reports: BTreeSet<String>,
     causes: BTreeMap<String, BTreeSet<Cause>>,
+    /// The skipped contents of each host, summed over the corpora.
+    skipped: BTreeMap<String, v1::AnswerCoverage>,
     unscanned: Vec<v1::HostUnscannedFile>,
     gaps: v1::AnswerCoverage,
     /// The reports that have hits on each host, best first. See [`Cluster::add_host_reports`].
@@ -73,6 +75,9 @@ impl Survey {
         self.corpora.extend(message.corpora);
         self.gaps.include(message.gaps.unwrap_or_default());
         self.unscanned.extend(message.unscanned);
+        for v1::HostSkipped { host, skipped } in message.skipped {
+            self.skipped.entry(display_key(&host)).or_default().add_skipped(skipped.unwrap_or_default());
+        }
         for v1::HostFileCounts {
             corpus,
             segment,

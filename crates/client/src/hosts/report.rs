@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::{HostReport, Survey};
 use crate::{
-    coverage::{Coverage, Gap, GapKind},
+    coverage::{Coverage, Gap, GapKind, SkippedEvidence},
     text::{plural, serialize_time},
 };
 
@@ -22,7 +22,8 @@ const RULE_FAILED: &str = "a rule failed on a file that may belong to this host 
 ///
 /// `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
 /// existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings,
-/// a strong hit of a report, or `reports_incomplete`.
+/// a strong hit of a report, or `reports_incomplete`. It may also have files in unsupported formats, if `skipped` is
+/// not `decisive`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HostStatus {
@@ -84,6 +85,8 @@ pub struct Host {
     pub reasons: Vec<String>,
     /// The codes of the reasons why a match may have been missed, such as `encrypted`, `timed_out` or `no_rules`.
     pub causes: Vec<String>,
+    /// The contents that were not searched, weighed as for a report. `largest` is empty in a list of hosts.
+    pub skipped: SkippedEvidence,
     /// The threat reports that have hits on the host, best first. A `strong` one means that the host is affected.
     pub reports: Vec<HostReport>,
     /// Whether `reports` may lack hits, for a reason in `report_notes`. Such a host is never `clean`.
@@ -165,6 +168,14 @@ fn has_strong_hit(reports: &[HostReport]) -> bool {
     reports.iter().any(|report| report.grade == Grade::Strong)
 }
 
+/// Returns whether a host lacks only contents in unsupported formats, which the leader found to be the lesser part.
+///
+/// Ordinary machines have such files. Every other cause has a remedy in Dragnet, and keeps the host incomplete.
+fn is_partly_searched(files: HostFiles, causes: &BTreeSet<Cause>, skipped: &SkippedEvidence) -> bool {
+    let is_weighed = skipped.files >= files.unscanned;
+    is_weighed && !skipped.decisive && causes.iter().eq([&Cause::Unsupported])
+}
+
 impl HostFiles {
     pub(super) fn add(&mut self, scanned: u64, pending: u64, unscanned: u64) {
         self.total += scanned + pending + unscanned;
@@ -244,7 +255,14 @@ impl Survey {
         let mut problems = self.causes.get(name).cloned().unwrap_or_default();
         let has_rules = !problems.remove(&Cause::NoRules);
         let is_hunted = self.corpora.iter().any(|corpus| corpus.is_hunted && corpora.contains(&corpus.name));
-        let mut reasons = self.reasons(files, &corpora, gaps);
+        let skipped = self.skipped.get(name).and_then(|total| total.skipped.clone());
+        let skipped = SkippedEvidence::from(skipped.unwrap_or_default());
+        let is_partly_searched = is_partly_searched(files, &problems, &skipped);
+        let unscanned = if is_partly_searched { 0 } else { files.unscanned };
+        let mut reasons = self.reasons(HostFiles { unscanned, ..files }, &corpora, gaps);
+        if skipped.decisive && files.unscanned == 0 {
+            reasons.push("most of its contents were skipped".to_owned());
+        }
         reasons.extend((!has_rules && is_hunted).then(|| Cause::NO_RULES_TEXT.to_owned()));
         reasons.extend(self.rule_failures.contains(name).then(|| RULE_FAILED.to_owned()));
         reasons.extend(all.missing.iter().cloned());
@@ -254,6 +272,9 @@ impl Survey {
         let status = match verdict {
             FileVerdict::Matched => HostStatus::OpenFindings,
             _ if files.total == 0 => HostStatus::Unknown,
+            FileVerdict::Incomplete if is_partly_searched && has_rules && reasons.is_empty() => {
+                HostStatus::NoOpenFindings
+            }
             FileVerdict::Pending | FileVerdict::Incomplete => HostStatus::Incomplete,
             FileVerdict::Clean if findings.total > 0 || reports_incomplete || has_strong_hit(&reports) => {
                 HostStatus::NoOpenFindings
@@ -261,7 +282,18 @@ impl Survey {
             FileVerdict::Clean => HostStatus::Clean,
         };
         let (corpora, causes) = (corpora.into_iter().collect(), Cause::codes(&causes));
-        Host { name: name.to_owned(), status, corpora, files, findings, reasons, causes, reports, reports_incomplete }
+        Host {
+            name: name.to_owned(),
+            status,
+            corpora,
+            files,
+            findings,
+            reasons,
+            causes,
+            skipped,
+            reports,
+            reports_incomplete,
+        }
     }
 
     /// Returns the reasons why a host that has these files in these corpora may have further findings.

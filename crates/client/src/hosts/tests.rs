@@ -188,3 +188,22 @@ fn preview_uses_only_the_levels_that_decide_the_host() {
         assert_eq!(preview.truncated, truncated, "{pattern}");
     }
 }
+
+#[test]
+fn unsupported_files_make_a_host_incomplete_only_if_they_would_make_a_report_unknown() {
+    for (cause, weighed_files, is_decisive, expected) in [
+        ("unsupported", 1, false, HostStatus::NoOpenFindings),
+        ("unsupported", 1, true, HostStatus::Incomplete),
+        ("unsupported", 0, false, HostStatus::Incomplete),
+        ("encrypted", 1, false, HostStatus::Incomplete),
+    ] {
+        let causes = vec![cause.to_owned()];
+        let counts = v1::HostFileCounts { host: "ws".into(), scanned: 1, unscanned: 1, causes, ..Default::default() };
+        let skipped = v1::SkippedEvidence { files: weighed_files, is_decisive, ..Default::default() };
+        let skipped = vec![v1::HostSkipped { host: "ws".into(), skipped: Some(skipped) }];
+        let mut survey = survey(&[], &[], Some("ws"));
+        survey.add(v1::ListHostsResponse { counts: vec![counts], skipped, ..Default::default() }).unwrap();
+        let host = survey.detail(&FindingsByHost::default()).host;
+        assert_eq!((host.status, host.skipped.decisive), (expected, is_decisive), "{cause}");
+    }
+}

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     cell::path_of,
-    grpc::{findings::with_timeout, verdicts::unavailable},
+    grpc::{findings::with_timeout, unsearched_hosts::skipped_by_host, verdicts::unavailable},
     leader::job,
 };
 
@@ -45,6 +45,7 @@ pub(in crate::grpc) struct Survey {
     /// The only host to count.
     host: Option<Vec<u8>>,
     corpora: Vec<v1::HostCorpus>,
+    skipped: Vec<v1::HostSkipped>,
     /// The corpora that have a pattern and are left to count.
     remaining: VecDeque<CorpusId>,
     current: Option<Part>,
@@ -96,7 +97,18 @@ impl Survey {
         }
         let unscanned_left = if host.is_empty() { 0 } else { DEFAULT_UNSCANNED_FILES };
         let host = (!host.is_empty()).then_some(host);
-        Self { store, cache, state, host, corpora, remaining, current: None, unscanned_left, unscanned_after: None }
+        Self {
+            store,
+            cache,
+            state,
+            host,
+            corpora,
+            skipped: Vec::new(),
+            remaining,
+            current: None,
+            unscanned_left,
+            unscanned_after: None,
+        }
     }
 
     /// Selects the unscanned files to name, as the fields of [`v1::ListHostsRequest`] do.
@@ -107,6 +119,12 @@ impl Survey {
         self.unscanned_after =
             after.map(|last| (CorpusId(last.corpus_id), SegmentOrdinal(last.segment), FileOrdinal(last.file)));
         self
+    }
+
+    /// Adds the skipped contents of the hosts to the answer, weighed as for a report.
+    pub(in crate::grpc) async fn weigh_skipped(&mut self) {
+        let corpora: Vec<CorpusId> = self.remaining.iter().copied().collect();
+        self.skipped = skipped_by_host(&self.store, &self.state, &corpora, self.host.as_deref()).await;
     }
 
     /// Returns the state, and the corpora in it that have a host pattern.
@@ -120,7 +138,8 @@ impl Survey {
         gaps: v1::AnswerCoverage,
     ) -> impl Stream<Item = Result<v1::ListHostsResponse, Status>> + Send {
         let corpora = std::mem::take(&mut self.corpora);
-        let first = v1::ListHostsResponse { corpora, gaps: Some(gaps), ..Default::default() };
+        let skipped = std::mem::take(&mut self.skipped);
+        let first = v1::ListHostsResponse { corpora, skipped, gaps: Some(gaps), ..Default::default() };
         stream::try_unfold(Some((self, Some(first))), |rest| async move {
             let Some((mut survey, first)) = rest else { return Ok(None) };
             let message = match first {
@@ -357,10 +376,13 @@ impl Survey {
     }
 }
 
-/// Returns whether all members of a container were scanned, but not its own bytes, which are not the host's.
+/// Returns whether a container is too large only for a scan of its own bytes, which are not the host's.
 fn is_opened_container(hunt: &Coverage, segment: SegmentOrdinal, file: FileOrdinal) -> bool {
     let archive = hunt.archives_of(segment).and_then(|archives| archives.listed.get(&file));
-    archive.is_some_and(|it| it.has_all_members() && it.problems.contains(&ArchiveProblem::ContainerBytes))
+    archive.is_some_and(|archive| {
+        let size_problems = archive.problems.iter().filter(|problem| Cause::from(**problem) == Cause::TooLarge);
+        size_problems.eq([&ArchiveProblem::ContainerBytes])
+    })
 }
 
 /// Returns the hunts on which a corpus's findings depend, each with its ruleset. Includes paused hunts.

@@ -271,8 +271,9 @@ impl search_server::Search for Service {
         let about = if host.is_empty() { "every host" } else { "one host" };
         let action = caller.audit_action("Search/ListHosts").about_cluster(about.to_owned());
         self.audit(action, &tenant, Digest::of(&host)).await?;
-        let survey = Survey::new(self.node.storage.store.clone(), Arc::clone(&self.hosts), state, &tenant, host)
+        let mut survey = Survey::new(self.node.storage.store.clone(), Arc::clone(&self.hosts), state, &tenant, host)
             .with_unscanned_page(max_unscanned, unscanned_after);
+        Box::pin(survey.weigh_skipped()).await;
         let (state, corpora) = survey.scope();
         let gaps = coverage::of_listings(&self.node, state, corpora, Subject::Contents);
         Ok(Response::new(survey.into_stream(gaps).take_until(self.node.stop.clone().cancelled_owned()).boxed()))

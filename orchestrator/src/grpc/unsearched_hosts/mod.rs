@@ -1,4 +1,4 @@
-//! Names the hosts and files that a report, a look-up or a search did not cover.
+//! Names the hosts and files that a report, a look-up, a search or the hunts did not cover.
 //!
 //! [`State::unsearched_files`] finds the files, and [`scheduling::EvidenceGroup::is_unsearched`] decides. This module
 //! reads the paths and sizes for that from the manifests.
@@ -32,6 +32,8 @@ use crate::{
 
 /// Maximum number of a corpus's manifests that are read for unsearched files, and again for their neighbors.
 const MAX_MANIFESTS: usize = 256;
+/// Maximum number of hosts whose skipped contents a list of hosts has.
+const MAX_LISTED_HOSTS: usize = 10_000;
 const CONCURRENT_READS: usize = 32;
 /// Timeout for a set of manifests. The files of the remaining ones are counted without names.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,13 +78,38 @@ pub(super) async fn skipped(store: &Store, state: &State, corpora: &[CorpusId]) 
     response.gaps?.skipped
 }
 
+/// Returns what the active hunts have skipped of each host in `corpora`, or of the host `only`.
+pub(super) async fn skipped_by_host(
+    store: &Store,
+    state: &State,
+    corpora: &[CorpusId],
+    only: Option<&[u8]>,
+) -> Vec<v1::HostSkipped> {
+    let record = Record::default();
+    let mut unused = v1::GetReportResponse::default();
+    let tallies = Box::pin(weigh_corpora(store, state, (None, &record), corpora, &mut unused)).await;
+    tallies.into_iter().flat_map(|tally| tally.into_hosts(only)).take(MAX_LISTED_HOSTS).collect()
+}
+
 async fn add_hosts(
     store: &Store,
     state: &State,
-    (report, record): (Option<RulesetId>, &Record),
+    search: (Option<RulesetId>, &Record),
     corpora: &[CorpusId],
     response: &mut v1::GetReportResponse,
 ) {
+    let tallies = Box::pin(weigh_corpora(store, state, search, corpora, response)).await;
+    tally::finish(tallies, response);
+}
+
+/// Weighs the groups of each corpus. Adds the gaps for the containers' own bytes to `response`.
+async fn weigh_corpora<'s>(
+    store: &Store,
+    state: &'s State,
+    (report, record): (Option<RulesetId>, &Record),
+    corpora: &[CorpusId],
+    response: &mut v1::GetReportResponse,
+) -> Vec<Tally<'s>> {
     let mut tallies = Vec::new();
     for id in corpora {
         let Some(corpus) = state.corpus(*id) else { continue };
@@ -111,7 +138,7 @@ async fn add_hosts(
         }
         tallies.push(tally);
     }
-    tally::finish(tallies, response);
+    tallies
 }
 
 /// Weighs the unsearched files in `parts` against the other files of their groups.
@@ -284,6 +311,10 @@ mod tests {
         let skipped = skipped(&store, &state, &[CORPUS]).await.unwrap();
         assert_eq!((skipped.files, skipped.bytes, skipped.is_decisive), (4, 220, true));
         assert_eq!(Vec::from_iter(skipped.largest.iter().map(|file| file.bytes)), [100, 100, 10, 10]);
+
+        let hosts = skipped_by_host(&store, &state, &[CORPUS], None).await;
+        let decisions = hosts.iter().map(|host| (host.host[0], host.skipped.as_ref().unwrap().is_decisive));
+        assert_eq!(Vec::from_iter(decisions), [(b'c', false), (b'd', true)]);
     }
 
     #[test]

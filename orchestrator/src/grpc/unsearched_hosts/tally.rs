@@ -142,6 +142,24 @@ impl<'s> Tally<'s> {
         }
     }
 
+    /// Returns the skipped contents of each host, or only those of the host `only`, with its largest files.
+    pub(super) fn into_hosts(self, only: Option<&[u8]>) -> Vec<v1::HostSkipped> {
+        let mut hosts = Vec::new();
+        for (id, group) in self.groups {
+            let is_decisive = id.is_unsearched(group.evidence, self.stored_bytes);
+            let EvidenceGroup::Host(host) = id else { continue };
+            let largest = match only {
+                Some(only) if only == host.as_slice() => group.largest,
+                Some(_) => continue,
+                None => Vec::new(),
+            };
+            let bytes = group.evidence.bytes.skipped;
+            let skipped = v1::SkippedEvidence { files: group.files, bytes, is_decisive, largest };
+            hosts.push(v1::HostSkipped { host, skipped: Some(skipped) });
+        }
+        hosts
+    }
+
     /// Adds the corpus's gap and totals to `response`. Returns its hosts, each with its number of skipped files.
     fn finish(mut self, response: &mut v1::GetReportResponse) -> Vec<(v1::UnsearchedHost, u64)> {
         let corpus = self.corpus.key.name.as_str();

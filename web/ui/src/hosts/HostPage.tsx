@@ -12,6 +12,7 @@ import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { FindingTable } from "../overview/RecentFindings";
 import { Sightings } from "../reports/Sightings";
+import { SkippedContents } from "../reports/UnsearchedHosts";
 import {
   Badge,
   Card,
@@ -67,6 +68,7 @@ function Details({ host }: Props) {
       <Counts host={host} />
       <Findings host={host} />
       {host.unscanned_files.length > 0 && <Unscanned host={host} />}
+      <SkippedContents skipped={host.skipped} />
       <OtherCorpora names={host.corpora_without_pattern} />
     </>
   );

@@ -15,7 +15,7 @@ export const STATUSES: Record<Schemas["HostStatus"], { label: string; tone: Tone
   no_open_findings: {
     label: "No open findings",
     tone: "neutral",
-    meaning: "Every file of this host was scanned. Any findings are closed or suppressed.",
+    meaning: "No finding is open. Any contents that were skipped are the lesser part of this host.",
   },
   clean: { label: "Clean", tone: "success", meaning: "Every file of this host was scanned, and no rule matched." },
 };

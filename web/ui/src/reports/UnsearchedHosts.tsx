@@ -41,18 +41,7 @@ export function UnsearchedHosts({ answer: { unsearched_hosts, unnamed_files, ski
           </div>
         </Fold>
       )}
-      {skipped.files > 0 && (
-        <Fold title="Skipped contents" count={skipped.files}>
-          <p>{formatBytes(skipped.bytes)} were not searched. The largest items:</p>
-          <ul>
-            {skipped.largest.map(({ corpus, path, bytes, remedy }, index) => (
-              <li key={index}>
-                <FilePath finding={{ corpus, path }} /> ({formatBytes(bytes)}): {remedy}
-              </li>
-            ))}
-          </ul>
-        </Fold>
-      )}
+      <SkippedContents skipped={skipped} />
       {unnamed_files > 0 && (
         <p className="muted">
           No host is named for {plural(unnamed_files, "file that was", "files that were")} not fully searched.
@@ -90,5 +79,21 @@ function HostTable({ label, hosts }: { label: string; hosts: Hosts }) {
       </Table>
       {more}
     </>
+  );
+}
+
+export function SkippedContents({ skipped }: { skipped: Answer["skipped"] }) {
+  if (skipped.files === 0) return null;
+  return (
+    <Fold title="Skipped contents" count={skipped.files}>
+      <p>{formatBytes(skipped.bytes)} were not searched. The largest items:</p>
+      <ul>
+        {skipped.largest.map(({ corpus, path, bytes, remedy }, index) => (
+          <li key={index}>
+            <FilePath finding={{ corpus, path }} /> ({formatBytes(bytes)}): {remedy}
+          </li>
+        ))}
+      </ul>
+    </Fold>
   );
 }

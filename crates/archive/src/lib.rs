@@ -50,6 +50,7 @@ mod names;
 mod nsis;
 mod ole;
 mod onenote;
+mod opaque;
 mod passwords;
 mod pdf;
 mod position;
@@ -165,18 +166,23 @@ pub fn walk(
         let layout = Layout::of_container(bytes, extras.encoding);
         let is_plain = layout.is_none() && !extras.encoding.is_encoded() && Format::detect(bytes, name).is_none();
         if is_plain && options.limits.scan_large_files {
-            return container::failed_upload(bytes, name, options).map(|report| (report, false));
+            let report = container::failed_upload(bytes, name, options).or_else(|| opaque::report(bytes, options));
+            return report.map(|report| (report, false));
         }
         layout
     } else if let Some(report) = container::failed_upload(bytes, name, options) {
         return Some((report, false));
     } else {
-        Some(Layout::detect_encoded(bytes, name, extras.encoding)?)
+        let Some(layout) = Layout::detect_encoded(bytes, name, extras.encoding) else {
+            return opaque::report(bytes, options).map(|report| (report, false));
+        };
+        Some(layout)
     };
     Some(Walker::new(name, options, extras, visit).run(bytes, layout.as_ref()))
 }
 
-/// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank).
+/// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank) or only looks
+/// encrypted.
 pub fn is_archive(bytes: &[u8], name: &str) -> bool {
     Layout::detect(bytes, name).is_some()
 }

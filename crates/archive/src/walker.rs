@@ -13,7 +13,7 @@ use std::{
     rc::Rc,
 };
 
-use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Timestamp, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, EvidenceBytes, Timestamp, Unopened};
 
 use self::ledger::Ledger;
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     content::Content,
     error::{Error, Fault, Result, catch_panic},
     layout::Layout,
-    long_pass, names,
+    long_pass, names, opaque,
     passwords::PasswordSearch,
     position::Position,
     source::to_usize,
@@ -56,6 +56,8 @@ pub(crate) struct Walker<'a> {
     direct_entries: u64,
     /// The path of the outermost container whose end is missing.
     truncated: Option<Vec<String>>,
+    /// The path of the first member that looks encrypted.
+    opaque_member: Option<Vec<String>>,
     /// The addresses of the members of the current archive that were opened as archives.
     opened: Vec<Range<*const u8>>,
     report: ArchiveReport,
@@ -92,6 +94,7 @@ impl<'a> Walker<'a> {
             entries: 0,
             direct_entries: 0,
             truncated: None,
+            opaque_member: None,
             opened: Vec::new(),
             report: ArchiveReport::default(),
             ledger: Ledger::default(),
@@ -111,8 +114,16 @@ impl<'a> Walker<'a> {
         let result = self.open_container(bytes, layout);
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
         self.report_truncation(bytes);
+        let evidence = self.ledger.finish(bytes.len() as u64);
+        // Ordinary machines have some random data, so it is a problem only if it is most of the file.
+        if let Some(member) = self.opaque_member
+            && self.report.has_all_members()
+            && evidence.is_some_and(EvidenceBytes::is_mostly_skipped)
+        {
+            self.report.add(opaque::problem(member));
+        }
         if !self.report.has_all_members() {
-            self.report.evidence = self.ledger.finish(bytes.len() as u64);
+            self.report.evidence = evidence;
         }
         (self.report, self.uses_passwords)
     }
@@ -425,10 +436,23 @@ impl<'a> Walker<'a> {
         } else {
             self.visit_member(bytes, found.is_some())?;
         }
-        let Some(layout) = found else { return Ok(()) };
+        let Some(layout) = found else {
+            self.weigh_if_opaque(container);
+            return Ok(());
+        };
         let result = self.open(&layout);
         self.opened.push(bytes.as_ptr_range());
         result
+    }
+
+    /// Counts the member at the current path, which is no archive, as skipped if it looks encrypted.
+    fn weigh_if_opaque(&mut self, content: &[u8]) {
+        if self.extras.wanted.is_empty() && opaque::is_opaque(content, self.options) {
+            self.ledger.add_fault();
+            if self.opaque_member.is_none() {
+                self.opaque_member = Some(self.path.clone());
+            }
+        }
     }
 
     fn visit_member(&mut self, content: &[u8], is_archive: bool) -> Result {

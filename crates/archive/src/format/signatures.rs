@@ -180,23 +180,3 @@ pub(super) fn is_ufs(bytes: &[u8]) -> bool {
             && matches!(array(bytes, at + 48), Some([0, 16 | 32 | 64 | 128, 0, 0] | [0, 0, 16 | 32 | 64 | 128, 0]))
     })
 }
-
-/// Returns whether most of a file looks like ciphertext, by a chi-squared test of 16 blocks that are spread over it.
-pub(super) fn looks_random(bytes: &[u8]) -> bool {
-    const BLOCKS: usize = 16;
-    const BLOCK_BYTES: usize = 4096;
-    const EXPECTED: usize = BLOCK_BYTES / 256;
-    // Random blocks have a mean of 255 and a standard deviation of 23. The margin admits most compressed data.
-    const MAX_CHI_SQUARED: usize = 1024;
-    if bytes.len() < BLOCKS * BLOCK_BYTES {
-        return false;
-    }
-    let is_random = |part: &&[u8]| {
-        let mut counts = [0_usize; 256];
-        for byte in &part[..BLOCK_BYTES] {
-            counts[usize::from(*byte)] += 1;
-        }
-        counts.iter().map(|count| count.abs_diff(EXPECTED).pow(2)).sum::<usize>() <= MAX_CHI_SQUARED * EXPECTED
-    };
-    bytes.chunks_exact(bytes.len() / BLOCKS).filter(is_random).count() > BLOCKS * 3 / 4
-}

@@ -188,7 +188,7 @@ pub(super) static FORMATS: &[Format] = &[
     // A disk full of compressed files looks random too, and so does a ZIP file that follows other data.
     Format::reported(
         "random-looking collection",
-        Named(Hint::Collection, |bytes, _| signatures::looks_random(bytes) && !zip::has_directory(bytes)),
+        Named(Hint::Collection, |bytes, _| crate::opaque::looks_random(bytes) && !zip::has_directory(bytes)),
     ),
 ];
 

@@ -88,7 +88,11 @@ impl Walker<'_> {
         }
         let is_archive = layout.is_some() || Format::detect(bytes, self.archive_name()).is_some();
         self.visit_member(bytes, is_archive)?;
-        if is_archive { self.open_container(bytes, layout.as_ref()) } else { Ok(()) }
+        if is_archive {
+            return self.open_container(bytes, layout.as_ref());
+        }
+        self.weigh_if_opaque(bytes);
+        Ok(())
     }
 
     /// Opens the stored file or an oversized member, and tracks the position in it.

@@ -1,6 +1,8 @@
 //! Checks the searched and skipped bytes of files that cannot be opened in full.
 
-use types::{ArchiveProblem, EvidenceBytes};
+use std::ops::ControlFlow;
+
+use types::{ArchiveLimits, ArchiveProblem, EvidenceBytes};
 
 use crate::support::{Settings, build, try_unpack_named, unpack};
 
@@ -49,5 +51,35 @@ fn readable_collection_of_random_files_is_complete() {
         let unpacked = try_unpack_named(&collection, name, &Settings::default()).unwrap();
         assert_eq!(unpacked.report.problems, [], "{name}");
         assert_eq!(unpacked.content("random").len(), 340_000);
+    }
+}
+
+/// Returns the skipped bytes of the file that `script` prints, in a corpus of collections.
+fn skipped_bytes(script: &str) -> Option<u64> {
+    let random = "head -c 200000 /dev/zero | openssl enc -aes-128-ctr -K 01 -iv 02 > random";
+    let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
+    let settings = Settings { limits, ..Settings::default() };
+    let file = build(&format!("{random}; {script}"));
+    let report = archive::unpack(&file, "ws-01", &settings.options(), &mut |_, _, _| ControlFlow::Continue(()))?;
+    assert_eq!(report.problems.is_empty(), report.evidence.is_none(), "{script}");
+    Some(report.evidence?.skipped)
+}
+
+#[test]
+fn random_bytes_are_skipped_under_any_name_and_in_any_wrapper() {
+    for script in ["cat random", "gzip < random", "echo note > note; tar cf - note random | gzip"] {
+        assert_eq!(skipped_bytes(script), Some(200_000), "{script}");
+    }
+}
+
+#[test]
+fn media_and_minor_random_files_are_searched() {
+    for script in [
+        r"printf '\377\330\377\340'; cat random",
+        r"printf '\000\000\000\030ftypisom'; cat random",
+        "head -c 100000 random",
+        "seq 50000 > log; tar cf - log random",
+    ] {
+        assert_eq!(skipped_bytes(script), None, "{script}");
     }
 }

@@ -116,6 +116,7 @@ pub(super) static FORMATS: &[Format] = &[
     magic("Setup Factory", 0, &[b"\xe0\xe1\xe2\xe3\xe4\xe5\xe6\xe7\0", b"\xe0\xe0\xe1\xe1\xe2\xe2\xe3\xe3\xe4\xe4"]),
     magic("Smart Install Maker", 0, &[b"Smart Install Maker v"]),
     // Disk and firmware images
+    magic("AD1", 0, &[b"ADSEGMENTEDFILE\0", b"ADCRYPT\0"]),
     magic("AFF", 0, &[b"AFF10\r\n\0"]),
     magic("Android backup", 0, &[b"ANDROID BACKUP\n"]),
     magic("Android boot image", 0, &[b"ANDROID!", b"VNDRBOOT"]),

@@ -1,8 +1,8 @@
 //! Converts findings to and from Arrow columns.
 //!
 //! Digests (in hex) and names are strings, so that they are easy to query. Keys, paths and matched data are binary,
-//! because they may not be UTF-8. Only `first_found`, a match's `xor_key`, an enrichment's `source`, `id_namespace`
-//! and the member columns are nullable.
+//! because they may not be UTF-8. Only `first_found`, a match's `xor_key`, an enrichment's `source`, `id_namespace`,
+//! `current_rule` and the member columns are nullable.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,12 +16,17 @@ use types::{Digest, Timestamp};
 
 use crate::{
     Enrichment, Finding, LookupResult, Match,
+    id::join_former_names,
     member_columns::{self, MemberColumns},
 };
 
 const UTC: &str = "+00:00";
-/// The name of the last column, which is written only if a row has a value. Earlier releases ignore it.
+/// The name of a column that is written only if a row has a value. Earlier releases ignore it.
 const ID_NAMESPACE: &str = "id_namespace";
+/// The name of the column with the new name of a renamed rule, which is also written only if a row has a value.
+///
+/// The column `rule` keeps the former name, because release 0.6 derives the finding's ID from it.
+pub(crate) const CURRENT_RULE: &str = "current_rule";
 /// The columns that [`Detail::Outline`] omits.
 pub(crate) const DETAILS: [&str; 3] = ["matches", "metadata", "enrichment"];
 
@@ -112,8 +117,12 @@ pub(crate) fn schema(findings: &[Finding]) -> SchemaRef {
     if findings.iter().all(|finding| finding.id_namespace.is_none()) {
         return SCHEMA.clone();
     }
-    let id_namespace = Arc::new(Field::new(ID_NAMESPACE, DataType::Utf8, true));
-    Arc::new(Schema::new(SCHEMA.fields().iter().cloned().chain([id_namespace]).collect::<Fields>()))
+    let mut fields = SCHEMA.fields().to_vec();
+    fields.push(Arc::new(Field::new(ID_NAMESPACE, DataType::Utf8, true)));
+    if findings.iter().any(|finding| finding.former_names().is_some()) {
+        fields.push(Arc::new(Field::new(CURRENT_RULE, DataType::Utf8, true)));
+    }
+    Arc::new(Schema::new(fields))
 }
 
 pub(crate) fn to_batch(schema: SchemaRef, rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
@@ -142,7 +151,7 @@ pub(crate) fn to_batch(schema: SchemaRef, rows: &[&Finding]) -> Result<RecordBat
         Arc::new(UInt64Array::from_iter_values(rows.iter().map(|row| row.size))),
         hex(|row| &row.sha256),
         text(|row| &row.namespace),
-        text(|row| &row.rule),
+        text(stored_rule),
         tags_array(rows),
         text(|row| &row.metadata),
         hex(|row| &row.unit),
@@ -159,9 +168,24 @@ pub(crate) fn to_batch(schema: SchemaRef, rows: &[&Finding]) -> Result<RecordBat
         member_inner_archives,
     ];
     if schema.column_with_name(ID_NAMESPACE).is_some() {
-        columns.push(Arc::new(StringArray::from_iter(rows.iter().map(|row| row.id_namespace.as_deref()))));
+        columns.push(Arc::new(StringArray::from_iter(rows.iter().copied().map(stored_id_namespace))));
+    }
+    if schema.column_with_name(CURRENT_RULE).is_some() {
+        columns.push(Arc::new(StringArray::from_iter(rows.iter().copied().map(stored_current_rule))));
     }
     RecordBatch::try_new(schema, columns)
+}
+
+fn stored_rule(row: &Finding) -> &str {
+    row.former_names().map_or(row.rule.as_str(), |(rule, _)| rule)
+}
+
+fn stored_id_namespace(row: &Finding) -> Option<&str> {
+    row.former_names().map(|(_, namespace)| namespace).or(row.id_namespace.as_deref())
+}
+
+fn stored_current_rule(row: &Finding) -> Option<&str> {
+    row.former_names().is_some().then_some(row.rule.as_str())
 }
 
 fn first_found_array(rows: &[&Finding]) -> ArrayRef {
@@ -260,6 +284,7 @@ struct Columns<'a> {
     /// The archive member columns, or `None` for Parquet files written by releases that did not unpack archives.
     member: Option<MemberColumns<'a>>,
     id_namespace: Option<&'a StringArray>,
+    current_rule: Option<&'a StringArray>,
 }
 
 impl<'a> Columns<'a> {
@@ -309,12 +334,16 @@ impl<'a> Columns<'a> {
                 Some(namespaces) => Some(namespaces.as_any().downcast_ref()?),
                 None => None,
             },
+            current_rule: match batch.column_by_name(CURRENT_RULE) {
+                Some(rules) => Some(rules.as_any().downcast_ref()?),
+                None => None,
+            },
         })
     }
 
     fn row(&self, row: usize) -> Option<Finding> {
         let text = |column: &StringArray| column.value(row).to_owned();
-        Some(Finding {
+        let mut finding = Finding {
             tenant: text(self.tenant),
             ruleset: text(self.ruleset),
             version: self.version.value(row),
@@ -349,7 +378,12 @@ impl<'a> Columns<'a> {
             host: None,
             lifecycle: None,
             gone_reason: None,
-        })
+        };
+        if let Some(current) = self.current_rule.filter(|rules| rules.is_valid(row)) {
+            finding.id_namespace = Some(join_former_names(&finding.rule, finding.namespace_in_id()));
+            finding.rule = text(current);
+        }
+        Some(finding)
     }
 }
 

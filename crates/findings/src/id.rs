@@ -7,8 +7,18 @@ use types::{Digest, FileHash};
 
 use crate::Finding;
 
-/// Starts an ID namespace that also names the rule, as in `\0RULE/NAMESPACE`.
+/// Starts an ID namespace that also names the rule, as in `\0RULE/NAMESPACE`. Findings objects store the two names in
+/// separate columns.
 const RENAMED: char = '\0';
+
+/// Returns the ID namespace that stands for a former `rule` in `namespace`.
+pub(crate) fn join_former_names(rule: &str, namespace: &str) -> String {
+    format!("{RENAMED}{rule}/{namespace}")
+}
+
+fn split_former_names(id_namespace: &str) -> Option<(&str, &str)> {
+    id_namespace.strip_prefix(RENAMED)?.split_once('/')
+}
 
 /// Identifies a finding across ruleset versions, rescans and tenant moves. Displayed and serialized as 32 hex digits.
 ///
@@ -40,14 +50,18 @@ impl Finding {
 
     /// Returns the rule name and the namespace that an ID namespace stands for.
     fn split_id_namespace<'a>(&'a self, namespace: &'a str) -> (&'a str, &'a str) {
-        let renamed = namespace.strip_prefix(RENAMED).and_then(|names| names.split_once('/'));
-        renamed.unwrap_or((self.rule.as_str(), namespace))
+        split_former_names(namespace).unwrap_or((self.rule.as_str(), namespace))
+    }
+
+    /// Returns the rule name and the namespace in the ID, or `None` unless the rule was renamed.
+    pub(crate) fn former_names(&self) -> Option<(&str, &str)> {
+        split_former_names(self.id_namespace.as_deref()?)
     }
 
     /// Returns the ID namespace that gives this finding's ID to a finding of `rule` in the same content.
     pub fn id_namespace_for(&self, rule: &str) -> String {
         let (former, namespace) = self.split_id_namespace(self.namespace_in_id());
-        if former == rule { namespace.to_owned() } else { format!("{RENAMED}{former}/{namespace}") }
+        if former == rule { namespace.to_owned() } else { join_former_names(former, namespace) }
     }
 
     /// Returns whether the rule is named like one from a hash list, such as `md5_HEX`. All such rules that match the

@@ -252,6 +252,22 @@ mod tests {
         assert_eq!(names(&[finding(1), moved]), [plain, vec!["id_namespace".to_owned()]].concat());
     }
 
+    /// Release 0.6 ignores `current_rule`, and hashes the columns `rule` and `id_namespace` as they are.
+    #[test]
+    fn reader_that_ignores_the_current_rule_derives_the_same_id() {
+        let former = finding(1);
+        let renamed =
+            Finding { rule: "new".to_owned(), id_namespace: Some(former.id_namespace_for("new")), ..finding(1) };
+        let mut batch = batches(open(encode(&[renamed]).unwrap()).unwrap()).unwrap().next().unwrap().unwrap();
+        let position = batch.schema().index_of(columns::CURRENT_RULE).unwrap();
+        batch.remove_column(position);
+        let mut rows = Vec::new();
+        columns::from_batch(&batch, Detail::Full, &mut rows).unwrap();
+        assert_eq!(rows[0].rule, former.rule);
+        assert_eq!(rows[0].namespace_in_id(), former.namespace);
+        assert_eq!(rows[0].id(), former.id());
+    }
+
     /// Corrupts each byte in turn before adding the checksum, so that the corruption reaches the Parquet reader.
     #[test]
     fn corrupt_file_with_valid_checksum_does_not_panic() {

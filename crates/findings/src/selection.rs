@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use arrow_array::{BooleanArray, RecordBatch, StringArray, UInt32Array};
+use arrow_array::{Array as _, BooleanArray, RecordBatch, StringArray, UInt32Array};
 use bytes::Bytes;
 use parquet::arrow::{ProjectionMask, arrow_reader::RowSelection};
 
-use crate::{Error, Finding, mark_twins, parquet_file};
+use crate::{Error, Finding, columns::CURRENT_RULE, mark_twins, parquet_file};
 
 /// The result of [`decode_rules`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl<F: Fn(&str) -> bool> FirstPass<F> {
     /// Returns which rows of a verified object to decode, for each batch.
     fn filters(&mut self, bytes: Bytes) -> Result<Vec<BooleanArray>, Error> {
         let file = parquet_file::open(bytes)?;
-        let columns = ProjectionMask::columns(file.parquet_schema(), ["rule", "version", "segment"]);
+        let columns = ProjectionMask::columns(file.parquet_schema(), ["rule", CURRENT_RULE, "version", "segment"]);
         let mut filters = Vec::new();
         for batch in parquet_file::batches(file.with_projection(columns))? {
             let filter = self.filter(&batch?);
@@ -114,8 +114,11 @@ impl<F: Fn(&str) -> bool> FirstPass<F> {
     fn filter(&mut self, batch: &RecordBatch) -> Option<BooleanArray> {
         let numbers = |name| batch.column_by_name(name)?.as_any().downcast_ref::<UInt32Array>();
         let rules = batch.column_by_name("rule")?.as_any().downcast_ref::<StringArray>()?;
+        let renamed = batch.column_by_name(CURRENT_RULE).and_then(|names| names.as_any().downcast_ref::<StringArray>());
+        let current = |row: usize| renamed.filter(|names| names.is_valid(row)).map(|names| names.value(row));
+        let rules = rules.iter().enumerate().map(|(row, stored)| current(row).or(stored));
         let mut filter = Vec::with_capacity(batch.num_rows());
-        for ((rule, version), segment) in rules.iter().zip(numbers("version")?).zip(numbers("segment")?) {
+        for ((rule, version), segment) in rules.zip(numbers("version")?).zip(numbers("segment")?) {
             let is_valid = (version?, segment?) == (self.version, self.segment);
             self.rows += usize::from(is_valid);
             filter.push(is_valid && self.is_wanted(rule?));

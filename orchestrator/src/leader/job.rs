@@ -10,8 +10,8 @@ use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, SessionId, Tenant
 
 use super::identities;
 
-/// The first log format whose readers derive a finding's ID from a former rule name. An older leader would number the
-/// alerts of such findings differently.
+/// The first log format whose readers know the new name of a finding's renamed rule. An older leader would apply the
+/// policy of the former name to its alerts.
 const RENAMES_FORMAT: u32 = 15;
 
 /// Builds the message that assigns a lease's job to a worker. Returns `None` if the lease has ended.

@@ -121,6 +121,16 @@ fn id_namespace_round_trips_and_may_be_null_in_a_whole_batch() {
 }
 
 #[test]
+fn renamed_rule_round_trips_and_is_selected_by_its_new_name() {
+    let renamed = Finding { rule: "new".to_owned(), id_namespace: Some(bare(2).id_namespace_for("new")), ..bare(2) };
+    let findings = [bare(1), renamed];
+    let object = encode(&findings).unwrap();
+    assert_eq!(decode(object.clone()).unwrap(), findings);
+    let selection = decode_rules(object, findings[1].version, findings[1].segment, |rule| rule == "new").unwrap();
+    assert_eq!(selection.findings, findings[1..]);
+}
+
+#[test]
 fn severity_override_is_not_stored() {
     let overridden = Finding { severity_override: Some(types::Severity::Low), ..bare(1) };
     assert_eq!(encode(&[overridden]).unwrap(), encode(&[bare(1)]).unwrap());

@@ -176,7 +176,9 @@ impl Runner {
         let containers = fully_unpacked(done, rule_failures);
         let scan = Scan { target, rules: &baseline.rules, hashes: &segment.hashes, incomplete, containers, inherited };
         if !done.unchanged {
-            let kept = disabled::kept_findings(&scan, job.ordinal, rows, &history);
+            let copies = disabled::Copies::new(&scan, job.ordinal, rows, &history);
+            let answers = self.load_answers(job, target, copies.questions()).await?;
+            let kept = copies.finish(&answers, &mut history);
             new.extend(rows.len()..rows.len() + kept.len());
             append_findings(rows, done, kept);
         }

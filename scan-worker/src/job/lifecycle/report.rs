@@ -91,13 +91,15 @@ impl Draft<'_> {
         let has_lost_id = partner.change == Change::SameContent && earlier != id;
         // The scan that first took this step may itself have interrupted the ending, because of another rule.
         let may_repeat = earlier != id && answers.known.contains(&id) && !self.is_back(self.rows[at].file, id, answers);
+        // The copy of a disabled rule's finding is no new match.
+        let is_copy = self.scan.skips_rule_of(&self.rows[at]);
         Some(Step {
             id,
             earlier,
             earlier_shared: (old.base_namespace() != old.namespace_in_id()).then(|| old.shared_id().into()),
             earlier_found: old.first_found,
             change: if has_lost_id { Change::Other } else { partner.change },
-            has_returned: !may_repeat && self.history.versions[partner.version].ending.is_interrupted,
+            has_returned: !may_repeat && !is_copy && self.history.versions[partner.version].ending.is_interrupted,
         })
     }
 

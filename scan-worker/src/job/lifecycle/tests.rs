@@ -142,7 +142,8 @@ impl Case {
             inherited: self.inherited,
         };
         let mut rows = scanned.to_vec();
-        rows.extend(disabled::kept_findings(&scan, SegmentOrdinal(1), scanned, &self.history));
+        let copies = disabled::Copies::new(&scan, SegmentOrdinal(1), scanned, &self.history);
+        rows.extend(copies.finish(&self.answers, &mut self.history));
         let new = (0..rows.len()).collect();
         let draft = Draft::new(scan, &mut rows, new, self.history);
         let questions = draft.questions();
@@ -362,12 +363,29 @@ fn touched_file_keeps_the_findings_of_a_disabled_rule() {
 }
 
 #[test]
-fn finding_of_a_disabled_rule_stays_behind_if_the_file_changed_or_returned() {
-    let changed = Case::after(vec![vec![row("a", "old")]]);
-    let mut returned = Case::after(vec![vec![row("a", "new")]]);
-    returned.history.versions[0].ending.is_interrupted = true;
-    for case in [changed, returned] {
-        assert_eq!(case.with_override().compare_with_kept(&mut []), (Comparison::default(), Vec::new()));
+fn finding_of_a_disabled_rule_stays_behind_if_the_file_changed() {
+    let case = Case::after(vec![vec![row("a", "old")]]).with_override();
+    assert_eq!(case.compare_with_kept(&mut []), (Comparison::default(), Vec::new()));
+}
+
+#[test]
+fn restored_file_keeps_the_findings_of_a_disabled_rule_without_an_alert() {
+    let mut case = Case::after(vec![vec![row("a", "new")]]).with_override();
+    case.history.versions[0].ending.is_interrupted = true;
+    let kept = Finding { segment: 1, first_found: THEN, ..row("a", "new") };
+    assert_eq!(case.compare_with_kept(&mut []), (Comparison { unchanged: vec![1], ..only(Fate::Touched) }, vec![kept]));
+}
+
+#[test]
+fn resolved_finding_of_a_disabled_rule_is_copied_only_if_the_file_never_left() {
+    let other = Finding { rule: "other".to_owned(), ..row("a", "new") };
+    for is_interrupted in [false, true] {
+        let mut case = Case::after(vec![vec![row("a", "new"), other.clone()]]).with_override().resolved_at(3);
+        case.history.versions[0].ending.is_interrupted = is_interrupted;
+        let mut rows = [other.clone()];
+        let (comparison, kept) = case.compare_with_kept(&mut rows);
+        assert_eq!(comparison.fates, [(9, Fate::Touched)]);
+        assert_eq!(kept.is_empty(), is_interrupted);
     }
 }
 

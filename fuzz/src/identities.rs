@@ -1,7 +1,7 @@
 //! Fuzzes the codec for a segment's identities. Decoding must not panic, and encoding must round-trip. A damaged object
 //! must not decode to other identities, because a look-up would then report a stored file as never seen.
 
-use corpus::{Contents, Identities, Identity, MemberIdentity, Summary};
+use corpus::{Contents, Identities, Identity, MemberIdentity, Predecessor, Summary};
 use types::{ContentEncoding, ContentHashes, Digest, FileOrdinal, MAX_SEGMENT_FILES, Timestamp};
 
 pub(crate) fn check(data: &[u8]) {
@@ -13,7 +13,9 @@ pub(crate) fn check(data: &[u8]) {
     let versions = ids.map(|(file, row)| (file, String::from_utf8_lossy(row).into_owned())).collect();
     let encoding = |(file, row): (FileOrdinal, &[u8])| Some((file, ContentEncoding::from_bytes(*row.first_chunk()?)));
     let encodings = (0..).map(FileOrdinal).zip(rows()).filter_map(encoding).collect();
-    let identities = Identities { files: rows().map(identity).collect(), versions, encodings };
+    let replaced = (0..).map(FileOrdinal).zip(rows()).filter_map(|(file, row)| Some((file, predecessor(row)?)));
+    let predecessors = replaced.collect();
+    let identities = Identities { files: rows().map(identity).collect(), versions, encodings, predecessors };
     let (object, summary) = (identities.encode(&manifest).to_vec(), Summary::of(&identities));
     assert_eq!(Identities::decode(&manifest, &object).unwrap(), identities);
     assert_eq!(Summary::decode(&manifest, &object[..Summary::encoded_len(&object).unwrap()]).unwrap(), summary);
@@ -24,14 +26,15 @@ pub(crate) fn check(data: &[u8]) {
     let position = usize::from(u16::from_le_bytes([low, high])) % object.len();
     let mut flipped = object.clone();
     flipped[position] ^= mask;
-    // Damage to the modification times, the version IDs or the encodings only makes them unknown.
+    // Damage to the modification times, the version IDs, the encodings or the predecessors only makes them unknown.
     let mut undated = identities.clone();
     undated.files.iter_mut().flatten().for_each(|file| file.modified_at = None);
     for damaged in [flipped, object[..position].to_vec(), [&object[..position], data].concat()] {
-        if let Ok(Identities { files, versions, encodings }) = Identities::decode(&manifest, &damaged) {
+        if let Ok(Identities { files, versions, encodings, predecessors }) = Identities::decode(&manifest, &damaged) {
             assert!(files == identities.files || files == undated.files);
             assert!(versions == identities.versions || versions.is_empty());
             assert!(encodings == identities.encodings || encodings.is_empty());
+            assert!(predecessors == identities.predecessors || predecessors.is_empty());
         }
         assert!(Summary::decode(&manifest, &damaged).ok().is_none_or(|decoded| decoded == summary));
     }
@@ -52,6 +55,11 @@ fn identity(bytes: &[u8]) -> Option<Identity> {
     };
     let [first_seen, modified_at] = [4, 8].map(|bit| (flags & bit != 0).then_some(Timestamp(flags.into())));
     Some(Identity { hashes: hashes(flags), first_seen, modified_at, contents })
+}
+
+fn predecessor(bytes: &[u8]) -> Option<Predecessor> {
+    let byte = *bytes.get(1)?;
+    Some(Predecessor { sha256: hashes(byte).sha256, first_seen: (byte & 1 != 0).then_some(Timestamp(byte.into())) })
 }
 
 fn member(bytes: &[u8]) -> MemberIdentity {

@@ -86,7 +86,7 @@ impl StoredIdentities {
                 let (bytes, counts) = (is_changed.then(|| merged.encode(&manifest)), count_members(&merged));
                 // Another attempt takes the new rows from the result, because a copy can need hundreds of megabytes.
                 let files = merged.files.into_iter().zip(is_new).map(|(row, is_new)| row.filter(|_| is_new)).collect();
-                (bytes, counts, Identities { files, versions, encodings })
+                (bytes, counts, Identities { versions, encodings, ..Identities::new(files) })
             };
             let (bytes, counts, rows) = spawn_blocking(encode).await?;
             newer = rows;

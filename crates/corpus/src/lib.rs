@@ -48,7 +48,9 @@ pub use entry::FileEntry;
 pub use error::Error;
 pub use glob::GlobFilter;
 pub use hashes::Hashes;
-pub use identities::{Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, unpack_settings};
+pub use identities::{
+    Contents, Identities, Identity, MemberBudget, MemberIdentity, Predecessor, Summary, unpack_settings,
+};
 pub use index::{Change, Diff, FileIndex, TouchedFile};
 pub use key::{display_key, is_deceptive, parse_key, skip_printable_ascii};
 pub use local::pseudo_fs::is_pseudo_fs;

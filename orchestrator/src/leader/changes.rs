@@ -5,10 +5,7 @@ use scheduling::{Command, State, Work};
 use store::keys;
 use types::{CorpusId, Digest, LeaseId, MAX_SEGMENT_FILES, SegmentOrdinal, SessionId, Timestamp};
 
-use super::{
-    replaced::ReplacedSegments, replaced_entries::ReplacedEntries, rescan_backoff::RescanBackoff,
-    unverified::Unverified,
-};
+use super::{replaced::ReplacedSegments, rescan_backoff::RescanBackoff, unverified::Unverified};
 
 /// Maximum number of lost manifests to record for one corpus, which takes about 400 kB of state. The files of further
 /// ones repeat their alerts.
@@ -23,7 +20,6 @@ pub(super) struct ChangedFiles {
     pub(super) backoff: RescanBackoff,
     pub(super) unverified: Unverified,
     replaced: ReplacedSegments,
-    entries: ReplacedEntries,
 }
 
 impl ChangedFiles {
@@ -66,22 +62,6 @@ impl ChangedFiles {
         }
     }
 
-    /// Adds the entries that a segment's files replaced to the `predecessors` of a scan or index job.
-    pub(super) fn add_replaced_entries(
-        &self,
-        state: &State,
-        lease: LeaseId,
-        predecessors: &mut Option<v1::Predecessors>,
-    ) {
-        let Some(lease) = state.lease(lease) else { return };
-        let (Work::Scan { corpus: id, segment, .. } | Work::Index { corpus: id, segment }) = lease.work else { return };
-        let Some(descriptor) = state.corpus(id).and_then(|corpus| corpus.segment(segment)) else { return };
-        let replaced = self.entries.of_segment(id, descriptor.manifest);
-        if !replaced.is_empty() {
-            predecessors.get_or_insert_default().replaced = replaced;
-        }
-    }
-
     /// Returns the storage keys for [`Self::add_earlier_findings`].
     fn earlier_findings(&self, state: &State, lease: LeaseId) -> Option<Vec<String>> {
         let Work::Scan { corpus: id, segment, targets } = &state.lease(lease)?.work else { return None };
@@ -99,11 +79,9 @@ impl ChangedFiles {
     }
 
     fn record_replacements(&mut self, state: &State, corpus: CorpusId, replacements: Vec<v1::Replacements>) {
-        let Some(stored) = state.corpus(corpus) else { return };
-        for report in replacements {
-            let Ok(manifest) = report.manifest.as_slice().try_into().map(Digest::from_bytes) else { continue };
-            self.entries.record(corpus, stored, manifest, &report);
-            let old = report.old_segments.into_iter().take(MAX_SEGMENT_FILES).map(SegmentOrdinal).collect();
+        for v1::Replacements { manifest, old_segments, .. } in replacements {
+            let Ok(manifest) = manifest.try_into().map(Digest::from_bytes) else { continue };
+            let old = old_segments.into_iter().take(MAX_SEGMENT_FILES).map(SegmentOrdinal).collect();
             self.replaced.record(state, corpus, manifest, &old);
         }
     }

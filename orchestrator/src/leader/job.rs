@@ -182,7 +182,7 @@ fn predecessors(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &
             objects.map(|(it, found)| keys::findings(&ruleset.key, found.version, &corpus.key, it, found.lease)),
         );
     }
-    (!manifests.is_empty()).then_some(v1::Predecessors { manifests, findings_keys, replaced: Vec::new() })
+    (!manifests.is_empty()).then_some(v1::Predecessors { manifests, findings_keys })
 }
 
 fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target: &Target) -> Option<v1::ScanTarget> {

@@ -29,7 +29,6 @@ pub(crate) mod orders;
 mod planning;
 mod proposal;
 mod replaced;
-mod replaced_entries;
 mod rescan_backoff;
 mod sessions;
 mod stalls;

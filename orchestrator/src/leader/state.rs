@@ -631,15 +631,11 @@ impl LeaderState {
                 job.corpus.as_mut()?.backoff = backoff(false);
                 self.events.start_look_up(state, corpus, lease, job);
             }
-            v1::grant::Job::Index(job) => {
-                self.planning.restrict_index_job(state, lease, job);
-                self.changed.add_replaced_entries(state, lease, &mut job.predecessors);
-            }
+            v1::grant::Job::Index(job) => self.planning.restrict_index_job(state, lease, job),
             v1::grant::Job::Scan(job) => {
                 self.planning.start_scan(state, lease);
                 self.planning.restrict_scan_job(state, job);
                 self.changed.add_earlier_findings(state, lease, job);
-                self.changed.add_replaced_entries(state, lease, &mut job.predecessors);
             }
             v1::grant::Job::Compact(_) => {}
         }

@@ -195,6 +195,23 @@ async fn identities_follow_their_files_and_a_lost_object_clears_the_level() {
 }
 
 #[tokio::test]
+async fn predecessor_follows_its_file() {
+    let mut fixture = Fixture::new(&[1]).await;
+    fixture.add_identities().await;
+    let Fixture { store, job, corpus, .. } = &fixture;
+    let source = job.sources[1].segment.as_ref().unwrap().manifest().unwrap();
+    let predecessor = corpus::Predecessor { sha256: Digest::of(b"e"), first_seen: None };
+    let mut rows = Identities::unknown(2);
+    rows.predecessors.insert(FileOrdinal(1), predecessor);
+    store.put(&keys::identities(&corpus.tenant, &source), rows.encode(&source)).await.unwrap();
+
+    let merged = run(store, lease(20), job).await.unwrap().segment.unwrap().manifest().unwrap();
+    let bytes = store.get(&keys::identities(&corpus.tenant, &merged)).await.unwrap();
+    let predecessors = Identities::decode(&merged, &bytes).unwrap().predecessors;
+    assert_eq!(Vec::from_iter(predecessors), [(FileOrdinal(3), predecessor)]);
+}
+
+#[tokio::test]
 async fn lost_or_damaged_findings_fail_the_job() {
     let fixture = Fixture::new(&[]).await;
     let (store, key) = (&fixture.store, fixture.findings_key(3, 1));

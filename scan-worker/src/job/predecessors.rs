@@ -9,7 +9,7 @@ use corpus::Identities;
 use findings::Finding;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::keys::Attempt;
-use types::{Digest, FileOrdinal, Timestamp};
+use types::{Digest, Timestamp};
 
 use super::{InputError, Runner, ScanJob, Target, merge};
 use crate::identities::{Error, StoredIdentities};
@@ -18,41 +18,9 @@ use crate::identities::{Error, StoredIdentities};
 const CONCURRENT_READS: usize = 8;
 
 impl Runner {
-    /// Gives each of the new `rows` that has a first-seen time the one from before a repair or a touch, even if that is
-    /// unknown.
+    /// Gives each of the new `rows` that has a first-seen time the earliest one of its content in the job's
+    /// predecessors, even if that is unknown.
     pub(super) async fn inherit_first_seen(&self, job: &ScanJob, rows: &mut Identities) -> Result<(), Error> {
-        self.inherit_from_replaced(job, rows).await?;
-        self.inherit_from_repaired(job, rows).await
-    }
-
-    /// Takes the time of the entry that a file replaced, if that has the same content.
-    async fn inherit_from_replaced(&self, job: &ScanJob, rows: &mut Identities) -> Result<(), Error> {
-        let mut reads = Vec::new();
-        let mut wanted = Vec::new();
-        for (manifest, files) in &job.replaced {
-            if files.iter().any(|(file, _)| rows.get(FileOrdinal(*file)).is_some_and(|row| row.first_seen.is_some())) {
-                reads.push(StoredIdentities::read(self.inputs.store(), &job.corpus.key.tenant, *manifest));
-                wanted.push(files);
-            }
-        }
-        let mut objects = stream::iter(reads).buffered(CONCURRENT_READS);
-        for files in wanted {
-            let Some(object) = objects.try_next().await? else { break };
-            let Some(earlier) = object.rows else { continue };
-            for &(file, old_file) in files {
-                if let Some(Some(row)) = rows.files.get_mut(file as usize)
-                    && let Some(old) = earlier.get(FileOrdinal(old_file))
-                    && old.hashes.sha256 == row.hashes.sha256
-                {
-                    row.first_seen = row.first_seen.min(old.first_seen);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Takes the earliest time of a file's content in the manifests from before a repair.
-    async fn inherit_from_repaired(&self, job: &ScanJob, rows: &mut Identities) -> Result<(), Error> {
         if job.predecessor_manifests.is_empty() {
             return Ok(());
         }

@@ -25,8 +25,6 @@ pub struct ScanJob {
     pub identity_level: IdentityLevel,
     /// The manifests that the segment's files may have had before a repair.
     pub predecessor_manifests: Vec<Digest>,
-    /// The entries that the segment's files replaced, by their manifest: each file with its earlier ordinal.
-    pub replaced: BTreeMap<Digest, Vec<(u32, u32)>>,
     /// The storage keys of the findings that the segment's files had before a repair or a change.
     pub predecessor_findings: Vec<String>,
     /// The key for [`super::false_negatives::Cache`].
@@ -128,12 +126,8 @@ impl ScanJob {
             may_reuse_results,
             is_full_rescan,
         } = job;
-        let v1::Predecessors { manifests, findings_keys, replaced: entries } = predecessors.unwrap_or_default();
+        let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
-        let mut replaced: BTreeMap<Digest, Vec<(u32, u32)>> = BTreeMap::new();
-        for v1::ReplacedEntries { manifest, files, old_files } in entries {
-            replaced.insert(digest(manifest)?, files.into_iter().zip(old_files).collect());
-        }
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
         Ok(Self {
             lease,
@@ -145,7 +139,6 @@ impl ScanJob {
             index_format,
             identity_level: IdentityLevel(identity_level),
             predecessor_manifests: manifests.into_iter().map(digest).collect::<Result<_, _>>()?,
-            replaced,
             predecessor_findings: findings_keys,
             results_epoch,
             may_reuse_results,

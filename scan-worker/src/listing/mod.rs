@@ -17,6 +17,7 @@ mod known;
 mod look_up;
 mod lost;
 mod packer;
+mod predecessors;
 mod publish;
 mod ranges;
 mod rebuild;

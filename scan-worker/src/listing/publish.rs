@@ -120,7 +120,8 @@ impl Lister {
         }
         let (mut segments, mut written) = (segments.into_iter(), Vec::new());
         while segments.len() > 0 {
-            let batch: Vec<_> = segments.by_ref().take(SEGMENTS_PER_BATCH).map(|new| self.write_segment(new)).collect();
+            let batch: Vec<_> =
+                segments.by_ref().take(SEGMENTS_PER_BATCH).map(|new| self.write_segment(job, new)).collect();
             let batch = job.unless_cancelled(futures::future::try_join_all(batch)).await?;
             // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
             let appended =
@@ -143,10 +144,17 @@ impl Lister {
         Ok(ignored)
     }
 
-    async fn write_segment(&self, segment: NewSegment) -> Result<(SegmentDescriptor, NewSegment), Error> {
+    async fn write_segment(
+        &self,
+        job: &Job<'_>,
+        segment: NewSegment,
+    ) -> Result<(SegmentDescriptor, NewSegment), Error> {
         let encode = move || (segment.manifest.descriptor(), segment.manifest.encode().1, segment);
         let (descriptor, bytes, segment) = spawn_blocking(encode).await?;
         self.put_segment(&descriptor.manifest, bytes, segment.ctimes.as_ref()).await?;
+        if let Some(replaced) = job.changes.replacements(&descriptor.manifest, &segment.manifest) {
+            Box::pin(self.put_predecessors(job, &descriptor, &replaced.positions)).await?;
+        }
         Ok((descriptor, segment))
     }
 

@@ -159,6 +159,9 @@ impl Lister {
         let replacements = job.changes.replacements(&descriptor.manifest, &manifest);
         drop(manifest);
         self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
+        if let Some(replaced) = &replacements {
+            Box::pin(self.put_predecessors(job, &descriptor, &replaced.positions)).await?;
+        }
         Ok((descriptor, replacements))
     }
 }

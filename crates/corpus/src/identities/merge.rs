@@ -15,7 +15,8 @@ impl Identities {
     ///
     /// A file with another SHA-256 is replaced. Otherwise it keeps its first-seen and modification times, even unknown
     /// ones, its version ID, and every hash that either side has. Members are removed only by a complete result.
-    /// A newer encoding replaces the stored one.
+    /// A newer encoding replaces the stored one. A file that is hashed for the first time inherits the first-seen time
+    /// of a predecessor with the same content.
     pub fn merge(&mut self, newer: Self) {
         self.extend_to(newer.files.len());
         let sha256 = |all: &Self, file| all.get(file).map(|identity| identity.hashes.sha256);
@@ -43,6 +44,7 @@ impl Identities {
                 Some(_) | None => newer,
             });
         }
+        self.inherit_first_seen();
     }
 
     /// Makes every file with a stored SHA-256 have an identity with that hash, and records the known non-archives.

@@ -1,10 +1,11 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has up to six parts. Most look-ups read only the first.
+//! The stored object has up to seven parts. Most look-ups read only the first.
 //!
 //! ```text
 //! summary (counts and hash prefixes) | frame with one row per file
-//!     | content encodings, if any | members' times, if any | version IDs, if any | modification times, if any
+//!     | content encodings, if any | predecessors, if any | members' times, if any
+//!     | version IDs, if any | modification times, if any
 //! ```
 
 mod budget;
@@ -13,6 +14,7 @@ pub(crate) mod encoding;
 pub(crate) mod member_times;
 mod merge;
 mod modified_times;
+mod predecessors;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,7 @@ use types::{
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use budget::MemberBudget;
+pub use predecessors::Predecessor;
 pub use summary::Summary;
 
 /// The identity of each file of a segment, by ordinal. A file that was never hashed has none.
@@ -39,6 +42,8 @@ pub struct Identities {
     /// The `Content-Encoding` with which a scan unpacked each object in a bucket. It is the default for an archive that
     /// had none. Other files have no entry, and neither do those that release 0.6 scanned.
     pub encodings: BTreeMap<FileOrdinal, ContentEncoding>,
+    /// The entries that files replaced, until those files are hashed.
+    pub predecessors: BTreeMap<FileOrdinal, Predecessor>,
 }
 
 /// The facts that identify the content of a stored file.
@@ -84,9 +89,9 @@ pub struct MemberIdentity {
 }
 
 impl Identities {
-    /// Creates identities without version IDs and encodings.
+    /// Creates identities without version IDs, encodings and predecessors.
     pub fn new(files: Vec<Option<Identity>>) -> Self {
-        Self { files, versions: BTreeMap::new(), encodings: BTreeMap::new() }
+        Self { files, versions: BTreeMap::new(), encodings: BTreeMap::new(), predecessors: BTreeMap::new() }
     }
 
     /// Creates the identities of a segment with `files` files. All are initially unknown.

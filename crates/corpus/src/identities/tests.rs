@@ -346,3 +346,30 @@ fn container_with_70_000_members_is_stored_whole() {
     let identities = dated_members(&members);
     assert!(Identities::decode(&MANIFEST, &identities.encode(&MANIFEST)).unwrap() == identities);
 }
+
+fn predecessor(content: u8, first_seen: Option<u64>) -> Predecessor {
+    Predecessor { sha256: sha256_only(content).sha256, first_seen: first_seen.map(Timestamp) }
+}
+
+#[test]
+fn predecessors_round_trip_beside_the_other_frames() {
+    for rows in [Identities::unknown(2), sample_modified_at(2, 7), dated_members(&[("a", Some(3))])] {
+        let predecessors = [(FileOrdinal(0), predecessor(1, Some(5))), (FileOrdinal(1), predecessor(2, None))].into();
+        let identities = Identities { predecessors, versions: versioned(None, Some("v1")).versions, ..rows };
+        assert_eq!(Identities::decode(&MANIFEST, &identities.encode(&MANIFEST)).unwrap(), identities);
+    }
+}
+
+#[test]
+fn file_inherits_the_time_of_a_predecessor_with_the_same_content() {
+    let mut stored = Identities::unknown(4);
+    let earlier = [predecessor(1, Some(5)), predecessor(1, None), predecessor(2, Some(5)), predecessor(1, Some(6))];
+    stored.predecessors = (0..).map(FileOrdinal).zip(earlier).collect();
+    let first_seen = Some(Timestamp(9));
+    let hashed = Identity { hashes: sha256_only(1), first_seen, modified_at: None, contents: Contents::Unknown };
+    stored.merge(Identities::new(vec![Some(hashed); 3]));
+
+    let passed_on = [0, 1, 2, 3].map(|ordinal| stored.as_predecessor(FileOrdinal(ordinal)).unwrap());
+    assert_eq!(passed_on, [Some(5), None, Some(9), Some(6)].map(|time| predecessor(1, time)));
+    assert_eq!(stored.predecessors.len(), 1, "only the unhashed file keeps its predecessor");
+}

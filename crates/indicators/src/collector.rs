@@ -150,6 +150,7 @@ struct Details {
     role: IndicatorRole,
     defanged: bool,
     placement: Placement,
+    is_in_sentence: bool,
     location: Location,
 }
 
@@ -244,7 +245,15 @@ impl Collector {
                         }
                         placement = Placement::Sample;
                     }
-                    let details = Details { label: label.clone(), line, role, defanged, placement, location };
+                    let details = Details {
+                        label: label.clone(),
+                        line,
+                        role,
+                        defanged,
+                        placement,
+                        is_in_sentence: is_in_prose,
+                        location,
+                    };
                     self.insert(kind, value, details)?;
                 }
                 Item::Rule { name, source, is_repaired } => {
@@ -255,6 +264,7 @@ impl Collector {
                         role: record.role,
                         defanged: false,
                         placement,
+                        is_in_sentence: false,
                         location: Location::default(),
                     };
                     self.insert(IndicatorKind::YaraRule, source, details)?;
@@ -329,19 +339,19 @@ impl Collector {
         self.reading.unread_count = self.reading.unread_count.saturating_add(other.unread_count);
         self.reading.repaired_rules.extend(other.repaired_rules);
         other.indicators.into_iter().try_for_each(
-            |Indicator { kind, value, label, line, role, defanged, placement, directories }| {
+            |Indicator { kind, value, label, line, role, defanged, placement, is_in_sentence, directories }| {
                 let location =
                     Location { is_anywhere: directories.is_empty() && placement > Placement::Sample, directories };
-                self.insert(kind, value, Details { label, line, role, defanged, placement, location })
+                self.insert(kind, value, Details { label, line, role, defanged, placement, is_in_sentence, location })
             },
         )
     }
 
     pub(crate) fn finish(self) -> Reading {
         let indicators = self.indicators.into_iter().map(|((kind, value), details)| {
-            let Details { label, line, role, defanged, placement, location } = details;
+            let Details { label, line, role, defanged, placement, is_in_sentence, location } = details;
             let directories = if location.is_anywhere { Vec::new() } else { location.directories };
-            Indicator { kind, value, label, line, role, defanged, placement, directories }
+            Indicator { kind, value, label, line, role, defanged, placement, is_in_sentence, directories }
         });
         let (skipped, has_prose) = (self.skipped.into_values().collect(), self.scope.has_prose);
         Reading { indicators: indicators.collect(), skipped, has_prose, ..self.reading }
@@ -358,6 +368,7 @@ impl Collector {
             Entry::Occupied(entry) => {
                 let known = entry.into_mut();
                 let (defanged, placement) = (known.defanged || new.defanged, known.placement.max(new.placement));
+                let is_in_sentence = known.is_in_sentence && new.is_in_sentence;
                 let mut location = mem::take(&mut known.location);
                 location.add(mem::take(&mut new.location));
                 is_newly_listed &= !known.role.is_listed();
@@ -370,6 +381,7 @@ impl Collector {
                     *known = new;
                 }
                 (known.defanged, known.placement) = (defanged, placement);
+                known.is_in_sentence = is_in_sentence;
                 known.location = location;
             }
         }

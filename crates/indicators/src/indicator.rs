@@ -24,6 +24,9 @@ pub struct Indicator {
     /// The most explicit placement among the value's occurrences.
     #[serde(default)]
     pub placement: Placement,
+    /// Whether every occurrence is in a sentence or a description, and none in a row.
+    #[serde(default)]
+    pub is_in_sentence: bool,
     /// The ends of the directories in which a file name is listed, such as `AppData\Roaming\Moth`. It is empty if the
     /// name is also listed by itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -115,6 +115,11 @@ fn is_in_data(indicator: &Indicator, has_prose: bool) -> bool {
     indicator.placement == Placement::Declared && !has_prose && !indicator.label.contains('©')
 }
 
+/// Returns the domains of which `host` is a subdomain.
+fn parent_domains(host: &str) -> impl Iterator<Item = &str> {
+    host.match_indices('.').map(move |(dot, _)| &host[dot + 1..])
+}
+
 /// The facts about a whole document that decide about its single indicators.
 struct Context<'a> {
     /// The domains that the document names as its publisher's.
@@ -126,6 +131,8 @@ struct Context<'a> {
     defangs: bool,
     /// The hosts of the URLs that are hunted.
     hunted_hosts: BTreeSet<&'a str>,
+    /// The domains of which the document's rows list subdomains.
+    parents: BTreeSet<&'a str>,
 }
 
 impl<'a> Context<'a> {
@@ -154,7 +161,10 @@ impl<'a> Context<'a> {
         }
         publishers.truncate(MAX_PUBLISHERS);
         guessed_publishers.truncate(MAX_PUBLISHERS);
-        let mut context = Self { publishers, guessed_publishers, has_prose, defangs, hunted_hosts: BTreeSet::new() };
+        let listed_hosts = network.iter().filter(|(found, _)| !found.is_in_sentence).map(|(_, host)| *host);
+        let parents = listed_hosts.flat_map(parent_domains).collect();
+        let mut context =
+            Self { publishers, guessed_publishers, has_prose, defangs, hunted_hosts: BTreeSet::new(), parents };
         let urls = network.iter().filter(|(it, _)| it.kind == IndicatorKind::Url && context.exclusion(it).is_none());
         context.hunted_hosts = urls.map(|(_, host)| *host).collect();
         context
@@ -168,7 +178,14 @@ impl<'a> Context<'a> {
                 && indicator.placement == Placement::Prose
                 && !indicator.defanged
                 && !self.hunted_hosts.contains(host);
-            return is_word || (!has_path && is_partial_domain(host) && !is_in_data(indicator, self.has_prose));
+            // A sentence names the hosting service, and the rows list the attacker's sites on it.
+            let is_service = indicator.kind == IndicatorKind::Domain
+                && indicator.is_in_sentence
+                && self.parents.contains(host)
+                && !self.hunted_hosts.contains(host);
+            return is_word
+                || is_service
+                || (!has_path && is_partial_domain(host) && !is_in_data(indicator, self.has_prose));
         }
         // The columns of a document's tables are unreliable, so a word among file names may be any other cell.
         let is_word =
@@ -334,6 +351,16 @@ mod tests {
         let draft = ReportDraft::new(&document(text), None).unwrap();
         let graded: Vec<_> = draft.indicators.iter().map(|found| (found.name(), found.possible)).collect();
         assert_eq!(graded, [("window.top", true), ("a.example", false), ("b.example", false)]);
+    }
+
+    #[test]
+    fn parent_of_listed_sites_is_only_possible_unless_a_row_has_it() {
+        let text = "The pages are hosted on pages[.]example and on moth[.]example.\n\
+                    Indicators\na.pages[.]example\nmoth[.]example\nb.moth[.]example\n";
+        let draft = ReportDraft::new(&document(text), None).unwrap();
+        let possible: Vec<_> =
+            draft.indicators.iter().filter(|found| found.possible).map(ReportIndicator::name).collect();
+        assert_eq!((possible, draft.indicators.len()), (vec!["pages.example"], 4));
     }
 
     #[test]

@@ -45,8 +45,17 @@ mod tests {
         ] {
             let (kind, role) = (IndicatorKind::Domain, IndicatorRole::Listed);
             let (value, label) = ("moth.example".to_owned(), label.to_owned());
-            let indicator =
-                Indicator { kind, value, label, line: 1, role, defanged: false, placement, directories: Vec::new() };
+            let indicator = Indicator {
+                kind,
+                value,
+                label,
+                line: 1,
+                role,
+                defanged: false,
+                placement,
+                is_in_sentence: false,
+                directories: Vec::new(),
+            };
             assert_eq!(of(&indicator, true), expected);
         }
     }

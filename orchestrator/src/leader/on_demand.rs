@@ -144,8 +144,9 @@ impl Worker {
     }
 
     /// Ranks the worker by the archives that it opens. Large containers came in the same release as previews.
-    fn unpacking(&self) -> (u32, bool) {
-        (self.archive_formats, self.supports(Need::Order(v1::OrderKind::Preview)))
+    fn unpacking(&self) -> (u32, bool, bool) {
+        let supports = |kind| self.supports(Need::Order(kind));
+        (self.archive_formats, supports(v1::OrderKind::Preview), supports(v1::OrderKind::LargeFiles))
     }
 
     fn lane_for(&self, need: Need<'_>) -> Lane {
@@ -624,6 +625,31 @@ mod tests {
         let (busy, _result) = assign(estimate(1)).unwrap();
         assert_eq!(busy.worker, "newer");
         assert!(assign(Need::Scan(&[])).is_none());
+    }
+
+    #[test]
+    fn worker_of_release_0_6_gets_no_order_for_large_files() {
+        use v1::OrderKind::{EstimateReads, HashIndex, LargeFiles, LookUpNames, Preview, ReadFile};
+        let (orders, _inbox) = mpsc::channel(8);
+        let dispatcher = Dispatcher::default();
+        let assign = |kind| Some(dispatcher.try_assign(&Tenant::default(), Need::Order(kind))?.0.worker.clone());
+        let mut spec = types::CorpusSpec::new("file:///data".to_owned());
+        spec.archives = Some(types::ArchiveLimits { scan_large_files: true, ..types::ArchiveLimits::MAX });
+        let needed = [
+            crate::leader::orders::kind_for_corpus(LookUpNames, &spec),
+            crate::leader::orders::kind_for_corpus(HashIndex, &spec),
+            crate::leader::orders::kind_for_estimate(types::RuleSupport::Libyara, &spec),
+        ];
+        let mut kinds = vec![EstimateReads, HashIndex, LookUpNames, Preview, ReadFile];
+        let _older = dispatcher.register(with_kinds(&kinds), None, orders.clone());
+        assert_eq!(needed.map(assign), [None, None, None]);
+
+        kinds.push(LargeFiles);
+        let newer = v1::ScanReady { worker: "newer".to_owned(), ..with_kinds(&kinds) };
+        let _newer = dispatcher.register(newer, None, orders);
+        for kind in needed.into_iter().chain([ReadFile]) {
+            assert_eq!(assign(kind).as_deref(), Some("newer"));
+        }
     }
 
     #[test]

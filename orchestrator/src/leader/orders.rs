@@ -9,7 +9,7 @@ use protocol::{
 use scheduling::{MissingHashCauses, State};
 use tokio::time::timeout;
 use tonic::Status;
-use types::{CorpusId, Engine, SegmentOrdinal, Tenant};
+use types::{CorpusId, CorpusSpec, Engine, SegmentOrdinal, Tenant};
 
 use super::{
     demand::Pool,
@@ -57,15 +57,26 @@ pub(crate) fn kind_for_containers(kind: OrderKind, max_container_bytes: u64) -> 
     if max_container_bytes > 0 { OrderKind::Preview } else { kind }
 }
 
+/// Returns the kind of order that a worker must support to run an order of `kind` and honor the corpus's size limits.
+///
+/// An older worker reports a file that is still to be scanned as too large, which is a permanent gap.
+pub(crate) fn kind_for_corpus(kind: OrderKind, spec: &CorpusSpec) -> OrderKind {
+    if spec.scans_large_files() { OrderKind::LargeFiles } else { kind_for_containers(kind, spec.max_container_bytes()) }
+}
+
+/// Returns whether a look-up or a search in `corpus` needs a worker with [`OrderKind::LargeFiles`].
+pub(crate) fn needs_large_files(corpus: &v1::CorpusRef) -> bool {
+    corpus.archives.is_some_and(|limits| limits.scan_large_files)
+}
+
 /// Returns the kind of order that a worker must support to estimate a hunt.
 ///
 /// An older worker could not read rules with THOR's conventions. It would also leave large containers out, and so admit
-/// a hunt that exceeds the budget. Every worker that makes estimates has YARA-X.
-pub(crate) fn kind_for_estimate(support: types::RuleSupport, max_container_bytes: u64) -> OrderKind {
+/// a hunt that exceeds the budget. Every worker that makes estimates has YARA-X, and every worker with the conventions
+/// scans large files.
+pub(crate) fn kind_for_estimate(support: types::RuleSupport, spec: &CorpusSpec) -> OrderKind {
     match support {
-        types::RuleSupport::Libyara | types::RuleSupport::YaraX => {
-            kind_for_containers(OrderKind::EstimateReads, max_container_bytes)
-        }
+        types::RuleSupport::Libyara | types::RuleSupport::YaraX => kind_for_corpus(OrderKind::EstimateReads, spec),
         types::RuleSupport::Conventions => OrderKind::Conventions,
     }
 }
@@ -117,6 +128,7 @@ pub(crate) fn lacks(kind: OrderKind) -> Status {
     let problem = match kind {
         OrderKind::YaraX => "cannot run YARA-X",
         OrderKind::Conventions => "lacks THOR's conventions",
+        OrderKind::LargeFiles => "cannot scan large files",
         _ => "does not support this request",
     };
     Status::failed_precondition(format!(

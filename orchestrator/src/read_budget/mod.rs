@@ -213,7 +213,7 @@ impl ReadBudgets {
             (rules.key.clone(), stored.key.name.clone(), state.read_budget(stored, &rules.key));
         let plan = state.coverage(corpus, ruleset).and_then(|coverage| coverage.read_plan(version));
         let is_awaited = plan.is_some_and(|plan| plan.stage == ReadStage::Estimating);
-        let kind = orders::kind_for_estimate(state.needed_support(corpus, ruleset), stored.spec.max_container_bytes());
+        let kind = orders::kind_for_estimate(state.needed_support(corpus, ruleset), &stored.spec);
         let order = run_blocking(|| order::build(&state, corpus, ruleset))?;
         drop(state);
         let estimated = match order {

@@ -27,7 +27,7 @@ pub(super) fn order_kind(corpus: &Corpus, queries: &[Query]) -> OrderKind {
     if queries.iter().any(|query| matches!(query, Query::Names(_))) {
         return OrderKind::NameEvidence;
     }
-    orders::kind_for_containers(OrderKind::LookUpNames, corpus.spec.max_container_bytes())
+    orders::kind_for_corpus(OrderKind::LookUpNames, &corpus.spec)
 }
 
 pub(super) struct LookUp<'a> {

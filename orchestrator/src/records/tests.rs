@@ -157,6 +157,8 @@ fn look_ups_in_a_corpus_with_containers_need_a_worker_that_opens_them() {
     assert_eq!(order_kind(&corpus, &[]), v1::OrderKind::LookUpNames);
     corpus.spec.archives = Some(ArchiveLimits { max_container_bytes: 1 << 35, ..ArchiveLimits::DEFAULT });
     assert_eq!(order_kind(&corpus, &[]), v1::OrderKind::Preview);
+    corpus.spec.archives = Some(ArchiveLimits { scan_large_files: true, ..ArchiveLimits::MAX });
+    assert_eq!(order_kind(&corpus, &[]), v1::OrderKind::LargeFiles);
 }
 
 #[test]

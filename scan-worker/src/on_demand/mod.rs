@@ -69,6 +69,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::Lanes,
     v1::OrderKind::Preview,
     v1::OrderKind::DownloadMember,
+    v1::OrderKind::LargeFiles,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);

@@ -69,8 +69,12 @@ fn has_only_plain_names(supports: impl Fn(OrderKind) -> bool) -> bool {
 /// Returns the kind of order for a look-up in `corpus`, given the kinds that the connected workers support.
 ///
 /// An older worker reports an unhashed container as too large, which is a permanent gap. If there is no other worker,
-/// this raises the order's size limit for files, so that the gap is open.
+/// this raises the order's size limit for files, so that the gap is open. A corpus that scans large files has no such
+/// fallback, because an older worker cannot tell which of its archives will be rescanned.
 fn adapt_to_workers(kind: OrderKind, corpus: &mut v1::CorpusRef, supports: impl Fn(OrderKind) -> bool) -> OrderKind {
+    if orders::needs_large_files(corpus) {
+        return OrderKind::LargeFiles;
+    }
     let limit = corpus.archives.map_or(0, |limits| limits.max_container_bytes);
     let newer = orders::kind_for_containers(kind, limit);
     if supports(newer) || !supports(kind) {
@@ -146,6 +150,14 @@ mod tests {
         for (kinds, expected) in [(vec![old], true), (vec![old, OrderKind::NameEvidence], false), (vec![], false)] {
             assert_eq!(has_only_plain_names(|kind| kinds.contains(&kind)), expected, "{kinds:?}");
         }
+    }
+
+    #[test]
+    fn look_up_in_large_files_has_no_fallback_to_an_older_worker() {
+        let limits = v1::ArchiveLimits { max_container_bytes: 9, scan_large_files: true, ..Default::default() };
+        let mut corpus = v1::CorpusRef { max_file_bytes: 1, archives: Some(limits), ..Default::default() };
+        let kind = adapt_to_workers(OrderKind::LookUpFiles, &mut corpus, |kind| kind != OrderKind::LargeFiles);
+        assert_eq!((kind, corpus.max_file_bytes), (OrderKind::LargeFiles, 1));
     }
 
     #[test]

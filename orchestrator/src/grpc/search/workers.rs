@@ -38,7 +38,11 @@ pub(super) async fn search(
     let Some(cursor) = segments.first().map(start_of).filter(|cursor| !reports.contains(*cursor)) else {
         return Ok(());
     };
-    let kind = template.pattern.as_ref().map_or(OrderKind::Search, v1::SearchPattern::order_kind);
+    let kind = if template.corpus.as_ref().is_some_and(orders::needs_large_files) {
+        OrderKind::LargeFiles
+    } else {
+        template.pattern.as_ref().map_or(OrderKind::Search, v1::SearchPattern::order_kind)
+    };
     let mut first = Some(orders::assign(dispatcher, tenant, kind).await?);
     let deadline = Instant::now() + PAGE_TIME;
     let mut parts = reports.pending_parts(segments, dispatcher.worker_count(tenant) as usize).into_iter();

@@ -303,7 +303,7 @@ impl Indexer<'_> {
 
 /// Returns the kind of order that builds a corpus's index. An older worker would record containers as too large.
 fn kind_of(corpus: &Corpus) -> OrderKind {
-    orders::kind_for_containers(OrderKind::HashIndex, corpus.spec.max_container_bytes())
+    orders::kind_for_corpus(OrderKind::HashIndex, &corpus.spec)
 }
 
 fn record_of(pack: u64, segment: v1::IndexedSegment) -> (SegmentOrdinal, IndexedSegment) {

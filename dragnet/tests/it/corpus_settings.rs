@@ -76,7 +76,7 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         "max_file_bytes": 512 << 20, "listing_interval_ms": 5_000, "datasets": [], "include": [], "exclude": [],
         "archives": limits(8, 100_000, 4 << 30), "adaptive_listing": true, "events": null, "index_percent": null,
         "compaction": true, "all_hashes": true, "read_budget": null, "host_pattern": null, "gating_rulesets": [],
-        "max_container_bytes": 32_u64 << 30,
+        "max_container_bytes": 32_u64 << 30, "scan_large_files": false,
     });
     for (flags, changes) in [
         ("--max-file-size 1KiB", json!({"max_file_bytes": 1024})),
@@ -87,6 +87,8 @@ fn every_setting_changes_alone_and_is_read_back_through_a_router() {
         ("--max-archive-members 7 --max-archive-size 1MiB", json!({"archives": limits(8, 7, 1 << 20)})),
         ("--max-archive-depth 2", json!({"archives": limits(2, 7, 1 << 20)})),
         ("--max-container-size 1GiB", json!({"max_container_bytes": 1 << 30})),
+        ("--scan-large-files", json!({"scan_large_files": true})),
+        ("--no-scan-large-files", json!({"scan_large_files": false})),
         ("--events webhook", json!({"events": "webhook"})),
         ("--index 8", json!({"index_percent": 8})),
         ("--no-compaction", json!({"compaction": false})),

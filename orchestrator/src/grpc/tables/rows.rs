@@ -77,6 +77,7 @@ pub(super) const TABLES: &[Table] = &[
             "host_pattern",
             "gating_rulesets",
             "max_container_bytes#",
+            "scan_large_files#",
         ],
         rows: corpora,
     },
@@ -294,6 +295,7 @@ fn corpora(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             or_null(spec.host_pattern.as_ref(), |pattern| text(pattern.summary())),
             text(json!(spec.gating_rulesets)),
             integer(spec.max_container_bytes()),
+            integer(spec.scans_large_files()),
         ])?;
     }
     ControlFlow::Continue(())

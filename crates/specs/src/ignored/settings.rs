@@ -40,6 +40,7 @@ pub(super) fn check(kind: &str, object: &Value) -> Vec<String> {
         "Corpus" => {
             let is_disabled = at(object, "spec.archives.enabled").as_bool() == Some(false);
             ignore_if(is_disabled, "spec.archives.maxContainerSize", "spec.archives.enabled is false");
+            ignore_if(is_disabled, "spec.archives.scanLargeFiles", "spec.archives.enabled is false");
         }
         _other => {}
     }

@@ -48,11 +48,13 @@ fn field_is_reported_only_while_another_disables_it() {
     let dataset = |versions: &Value| json!({ "versions": versions, "storageFrom": { "name": "main" } });
     let site = |spare: bool| json!({ "cells": [{ "name": "a", "spare": spare }], "isolateAfter": "1h" });
     let corpus = |enabled: bool| json!({ "archives": { "enabled": enabled, "maxContainerSize": "4Gi" } });
+    let large_files = |enabled: bool| json!({ "archives": { "enabled": enabled, "scanLargeFiles": true } });
     let web = |oidc: Value| json!({ "web": { "proxy": { "url": "http://proxy" }, "oidc": oidc } });
     for (kind, field, ignored, used) in [
         ("BatchDataset", "spec.storageFrom", dataset(&regional), dataset(&bare)),
         ("Site", "spec.isolateAfter", site(false), site(true)),
         ("Corpus", "spec.archives.maxContainerSize", corpus(false), corpus(true)),
+        ("Corpus", "spec.archives.scanLargeFiles", large_files(false), large_files(true)),
         ("Orchestrator", "spec.web.proxy", web(Value::Null), web(json!({}))),
     ] {
         let found = messages(kind, ignored);

@@ -156,6 +156,21 @@ mod tests {
     }
 
     #[test]
+    fn large_files_need_a_newer_orchestrator() {
+        let on = wanted(json!({"archives": {"scanLargeFiles": true}}));
+        let stored = |max_container_bytes, scan_large_files| {
+            let limits = ArchiveLimits { max_container_bytes, scan_large_files, ..ArchiveLimits::DEFAULT };
+            v1::Corpus { archives: Some(limits.into()), ..corpus(None) }
+        };
+        assert_eq!(check_supported(&on, &stored(32 << 30, true).spec()), Ok(()));
+        for older in [stored(32 << 30, false), stored(0, false)] {
+            assert!(!is_same(URL, &on, &older));
+            let error = check_supported(&on, &older.spec()).unwrap_err();
+            assert!(error.starts_with("spec.archives.scanLargeFiles needs a newer release"), "{error}");
+        }
+    }
+
+    #[test]
     fn settings_are_sent_until_the_cluster_has_them() {
         let all = wanted(json!({"events": {"source": "SQS", "queueUrl": QUEUE}, "index": {}, "compaction": false}));
         let events = Some(v1::EventSource { kind: v1::EventSourceKind::Sqs.into(), queue_url: QUEUE.to_owned() });

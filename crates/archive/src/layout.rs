@@ -12,11 +12,15 @@ use crate::{
     compression::Codec,
     content_encoding, disk,
     embedded::{self, Program, Scope},
-    error::{Error, Result},
+    error::{Error, Fault, Result},
     format::{AppendedZip, COMPRESSED, DISK, Format, NSIS, SEVENZ, TAR, ZIP, ZLIB_START},
+    long_pass::{self, Poll},
     walker::Walker,
     zip,
 };
+
+/// The formats that are unpacked even if they exceed the size limit for members.
+static CONTAINERS: [Format; 5] = [TAR, ZIP, COMPRESSED, SEVENZ, DISK];
 
 /// The archives in one file.
 pub(crate) struct Layout<'a> {
@@ -41,27 +45,38 @@ impl<'a> Layout<'a> {
     /// Like [`Self::detect`]. A file with an `encoding` is always an archive, unless it is empty.
     pub(crate) fn detect_encoded(bytes: &'a [u8], name: &str, encoding: ContentEncoding) -> Option<Self> {
         let encoding = if bytes.is_empty() { ContentEncoding::default() } else { encoding };
-        let mut layout = Self::starting_with(Format::detect(bytes, name), bytes, encoding);
+        Self::starting_with(Format::detect(bytes, name), bytes, encoding).with_embedded(&|| false)
+    }
+
+    /// Returns the layout of oversized content that starts with no known format, or `None` if it holds no archive.
+    pub(crate) fn of_large_file(bytes: &'a [u8], poll: Poll<'_>) -> Option<Self> {
+        Self::starting_with(None, bytes, ContentEncoding::default()).with_embedded(poll)
+    }
+
+    /// Adds the archives that do not start the file. Returns `None` if there is nothing to unpack.
+    fn with_embedded(mut self, poll: Poll<'_>) -> Option<Self> {
+        let bytes = self.bytes;
         // Every archive that the searches can find has a zero byte near its start, and text has none.
-        if layout.appended_zip != AppendedZip::Handled
-            && let Some(first_zero) = memchr(0, bytes)
+        if self.appended_zip != AppendedZip::Handled
+            && let Some(first_zero) =
+                long_pass::steps(bytes, 0, poll).find_map(|(start, step)| Some(start + memchr(0, step)?))
         {
-            match Program::parse(bytes).filter(|_| layout.appended_zip == AppendedZip::Direct) {
-                Some(program) => layout.search_program(&program),
-                None => layout.search_data(first_zero),
+            let program = if self.appended_zip == AppendedZip::Direct { Program::parse(bytes) } else { None };
+            match program {
+                Some(program) => self.search_program(&program, poll),
+                None => self.search_data(first_zero, poll),
             }
-            layout.add_overlapping_nsis();
-            if layout.has(&ZIP) {
+            self.add_overlapping_nsis();
+            if self.has(&ZIP) {
                 // The ZIP module searches the whole file for entries.
-                layout.embedded.retain(|range| !ZIP.matches(&bytes[range.clone()], ""));
+                self.embedded.retain(|range| !ZIP.matches(&bytes[range.clone()], ""));
             }
         }
-        (!layout.direct.is_empty() || !layout.embedded.is_empty() || encoding.is_encoded()).then_some(layout)
+        (!self.direct.is_empty() || !self.embedded.is_empty() || self.encoding.is_encoded()).then_some(self)
     }
 
     /// Returns the layout of oversized content, or `None` if it is no container. Embedded archives are not searched.
     pub(crate) fn of_container(bytes: &'a [u8], encoding: ContentEncoding) -> Option<Self> {
-        static CONTAINERS: [Format; 5] = [TAR, ZIP, COMPRESSED, SEVENZ, DISK];
         if !crate::may_be_container(bytes) {
             return None;
         }
@@ -93,6 +108,10 @@ impl<'a> Layout<'a> {
     /// Passes all members to the walker. A fault in one container does not affect the others.
     pub(crate) fn unpack(&self, walker: &mut Walker<'_>) -> Result {
         for (format, bytes) in &self.direct {
+            if walker.is_oversized(bytes) && !CONTAINERS.iter().any(|container| container.is(format)) {
+                walker.problem(Fault::unsupported("an embedded archive is too large to unpack"));
+                continue;
+            }
             match format.unpack(bytes, walker) {
                 Err(Error::Fault(fault)) => walker.problem(fault),
                 result => result?,
@@ -149,7 +168,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    fn search_data(&mut self, first_zero: usize) {
+    fn search_data(&mut self, first_zero: usize, poll: Poll<'_>) {
         let payload = embedded::after_script(self.bytes, first_zero);
         if let Some((format, start)) = payload.filter(|_| self.appended_zip == AppendedZip::Direct) {
             // A ZIP file at the end is opened directly, although the payload's module passes it on too.
@@ -158,18 +177,18 @@ impl<'a> Layout<'a> {
         }
         self.add_appended_zip();
         let start = self.unclaimed.start.max(first_zero.saturating_sub(embedded::MAX_SIGNATURE_BYTES));
-        self.embedded = embedded::search(self.bytes, start..self.unclaimed.end, Scope::Data);
+        self.embedded = embedded::search(self.bytes, start..self.unclaimed.end, Scope::Data, poll);
     }
 
-    fn search_program(&mut self, program: &Program) {
-        self.embedded = embedded::in_resources(self.bytes, program);
+    fn search_program(&mut self, program: &Program, poll: Poll<'_>) {
+        self.embedded = embedded::in_resources(self.bytes, program, poll);
         self.unclaimed.start = program.end;
         if let Some((format, start)) = self.payload(program) {
-            self.embedded.extend(embedded::search(self.bytes, program.end..start, Scope::Overlay));
+            self.embedded.extend(embedded::search(self.bytes, program.end..start, Scope::Overlay, poll));
             self.add(format, start);
         }
         self.add_appended_zip();
-        let mut appended = embedded::search(self.bytes, self.unclaimed.clone(), Scope::Overlay);
+        let mut appended = embedded::search(self.bytes, self.unclaimed.clone(), Scope::Overlay, poll);
         if let Some(index) = appended.iter().position(|range| NSIS.matches(&self.bytes[range.start..], "")) {
             self.direct.push((&NSIS, &self.bytes[appended.remove(index).start..]));
         }

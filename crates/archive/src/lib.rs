@@ -166,10 +166,16 @@ pub fn walk(
         let layout = Layout::of_container(bytes, extras.encoding);
         let is_plain = layout.is_none() && !extras.encoding.is_encoded() && Format::detect(bytes, name).is_none();
         if is_plain && options.limits.scan_large_files {
-            let report = container::failed_upload(bytes, name, options).or_else(|| opaque::report(bytes, options));
-            return report.map(|report| (report, false));
+            if let Some(report) = container::failed_upload(bytes, name, options) {
+                return Some((report, false));
+            }
+            let Some(layout) = Layout::of_large_file(bytes, options.is_expired) else {
+                return opaque::report(bytes, options).map(|report| (report, false));
+            };
+            Some(layout)
+        } else {
+            layout
         }
-        layout
     } else if let Some(report) = container::failed_upload(bytes, name, options) {
         return Some((report, false));
     } else {

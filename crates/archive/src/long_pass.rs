@@ -7,7 +7,7 @@ use memchr::memmem;
 
 use crate::source;
 
-const STEP_BYTES: usize = 4 << 20;
+pub(crate) const STEP_BYTES: usize = 4 << 20;
 
 pub(crate) type Poll<'a> = &'a dyn Fn() -> bool;
 

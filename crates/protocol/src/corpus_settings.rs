@@ -70,8 +70,8 @@ pub fn check_gating(spec: &CorpusSpec) -> Result<(), &'static str> {
                     turn archives on (--archives, or spec.archives.enabled), or remove the gating rulesets");
     }
     if spec.is_gated() && spec.scans_large_files() {
-        return Err("a corpus with gating rulesets cannot scan large files, because archives that are embedded in \
-                    them are not opened; turn that setting off, or remove the gating rulesets");
+        return Err("a corpus with gating rulesets cannot scan large files; turn that setting off, or remove the \
+                    gating rulesets");
     }
     Ok(())
 }

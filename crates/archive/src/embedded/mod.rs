@@ -15,7 +15,7 @@ pub(crate) use self::{
     search::{MAX_SIGNATURE_BYTES, Scope, search},
     streams::first_stream,
 };
-use crate::{compression, format::Format, tar};
+use crate::{compression, format::Format, long_pass::Poll, tar};
 
 /// Maximum distance from the start of a script's payload to its first zero byte.
 const PAYLOAD_HEAD_BYTES: usize = 4 << 10;
@@ -33,7 +33,7 @@ pub(crate) fn after_script(bytes: &[u8], first_zero: usize) -> Option<(&'static 
 }
 
 /// Returns the resources of a program that are containers, and the archives in the rest of its resource section.
-pub(crate) fn in_resources(bytes: &[u8], program: &Program) -> Vec<Range<usize>> {
+pub(crate) fn in_resources(bytes: &[u8], program: &Program, poll: Poll<'_>) -> Vec<Range<usize>> {
     let Some(section) = program.resources.clone() else { return Vec::new() };
     let mut resources = resources::list(&bytes[section.clone()], program);
     resources.sort_unstable_by_key(|resource| (resource.start, usize::MAX - resource.end));
@@ -45,11 +45,11 @@ pub(crate) fn in_resources(bytes: &[u8], program: &Program) -> Vec<Range<usize>>
         }
         tested = resource.end;
         if Format::detect(&bytes[resource.clone()], "").is_some() {
-            found.extend(search(bytes, searched..resource.start.min(section.end), Scope::Data));
+            found.extend(search(bytes, searched..resource.start.min(section.end), Scope::Data, poll));
             searched = searched.max(resource.end);
             found.push(resource);
         }
     }
-    found.extend(search(bytes, searched..section.end, Scope::Data));
+    found.extend(search(bytes, searched..section.end, Scope::Data, poll));
     found
 }

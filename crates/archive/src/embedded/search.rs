@@ -9,6 +9,7 @@ use memchr::memmem::Finder;
 
 use super::rar;
 use crate::{
+    long_pass::{Poll, STEP_BYTES},
     source::{clamp, le16, le32, le64, to_usize},
     zip,
 };
@@ -48,10 +49,15 @@ const SIGNATURES: [Signature; 6] = [
 static FINDERS: LazyLock<[Finder<'static>; 6]> = LazyLock::new(|| SIGNATURES.map(|it| Finder::new(it.bytes)));
 
 /// Returns the positions of the archives whose signatures start in `range`. Archives inside them are left out.
-pub(crate) fn search(bytes: &[u8], range: Range<usize>, scope: Scope) -> Vec<Range<usize>> {
+pub(crate) fn search(bytes: &[u8], range: Range<usize>, scope: Scope, poll: Poll<'_>) -> Vec<Range<usize>> {
     let (mut found, mut hits) = (Vec::<Range<usize>>::new(), Vec::new());
     let mut position = range.start;
+    let mut polled_at = position;
     while position < range.end {
+        if position >= polled_at + STEP_BYTES {
+            poll();
+            polled_at = position;
+        }
         let block_end = range.end.min(position + BLOCK_BYTES);
         let block = &bytes[position..bytes.len().min(block_end + MAX_SIGNATURE_BYTES)];
         let may_match = match scope {

@@ -75,18 +75,22 @@ impl Walker<'_> {
         }
     }
 
-    pub(super) fn is_oversized(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn is_oversized(&self, bytes: &[u8]) -> bool {
         crate::is_oversized(bytes.len() as u64, &self.options.limits, self.options.max_member_bytes)
     }
 
-    /// Visits the oversized member at the current path, and opens it if it is a container. Reports one that is skipped.
+    /// Visits the oversized member at the current path, and opens the archives in it. Reports one that is skipped.
     pub(super) fn scan_oversized(&mut self, bytes: &[u8]) -> Result {
-        let layout = Layout::of_container(bytes, ContentEncoding::default());
+        let mut layout = Layout::of_container(bytes, ContentEncoding::default());
         if !self.may_open_oversized(bytes) || (layout.is_none() && !self.scans_large_files()) {
             self.problem(Fault::too_large(self.max_member_bytes()));
             return Ok(());
         }
-        let is_archive = layout.is_some() || Format::detect(bytes, self.archive_name()).is_some();
+        let mut is_archive = layout.is_some() || Format::detect(bytes, self.archive_name()).is_some();
+        if !is_archive {
+            layout = Layout::of_large_file(bytes, self.options.is_expired);
+            is_archive = layout.is_some();
+        }
         self.visit_member(bytes, is_archive)?;
         if is_archive {
             return self.open_container(bytes, layout.as_ref());

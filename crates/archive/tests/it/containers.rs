@@ -268,3 +268,28 @@ fn large_content_is_scanned_whole_unless_its_members_cover_it() {
         assert_eq!(found, expected);
     }
 }
+
+#[test]
+fn archives_embedded_in_a_large_file_or_member_are_opened_or_reported() {
+    let mut settings = settings(1 << 30);
+    settings.limits.scan_large_files = true;
+    let options = settings.options();
+    let embed = "zip -q inner.zip a; { head -c 5000 /dev/zero; cat inner.zip; head -c 70000 /dev/zero; } >";
+    let script = "{ echo '#!/bin/sh'; seq -f 'echo %g' 1000; tar c a; } > out.run";
+    let cabinet = "gcab -c inner.cab b c; { head -c 5000 /dev/zero; cat inner.cab; } > out.raw";
+    for (bytes, expected, problems) in [
+        (pack(&format!("{embed} out.raw")), vec!["[offset 5000]", "a"], vec![]),
+        (pack(&format!("{embed} raw; tar cf out.tar raw")), vec!["raw", "[offset 5000]", "a"], vec![ContainerBytes]),
+        (pack(script), vec!["a"], vec![]),
+        (pack(cabinet), vec!["[offset 5000]"], vec![Unsupported]),
+    ] {
+        let mut names = Vec::new();
+        let walked = archive::walk(&bytes, "stored", &options, with_spill(), &mut |member| {
+            names.extend(member.path.last().cloned());
+            ControlFlow::Continue(())
+        });
+        let (report, _) = walked.unwrap();
+        assert_eq!(names, expected);
+        assert_eq!(report.problems.iter().map(|part| part.problem).collect::<Vec<_>>(), problems, "{expected:?}");
+    }
+}

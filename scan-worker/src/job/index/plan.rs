@@ -92,7 +92,8 @@ impl Runner {
         // The identities may have been recorded under higher size limits.
         let fits = |file| largest_part(files, identities, file) <= files.max_opened_bytes();
         let has_members = |file| identities.get(file).is_some_and(|it| !it.contents.members().is_empty());
-        // An identity does not tell a large member that is scanned whole from a container, so its report is unknown.
+        // An identity does not tell a large file or member that is scanned whole from a container, so its report is
+        // unknown.
         let has_large_member = |file| {
             let members = identities.get(file).map(|identity| identity.contents.members()).unwrap_or_default();
             files.scans_large_files() && members.iter().any(|member| member.size > files.max_file_bytes)
@@ -101,7 +102,7 @@ impl Runner {
             files.is_opened(file)
                 && fits(file)
                 && !has_large_member(file)
-                && (!files.is_oversized(file) || has_members(file))
+                && (!files.is_oversized(file) || (has_members(file) && !files.scans_large_files()))
         };
         let hashed: Vec<_> = files.ordinals().filter(|file| is_opened(*file) && hashes.get(*file).is_some()).collect();
         let (identities, settings) = (Arc::clone(identities), files.unpack_fingerprint());

@@ -67,6 +67,8 @@ pub struct SegmentFiles {
     pub listed_archives: BTreeSet<FileOrdinal>,
     /// The files whose stored identity lacks nothing. They get no MD5 or SHA-1, even if they match.
     pub identified: BTreeSet<FileOrdinal>,
+    /// The files whose stored identity has their own MD5 and SHA-1, even if it lacks members.
+    pub with_all_hashes: BTreeSet<FileOrdinal>,
     /// The access to the worker's cache of results. If `None`, every file is scanned.
     pub reuse: Option<Arc<Reuse>>,
 }
@@ -93,6 +95,7 @@ impl SegmentFiles {
             fully_hashed: BTreeSet::new(),
             listed_archives: BTreeSet::new(),
             identified: BTreeSet::new(),
+            with_all_hashes: BTreeSet::new(),
             reuse: None,
         }
     }
@@ -290,6 +293,18 @@ impl SegmentFiles {
             Some(hashes) if hashes.get(file).is_some() => HashPolicy::Never,
             Some(_) | None => HashPolicy::Always,
         }
+    }
+
+    /// Returns whether the stored hashes of a large file stand unless it [is touched](Self::is_touched).
+    ///
+    /// Hashing such a file again would take longer than scanning it with a few new rules.
+    pub(super) fn keeps_stored_hashes(&self, file: FileOrdinal) -> bool {
+        let is_change_noticed = match self.source {
+            Origin::Directory(_) => self.ctimes.as_ref().is_some_and(|ctimes| ctimes.get(file).is_some()),
+            Origin::Bucket(_) => true,
+            Origin::Uploaded(_) => false,
+        };
+        is_change_noticed && self.scans_large_files() && self.is_oversized(file) && self.with_all_hashes.contains(&file)
     }
 
     /// Returns when to compute the file's MD5 and SHA-1.

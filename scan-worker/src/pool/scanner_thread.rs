@@ -618,7 +618,10 @@ fn scan_input(
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
     let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
     let space = batch.space.of(file);
-    let unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
+    let mut unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
+    if let Some(unpack) = &mut unpack {
+        unpack.skips_own_hashes = !is_touched && files.keeps_stored_hashes(file);
+    }
     let context = InFlight {
         task: Arc::clone(&batch.task),
         pass: batch.pass,

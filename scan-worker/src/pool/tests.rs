@@ -342,6 +342,22 @@ fn container(index: u64) -> Arc<Task> {
 }
 
 #[test]
+fn large_file_keeps_its_stored_hashes_only_if_a_change_would_be_noticed() {
+    let file = FileOrdinal(0);
+    let mut files = SegmentFiles::clone(&container(1).files);
+    files.with_all_hashes.insert(file);
+    files.ctimes = Some(Arc::new([5_i64].into_iter().collect()));
+    assert!(!files.keeps_stored_hashes(file), "the corpus does not scan large files");
+
+    files.unpack.as_mut().unwrap().limits.scan_large_files = true;
+    assert!(files.keeps_stored_hashes(file));
+    assert!(!SegmentFiles { ctimes: None, ..files.clone() }.keeps_stored_hashes(file));
+    assert!(!SegmentFiles { max_file_bytes: 2 * FILE_BYTES, ..files.clone() }.keeps_stored_hashes(file));
+    files.with_all_hashes.clear();
+    assert!(!files.keeps_stored_hashes(file));
+}
+
+#[test]
 fn second_spare_scanner_takes_one_container_of_each_corpus_that_has_none_running() {
     let pool = pool();
     let _jobs = [1, 2, 3, 4].map(|job| pool.register(lease(job), types::CorpusId(u32::from(job > 2)), false));

@@ -304,8 +304,8 @@ impl<T> Driver<T> {
                 .filter(|unpack| unpack.has_containers())
                 .map(|unpack| Extension::new(unpack, size, self.limits.progress_timeout));
             has_containers |= extension.is_some();
-            let is_oversized = unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(size));
-            let container_hash = if is_oversized { ContainerHash::start(&file, size, hash, all_hashes) } else { None };
+            let is_hashed = unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(size) && !unpack.skips_own_hashes);
+            let container_hash = if is_hashed { ContainerHash::start(&file, size, hash, all_hashes) } else { None };
             self.in_flight.push_back(InFlight {
                 context,
                 sequence,

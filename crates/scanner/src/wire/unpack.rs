@@ -34,6 +34,8 @@ pub struct Unpack {
     pub passwords: Arc<Passwords>,
     /// Whether to return [`Unpacked::member_hashes`].
     pub hash_members: bool,
+    /// Whether an oversized file's own hashes are left out, because the caller has them. Members are not affected.
+    pub skips_own_hashes: bool,
     /// When to hash a member and list it in [`Unpacked::members`].
     pub list_members: HashPolicy,
     /// Enrichment data for archive members, keyed by SHA-256. Members without an entry get the default values.
@@ -49,6 +51,7 @@ impl Unpack {
             encoding: ContentEncoding::default(),
             passwords,
             hash_members: false,
+            skips_own_hashes: false,
             list_members: HashPolicy::Never,
             member_enrichment: BTreeMap::new(),
         }

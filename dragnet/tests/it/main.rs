@@ -38,6 +38,7 @@ mod gc;
 mod hash_index;
 mod hashes;
 mod hunting;
+mod large_files;
 mod members;
 mod mounts;
 mod negative_answers;

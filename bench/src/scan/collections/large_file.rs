@@ -39,7 +39,10 @@ impl Comparison<'_> {
             let update = cluster.sweep(NAME, &self.commands.rules, &Corpora::named(NAME))?.time;
             Ok((first.as_secs_f64(), update.as_secs_f64()))
         })?;
-        let lines: Vec<_> = cluster.findings(NAME)?.iter().map(Value::to_string).collect();
+        println!("  dragnet: first scan {first:.1} s, update {update:.1} s, {memory:.0} MiB");
+        // The peers do not open the archives that some programs embed.
+        let findings = cluster.findings(NAME)?;
+        let lines: Vec<_> = findings.iter().filter(|line| line["member"].is_null()).map(Value::to_string).collect();
         let ours: BTreeSet<_> = parse_json(&lines.join("\n"), "/path")?.into_iter().map(|(rule, _)| rule).collect();
         ensure!(ours.contains(ADDED_RULE), "the update missed the end of the file");
 
@@ -48,6 +51,7 @@ impl Comparison<'_> {
         rows.push(Row::standalone(&format!("{label}: hashing alone, with sha256sum"), "s", hashing));
         for peer in self.args.peers.iter().map(|peer| peer.side()) {
             let (seconds, printed) = run_peer(self.commands.command(peer, &tree)?.arg("-r"))?;
+            println!("  {peer}: {seconds:.1} s");
             let what = format!("{label}: update against {peer}");
             let row = Row::against_peer(&what, "s", update, seconds, Better::Lower);
             rows.push(row.with_ratio_at_least(MIN_UPDATE_RATIO));

@@ -65,6 +65,7 @@ mod tar;
 mod text;
 mod time;
 mod tnef;
+pub mod upx;
 mod walker;
 mod zip;
 

@@ -13,6 +13,7 @@ mod rng;
 pub mod server;
 mod skip;
 mod tinyproxy;
+pub mod upx;
 mod wait;
 
 pub use budget::{budget, seed};

@@ -7,6 +7,15 @@ use client::{
 
 use super::{archives, bytes, count, elapsed, plural, skipped, utc};
 
+/// Describes a number of UPX-packed programs and the remedy. Returns `None` for 0.
+pub fn packed_programs(programs: u64) -> Option<String> {
+    if programs == 0 {
+        return None;
+    }
+    let programs = plural(programs, "UPX-packed program");
+    Some(format!("{programs}; rules see the contents only after `upx -d`"))
+}
+
 /// Formats a receipt as text: a heading, then the file count of each outcome and the total.
 pub fn text(receipt: &Receipt<'_>) -> String {
     text_with_setting(receipt, false)
@@ -53,6 +62,7 @@ pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> 
         format!("to open them: dragnet corpus set {} --archives", receipt.corpus)
     };
     lines.extend(archives::line(&receipt.archives, &how_to_enable));
+    lines.extend(packed_programs(receipt.packed_programs).map(|packed| format!("  packed    {packed}")));
     lines.extend(receipt.formats_rescan.map(|rescan| format!("  rescan    {}", formats_rescan(rescan))));
     if receipt.missing_files > 0 {
         let missing = plural(receipt.missing_files, "file");

@@ -49,6 +49,8 @@ pub struct Receipt<'a> {
     pub index_excluded: u64,
     /// Number of files that got the result of an identical file instead of a scan.
     pub reused_files: u64,
+    /// Number of UPX-packed programs among the scanned files and their members. They change no outcome.
+    pub packed_programs: u64,
     /// Number of object requests that scans sent to the corpus's bucket. 0 for a directory.
     pub bucket_requests: u64,
     /// Number of bytes that those requests returned.
@@ -120,6 +122,7 @@ impl<'a> Receipt<'a> {
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
             index_excluded: hunt.index_excluded,
             reused_files: hunt.reused_files,
+            packed_programs: hunt.packed_programs,
             disabled_rules: hunt.version.as_ref().map(|it| it.disabled_rules).filter(|rules| *rules > 0),
             no_rules: hunt.no_rules,
             held_rules: hunt.read_plan.as_ref().filter(|plan| plan.held_count > 0).map(|plan| {

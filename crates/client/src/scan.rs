@@ -32,6 +32,8 @@ pub struct FileScan {
     pub no_rules: bool,
     pub findings: Vec<Finding>,
     pub archive: Option<ArchiveReport>,
+    /// Number of UPX-packed programs among the file and its members.
+    pub packed_programs: u32,
     /// The failures of the scan and of single rules, each with an unescaped explanation.
     pub failures: Vec<(Cause, String)>,
 }
@@ -48,7 +50,14 @@ impl FileScan {
         failures.dedup(); // every ruleset repeats errors about the file itself
         failures
             .extend(response.answers.is_empty().then(|| (Cause::Failed, "no ruleset returned a result".to_owned())));
-        Ok(Self { bytes: response.bytes, no_rules, findings: findings(response, tenant)?, archive, failures })
+        Ok(Self {
+            bytes: response.bytes,
+            no_rules,
+            findings: findings(response, tenant)?,
+            archive,
+            packed_programs: response.packed_programs,
+            failures,
+        })
     }
 
     pub fn decide(&self) -> Decision {

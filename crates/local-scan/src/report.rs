@@ -45,6 +45,8 @@ pub enum Outcome {
         output: Vec<u8>,
         /// The unpacking report. `None` if unpacking is disabled or the file is not an archive.
         archive: Option<ArchiveReport>,
+        /// Number of UPX-packed programs among the file and its members.
+        packed_programs: u32,
     },
     Failed(ScanFailure),
 }
@@ -76,9 +78,18 @@ impl From<ScanOutcome> for Outcome {
                 output,
                 signature: _,
                 cacheable: _,
+                packed_programs,
             } => {
                 let sha256 = hashes.map(|hashes| *hashes.sha256.as_bytes());
-                Self::Scanned { size, sha256, hits, rule_failures, output, archive: unpacked.map(|it| it.report) }
+                Self::Scanned {
+                    size,
+                    sha256,
+                    hits,
+                    rule_failures,
+                    output,
+                    archive: unpacked.map(|unpacked| unpacked.report),
+                    packed_programs,
+                }
             }
             ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),
             ScanOutcome::Unreadable | ScanOutcome::Skipped { .. } => Self::Failed(ScanFailure::Unreadable),

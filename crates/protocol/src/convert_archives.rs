@@ -152,6 +152,18 @@ impl From<v1::ArchiveReport> for ArchiveReport {
     }
 }
 
+impl From<(FileOrdinal, u32)> for v1::PackedFile {
+    fn from((file, programs): (FileOrdinal, u32)) -> Self {
+        Self { file: file.0, programs }
+    }
+}
+
+impl From<v1::PackedFile> for (FileOrdinal, u32) {
+    fn from(packed: v1::PackedFile) -> Self {
+        (FileOrdinal(packed.file), packed.programs)
+    }
+}
+
 impl From<ArchiveTotals> for v1::ArchiveTotals {
     fn from(ArchiveTotals { enabled, files, members, expanded_bytes, incomplete, problems }: ArchiveTotals) -> Self {
         let count = |(problem, files)| v1::ArchiveProblemCount { problem: problem_number(problem), files };

@@ -120,6 +120,8 @@ pub struct Details {
     pub members: Vec<Member>,
     /// Whether further members follow `members`.
     pub has_more_members: bool,
+    /// Number of UPX-packed programs among the content and the members that were unpacked.
+    pub packed_programs: u32,
 }
 
 #[derive(Debug, thiserror::Error)]

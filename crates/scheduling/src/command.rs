@@ -1,5 +1,7 @@
 //! The commands stored in the replicated log. They record decisions and results, not requests.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, EventSource, Exception, FileOrdinal,
@@ -53,6 +55,9 @@ pub const CONVENTIONS_FORMAT: u32 = 15;
 
 /// The log format that introduced corpora that scan large files.
 pub const LARGE_FILES_FORMAT: u32 = 15;
+
+/// The log format that introduced [`ScanDone::packed`].
+pub const PACKED_FORMAT: u32 = 15;
 
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
@@ -368,6 +373,14 @@ impl Command {
             Self::Feeds(FeedCommand::Put { spec, .. }) if spec.has_rule_options() => crate::FEED_OPTIONS_FORMAT,
             Self::Feeds(FeedCommand::Block { review: Some(review), .. }) if review.has_losses() => {
                 crate::FEED_OPTIONS_FORMAT
+            }
+            Self::SettleAttempt { results, .. } if results.iter().any(|result| result.outcome.has_packed()) => {
+                PACKED_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_packed() || others.iter().any(|result| result.outcome.has_packed()) =>
+            {
+                PACKED_FORMAT
             }
             Self::SettleAttempt { results, .. } if results.iter().any(|result| result.outcome.has_evidence()) => {
                 crate::EVIDENCE_FORMAT
@@ -755,6 +768,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if done.comparison.is_some())
     }
 
+    fn has_packed(&self) -> bool {
+        matches!(self, Self::Done(done) if !done.packed.is_empty())
+    }
+
     fn has_reused_files(&self) -> bool {
         matches!(self, Self::Done(done) if done.reused_files > 0)
     }
@@ -790,7 +807,8 @@ impl AttemptResult {
                 let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
                 let reused = if self.has_reused_files() { 20 } else { 0 };
                 let comparison = done.comparison.as_deref().map_or(0, estimated_comparison_size);
-                let files = done.excepted.len() * 20 + partly_scanned + reused + comparison;
+                let packed = if self.has_packed() { 20 + done.packed.len() * 20 } else { 0 };
+                let files = done.excepted.len() * 20 + partly_scanned + reused + comparison + packed;
                 let unchanged = if done.unchanged { 12 } else { 0 };
                 96 + index + reads + level + unchanged + files + named + done.reasons.estimated_size() + archives
             }
@@ -968,6 +986,9 @@ pub struct ScanDone {
     /// The relation of the findings to those of the files' earlier entries. Added in log format 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Box<Comparison>>,
+    /// The number of UPX-packed programs in each file that is or contains one. Added in log format 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub packed: BTreeMap<FileOrdinal, u32>,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -103,8 +103,8 @@ pub use cell::{
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, BUCKET_READS_FORMAT, CONTAINERS_FORMAT, CONVENTIONS_FORMAT, Command,
     FORMATS_RESCAN_FORMAT, Grant, LARGE_FILES_FORMAT, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT,
-    PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope, RulesetResult, SCALE_FORMAT, ScanDone,
-    SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
+    PACKED_FORMAT, PARTLY_SCANNED_FORMAT, RECOVERY_FORMAT, REUSED_FILES_FORMAT, RescanScope, RulesetResult,
+    SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, UNCHANGED_FORMAT, Work, YARA_X_FORMAT,
 };
 pub use compaction::{
     Compaction, CompactionCommand, CompactionJob, CompactionResult, LARGE_MERGES_FORMAT, MAX_MERGE_SOURCES, MergeInput,

@@ -46,6 +46,7 @@ mod on_cluster;
 mod open_work;
 mod outcomes;
 mod package;
+mod packed;
 mod partitioned_builds;
 mod plugin;
 mod portability;

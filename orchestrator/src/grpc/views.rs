@@ -431,6 +431,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         unscanned_without_action: 0,
         index_excluded: hunt.index_excluded,
         reused_files: hunt.reused_files,
+        packed_programs: hunt.packed_programs,
         bucket_requests: hunt.bucket_reads.requests,
         bucket_bytes: hunt.bucket_reads.bytes,
     }

@@ -40,7 +40,8 @@ pub(super) fn limit_texts(state: &State, command: &mut Command) {
     }
 }
 
-/// Removes the searched and skipped bytes from a scan's results until every member can read them.
+/// Removes the searched and skipped bytes and the packed programs from a scan's results until every member can read
+/// them. Both were added in the same log format.
 pub(super) fn downgrade(state: &State, command: &mut Command) {
     let Command::SettleAttempt { results, .. } = command else { return };
     if state.format() >= scheduling::EVIDENCE_FORMAT {
@@ -48,6 +49,7 @@ pub(super) fn downgrade(state: &State, command: &mut Command) {
     }
     for result in results {
         let AttemptResult::Done(done) = &mut result.outcome else { continue };
+        done.packed.clear();
         for archive in done.archives.iter_mut().flat_map(|archives| archives.listed.values_mut()) {
             archive.evidence = None;
         }

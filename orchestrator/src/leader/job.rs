@@ -1,12 +1,14 @@
 //! Converts leases to the job messages that workers receive.
 
+use std::collections::BTreeMap;
+
 use protocol::v1;
 use scheduling::{
     Clearance, Command, CompactionCommand, CompactionResult, IndexResult, ListingResult, RETURNS_FORMAT, RangeView,
     ReturnedJobs, Ruleset, State, Target, Work,
 };
 use store::keys;
-use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
+use types::{CorpusId, FileOrdinal, LeaseId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
 
 use super::identities;
 
@@ -124,10 +126,15 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
     let corpus = state.corpus(id)?;
     let mut coverages = targets.iter().filter_map(|target| state.coverage(id, target.ruleset));
     let is_full_rescan = coverages.any(|coverage| coverage.is_in_full_rescan(segment));
+    let packed = known_packed(state, id, segment);
+    let with_packed = |target: v1::ScanTarget| v1::ScanTarget { packed: packed.clone(), ..target };
     Some(v1::ScanJob {
         corpus: Some(v1::CorpusRef { identity_level: identities::wanted(state, corpus).0, ..corpus_ref(state, id)? }),
         segment: Some(v1::Segment::new(segment, corpus.segment(segment)?)),
-        targets: targets.iter().map(|target| scan_target(state, id, segment, target)).collect::<Option<_>>()?,
+        targets: targets
+            .iter()
+            .map(|target| scan_target(state, id, segment, target).map(with_packed))
+            .collect::<Option<_>>()?,
         gone: corpus.gone_of(segment).map(|file| file.0).collect(),
         index_format: corpus.index.format_of(segment).unwrap_or(0),
         identity_level: corpus.identities.level_of(segment).0,
@@ -136,6 +143,20 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         may_reuse_results: !is_full_rescan,
         is_full_rescan,
     })
+}
+
+/// Returns the packed programs that any ruleset's scans found in a segment. An index may keep a new ruleset's first
+/// scan from reading those files.
+fn known_packed(state: &State, id: CorpusId, segment: SegmentOrdinal) -> Vec<v1::PackedFile> {
+    let opens_archives = state.corpus(id).is_some_and(|corpus| corpus.spec.archives.is_some());
+    let mut known = BTreeMap::<FileOrdinal, u32>::new();
+    for (_, coverage) in state.coverage_of(id).filter(|(_, coverage)| coverage.opens_archives() == opens_archives) {
+        for (file, programs) in coverage.packed_of(segment) {
+            let most = known.entry(file).or_default();
+            *most = programs.max(*most);
+        }
+    }
+    known.into_iter().map(v1::PackedFile::from).collect()
 }
 
 fn index(state: &State, id: CorpusId, ordinal: SegmentOrdinal) -> Option<v1::IndexJob> {
@@ -216,6 +237,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         is_fresh: flags.is_fresh,
         follows_renames: state.format() >= RENAMES_FORMAT,
         is_query: ruleset.is_query(),
+        packed: Vec::new(), // the same for all targets, so the caller sets it
     })
 }
 

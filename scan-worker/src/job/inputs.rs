@@ -448,6 +448,7 @@ mod tests {
             excepted: [].into(),
             kept: [].into(),
             archives: types::SegmentArchives::default(),
+            packed: Default::default(),
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,

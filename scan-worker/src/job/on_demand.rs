@@ -70,10 +70,12 @@ impl Runner {
         // Each finding names its own engine. The response names libyara unless every ruleset uses YARA-X.
         let engine = prepared.iter().map(|target| target.parts.delta.engine).min().unwrap_or_default();
         let mut findings = Vec::new();
+        let mut packed_programs = 0;
         for (target, merged) in scanned.merge(&corpus, SegmentOrdinal(0), prepared) {
             match merged {
                 Ok(Merged { rows, rule_failures, done }) => {
                     findings.extend(rows.into_iter().map(finding));
+                    packed_programs = done.packed.iter().map(|file| file.programs).fold(packed_programs, u32::max);
                     results.push(completed(&target, &done, &rule_failures, archive.as_ref()));
                 }
                 Err(Verdict::Failed(reason) | Verdict::Hindered(reason)) => results.push(failed(&target, reason)),
@@ -93,6 +95,7 @@ impl Runner {
             archives_enabled: archives.is_some(),
             archive: archive.map(Into::into),
             passwords_tried,
+            packed_programs,
             no_rules: false, // set by the leader
         })
     }

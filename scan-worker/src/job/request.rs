@@ -82,6 +82,8 @@ pub struct Target {
     pub kept: BTreeMap<FileOrdinal, Exception>,
     /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,
+    /// The number of UPX-packed programs that earlier scans found in each file. It holds unless the file is scanned.
+    pub packed: BTreeMap<FileOrdinal, u32>,
     pub disabled: rules::Disabled,
     /// Whether a read plan withholds some rules of `to` from this scan.
     pub is_partial: bool,
@@ -226,6 +228,7 @@ impl Target {
             is_fresh,
             follows_renames,
             is_query,
+            packed,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
@@ -242,6 +245,7 @@ impl Target {
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
             kept: kept.iter().map(<(FileOrdinal, Exception)>::try_from).collect::<Result<_, _>>()?,
             archives: archives.unwrap_or_default().try_into()?,
+            packed: packed.into_iter().map(<(FileOrdinal, u32)>::from).collect(),
             is_partial,
             was_partial,
             is_query,

@@ -144,7 +144,9 @@ fn complete_result(
     same_passwords: bool,
 ) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
-    let FileOutcome::Scanned { bytes: _, hashes, mut hits, rule_failures, archive } = outcome else { return None };
+    let FileOutcome::Scanned { bytes: _, hashes, mut hits, rule_failures, archive, packed_programs } = outcome else {
+        return None;
+    };
     for hit in &mut hits {
         hit.part = pass_targets.get(hit.part)?.target;
     }
@@ -162,6 +164,7 @@ fn complete_result(
         hits,
         archive,
         members: members.unwrap_or_default(),
+        packed_programs,
         signature,
     })
 }

@@ -402,8 +402,18 @@ fn response(
 ) -> v1::InspectFileResponse {
     let (format, strings) = (format.map(Into::into), strings.map(Into::into));
     let response = v1::InspectFileResponse { size, windows, format, strings, ..Default::default() };
-    let Some(inspector::Details { md5, sha1, archive, members, has_more_members }) = details else { return response };
+    let Some(inspector::Details { md5, sha1, archive, members, has_more_members, packed_programs }) = details else {
+        return response;
+    };
     let (archive, members) = (archive.map(Into::into), members.into_iter().map(Into::into).collect());
     let has_more_members = Some(has_more_members);
-    v1::InspectFileResponse { md5: md5.to_vec(), sha1: sha1.to_vec(), archive, members, has_more_members, ..response }
+    v1::InspectFileResponse {
+        md5: md5.to_vec(),
+        sha1: sha1.to_vec(),
+        archive,
+        members,
+        has_more_members,
+        packed_programs,
+        ..response
+    }
 }

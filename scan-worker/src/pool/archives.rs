@@ -196,7 +196,14 @@ mod tests {
             member: Some(Box::new(Member::new(path, 1, Digest::of(b"x")))),
         };
         let archive = archive.map(Box::new);
-        FileOutcome::Scanned { bytes: 1, hashes: None, hits: vec![hit], rule_failures: Vec::new(), archive }
+        FileOutcome::Scanned {
+            bytes: 1,
+            hashes: None,
+            hits: vec![hit],
+            rule_failures: Vec::new(),
+            archive,
+            packed_programs: 0,
+        }
     }
 
     #[test]

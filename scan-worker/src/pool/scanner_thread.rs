@@ -673,13 +673,23 @@ fn has_changed(InFlight { task, file, open, copied, .. }: &InFlight) -> bool {
 fn file_outcome(task: &Task, file: FileOrdinal, copied: Option<Copied>, outcome: ScanOutcome) -> FileOutcome {
     match outcome {
         // Use the listed size instead of the scanned size, because receipts add up listed sizes.
-        ScanOutcome::Scanned { size: _, hashes, hits, rule_failures, unpacked, output: _, signature, cacheable: _ } => {
+        ScanOutcome::Scanned {
+            size: _,
+            hashes,
+            hits,
+            rule_failures,
+            unpacked,
+            output: _,
+            signature,
+            cacheable: _,
+            packed_programs,
+        } => {
             match copied.zip(hashes) {
                 Some((copied, hashes)) => task.record_copy(file, hashes.sha256, copied),
                 None => task.record_signature(file, &signature),
             }
             let archive = unpacked.map(|unpacked| Box::new((*unpacked).into()));
-            FileOutcome::Scanned { bytes: task.files.size(file), hashes, hits, rule_failures, archive }
+            FileOutcome::Scanned { bytes: task.files.size(file), hashes, hits, rule_failures, archive, packed_programs }
         }
         // The scanner named a content that it was not offered.
         ScanOutcome::Skipped { .. } => FileOutcome::Excepted(Exception::Crashed),

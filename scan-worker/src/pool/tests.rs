@@ -60,7 +60,14 @@ fn submit_with_targets(
 }
 
 fn clean() -> FileOutcome {
-    FileOutcome::Scanned { bytes: FILE_BYTES, hashes: None, hits: Vec::new(), rule_failures: Vec::new(), archive: None }
+    FileOutcome::Scanned {
+        bytes: FILE_BYTES,
+        hashes: None,
+        hits: Vec::new(),
+        rule_failures: Vec::new(),
+        archive: None,
+        packed_programs: 0,
+    }
 }
 
 /// Takes one file and reports its result. Returns its job and ordinal.
@@ -84,6 +91,7 @@ fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
         hits: Vec::new(),
         archive: None,
         members: Vec::new(),
+        packed_programs: 0,
         signature: Vec::new(),
     };
     pool.complete_steal(lease(1), steal_id, files.iter().map(clean).collect(), Duration::ZERO)
@@ -119,6 +127,7 @@ fn task_that_waits_for_memory_is_stolen_from_and_needs_signatures() {
             hits,
             archive: None,
             members,
+            packed_programs: 0,
             signature,
         }
     };
@@ -174,7 +183,8 @@ fn task_that_hashes_members_ends_early_with_a_bounded_result() {
     for (batch, members) in in_flight.into_iter().zip([MAX_MEMBER_HASHES - 1, 2, 1]) {
         let archive = ScannedArchive { member_hashes: vec![Digest::of(b"x"); members], ..ScannedArchive::default() };
         let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(Box::new(archive)));
-        let outcome = FileOutcome::Scanned { bytes: FILE_BYTES, hashes: None, hits, rule_failures, archive };
+        let outcome =
+            FileOutcome::Scanned { bytes: FILE_BYTES, hashes: None, hits, rule_failures, archive, packed_programs: 0 };
         let Batch { task, pass, pass_targets, files, .. } = batch;
         task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome }]);
     }
@@ -201,7 +211,14 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
             let mut archive = Box::<ScannedArchive>::default();
             archive.report.add(Unopened { problem, member: Vec::new(), detail: String::new() });
             let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(archive));
-            let outcome = FileOutcome::Scanned { bytes: FILE_BYTES, hashes: None, hits, rule_failures, archive };
+            let outcome = FileOutcome::Scanned {
+                bytes: FILE_BYTES,
+                hashes: None,
+                hits,
+                rule_failures,
+                archive,
+                packed_programs: 0,
+            };
             task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome }]);
         }
         let results = scanned.try_recv().unwrap().results;
@@ -269,7 +286,8 @@ async fn stolen_object_keeps_its_modification_time_and_version() {
     let (hits, members, signature) = Default::default();
     let encoding = types::ContentEncoding::parse("br");
     let reads = crate::origin::ObjectReads { modified_at, version_ids: [Some("v1".to_owned())].into(), encoding };
-    let result = StolenFileResult { file, hashes: None, reads, hits, archive: None, members, signature };
+    let result =
+        StolenFileResult { file, hashes: None, reads, hits, archive: None, members, packed_programs: 0, signature };
     assert_eq!(task.files.object_reads(file).modified_at, None);
     assert_eq!(pool.complete_steal(lease(1), steal_id, vec![result], Duration::ZERO), 1);
     assert_eq!(task.files.object_reads(file).modified_at, modified_at);

@@ -12,7 +12,7 @@ use types::{FileHash, MEMBER_SEPARATOR};
 use super::sightings;
 use crate::{
     commands::{Context, lookup},
-    render::{Align, Out, Table, count, one_line, plural, utc},
+    render::{Align, Out, Table, count, one_line, plural, receipt::packed_programs, utc},
 };
 
 pub(super) async fn run(file: &Located, ctx: &mut Context) -> Result<()> {
@@ -46,7 +46,7 @@ fn print(file: &Located, details: Option<&FileDetails>, out: &mut Out) -> Result
     details.archive.iter().try_for_each(|archive| print_archive(archive, out))
 }
 
-fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Option<String>); 9] {
+fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Option<String>); 10] {
     let places = &file.result.places;
     let stored = |hash: fn(&FilePlace) -> Option<String>| places.iter().find_map(hash);
     let format = details.and_then(|it| it.format.as_ref());
@@ -68,6 +68,7 @@ fn summary(file: &Located, details: Option<&FileDetails>) -> [(&'static str, Opt
         ("size", places.first().map(|place| plural(place.size, "byte"))),
         ("type", format.map(|it| it.description.clone()).filter(|text| !text.is_empty())),
         ("media type", format.map(|it| it.mime_type.clone()).filter(|text| !text.is_empty())),
+        ("packed", details.and_then(|details| packed_programs(details.packed_programs.into()))),
         ("first seen", Some(lookup::first_seen(&file.result))),
         ("modified", modified),
         ("hosts", hosts),

@@ -205,14 +205,14 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         }
         let FileReport { index, path, outcome, has_changed, false_negatives: _ } = report;
         let mut scan = match outcome {
-            Outcome::Scanned { size, sha256, hits, rule_failures, archive, output: _ } => {
+            Outcome::Scanned { size, sha256, hits, rule_failures, archive, packed_programs, output: _ } => {
                 let sha256 = sha256.map_or(Digest::of(b""), Digest::from_bytes);
                 let file = ScannedFile { index, path: &path, size, sha256 };
                 let rows = hits.into_iter().filter_map(|hit| Some((owners.get(&hit.namespace, &hit.rule)?, hit)));
                 let mut findings: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
                 findings::mark_twins(&mut findings, &[]);
                 let failures = rule_failures.iter().map(RuleFailure::explain).collect();
-                FileScan { bytes: size, no_rules, findings, archive, failures }
+                FileScan { bytes: size, no_rules, findings, archive, packed_programs, failures }
             }
             Outcome::Failed(failure) => failed(failure),
         };

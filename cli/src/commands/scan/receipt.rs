@@ -33,6 +33,8 @@ pub(super) struct Receipt {
     /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
     pub(super) prefilter_false_negatives: u64,
     pub(super) archives: ArchiveTotals,
+    /// Number of UPX-packed programs among the scanned files and their members. They change no outcome.
+    pub(super) packed_programs: u64,
     pub(super) not_listed: Skipped,
     pub(super) folders_unreadable: u64,
     /// Number of folder placeholders in buckets. They are included in `not_listed.special`.

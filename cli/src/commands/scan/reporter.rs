@@ -74,6 +74,7 @@ impl<'a> Reporter<'a> {
         self.receipt.bytes += if outcome.is_none() { scan.bytes } else { 0 };
         causes.iter().for_each(|cause| *self.receipt.causes.entry(*cause).or_default() += 1);
         scan.archive.iter().for_each(|report| self.receipt.archives.add(report));
+        self.receipt.packed_programs += u64::from(scan.packed_programs);
         if scan.no_rules && self.receipt.causes[&Cause::NoRules] == 1 {
             self.warn("no_rules", None, Cause::NO_RULES_TEXT);
         }
@@ -241,6 +242,9 @@ impl<'a> Reporter<'a> {
         }
         if let Some(line) = crate::render::archives::line(&self.receipt.archives, "omit --no-archives") {
             self.out.line(line)?;
+        }
+        if let Some(packed) = crate::render::receipt::packed_programs(self.receipt.packed_programs) {
+            self.out.line(format!("  packed    {packed}"))?;
         }
         let not_listed = crate::render::skipped::text(self.receipt.not_listed);
         if !not_listed.is_empty() {

@@ -64,6 +64,8 @@ pub struct FileDetails {
     /// The archive's contents. Null if the file is not an archive, or if its corpus does not open archives.
     #[schema(required)]
     pub archive: Option<FileArchive>,
+    /// Number of UPX-packed programs among the file and its members. Rules see only their packed bytes.
+    pub packed_programs: u32,
     /// The modification time. Null for objects in buckets and for archive members.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = Option<String>, format = DateTime, required)]
@@ -121,7 +123,17 @@ impl FileDetails {
 
     fn new(location: FileLocation, sha256: Digest, response: v1::InspectFileResponse) -> client::Result<Self> {
         let v1::InspectFileResponse {
-            size, md5, sha1, windows, archive, members, format, strings, modified_at_ms, ..
+            size,
+            md5,
+            sha1,
+            windows,
+            archive,
+            members,
+            format,
+            strings,
+            modified_at_ms,
+            packed_programs,
+            ..
         } = response;
         Ok(Self {
             location: FileLocation { gone: false, deleted_at: None, ..location },
@@ -131,6 +143,7 @@ impl FileDetails {
             sha256: sha256.to_string(),
             head_hex: hex::encode(windows.concat()),
             archive: archive.map(|report| describe_archive(&report.into(), members)).transpose()?,
+            packed_programs,
             modified_at: modified_at_ms.and_then(|ms| u64::try_from(ms).ok()).map(Timestamp),
             format: format.map(|format| types::FileFormat::from(format).into()),
             strings: strings.map(|strings| types::FileStrings::from(strings).into()),

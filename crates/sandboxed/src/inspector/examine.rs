@@ -10,7 +10,7 @@ use std::{
     os::unix::net::UnixStream,
 };
 
-use archive::{Extras, Spill, Visited};
+use archive::{Extras, Spill, Visited, upx};
 use scanner::{
     inspector::{Details, Outcome, Report, Request},
     one_pass::OnePass,
@@ -103,8 +103,10 @@ impl Examiner<'_> {
         let (mut members, mut names_bytes) = (Vec::new(), 0);
         let mut left_to_skip = self.request.skipped_members;
         let mut has_more_members = false;
+        let mut packed_programs = u32::from(upx::is_packed(content));
         let is_oversized = self.request.is_oversized(content);
         let mut archive = self.unpack(content, name, encoding, &[], &mut |Visited { path, content, .. }| {
+            packed_programs += u32::from(upx::is_packed(content));
             if left_to_skip > 0 {
                 left_to_skip -= 1;
             } else if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
@@ -125,7 +127,7 @@ impl Examiner<'_> {
         }
         let hashes = hashes.unwrap_or_else(|| OnePass::hash(content, true, &|| ()));
         let (md5, sha1) = hashes.md5.zip(hashes.sha1).expect("all hashes are computed for details");
-        Details { md5, sha1, archive, members, has_more_members }
+        Details { md5, sha1, archive, members, has_more_members, packed_programs }
     }
 
     /// Unpacks `bytes`. Returns `None` if unpacking is disabled or `bytes` is not an archive.

@@ -1,8 +1,9 @@
 //! Scans one file and its archive members, after reading or memory-mapping the file. Also hashes and indexes the file
 //! if requested.
 
-use std::{fs::File, rc::Rc};
+use std::{borrow::Cow, fs::File, os::unix::fs::FileExt as _, rc::Rc};
 
+use archive::upx;
 use content_index::Builder;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
 use scanner::{
@@ -84,7 +85,9 @@ impl FileScan<'_> {
         }
         let hasher = Hasher::new(self.request.all_hashes, self.limit);
         let hits = scanner.scan_fd_within(self.file, &self.vars(size), self.limit)?;
-        let (results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
+        let mut results = self.results(scanner, hits);
+        let mut known = scanner.take_hashes();
+        results.packed_programs = u32::from(is_packed_file(self.file, size));
         // The scan's result stands even if the file cannot be indexed.
         let index = |indexer: Indexer<'_>| {
             engine::with_contents(self.file, buffer, |bytes| indexer.run(bytes, &known, None)).ok()?
@@ -126,6 +129,7 @@ impl FileScan<'_> {
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
         let (mut results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
         known.extend(content.as_ref().and_then(Fingerprinted::cached_hash));
+        results.packed_programs = u32::from(upx::is_packed(bytes));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
         let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
@@ -143,12 +147,13 @@ impl FileScan<'_> {
         hasher: Hasher<'_>,
     ) -> Result<ScanOutcome, ScanError> {
         (self.send_position)(0);
-        let mut results = Results { hits: Vec::new(), rule_failures: Vec::new(), candidates: None };
+        let mut results = Results { hits: Vec::new(), rule_failures: Vec::new(), candidates: None, packed_programs: 0 };
         if self.container(hasher).is_some_and(|container| container.is_scanned_whole(bytes)) {
             let vars = self.vars(size);
             let hits = large::scan(scanner, bytes, &vars, self.limit, |offset| offset, self.send_position)?;
             results = Results { candidates: None, ..self.results(scanner, hits) };
         }
+        results.packed_programs = u32::from(upx::is_packed(bytes));
         let unpacked = self.container(hasher).and_then(|it| it.scan_members(scanner, bytes, &mut results, None));
         (self.send_position)(size);
         // The driver hashes the file, unless it was smaller when it was sent.
@@ -183,8 +188,19 @@ impl FileScan<'_> {
         let rule_failures = scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect();
         let is_cached = self.request.known_contents.is_some();
         let candidates = is_cached.then(|| scanner.last_candidates().iter().copied().collect());
-        Results { hits, rule_failures, candidates }
+        Results { hits, rule_failures, candidates, packed_programs: 0 }
     }
+}
+
+/// Returns whether UPX has packed a file, without reading all of it. A part that cannot be read counts as empty.
+fn is_packed_file(file: &File, size: u64) -> bool {
+    let read = |offset: u64, length: usize| {
+        let mut bytes = vec![0; length];
+        let filled = file.read_at(&mut bytes, offset).unwrap_or(0);
+        bytes.truncate(filled);
+        Cow::<[u8]>::Owned(bytes)
+    };
+    upx::is_packed_with(size, &read)
 }
 
 fn scanned(
@@ -195,10 +211,20 @@ fn scanned(
     signature: Option<Vec<u8>>,
     fingerprint: Option<Fingerprint>,
 ) -> ScanOutcome {
-    let Results { hits, rule_failures, candidates } = results;
+    let Results { hits, rule_failures, candidates, packed_programs } = results;
     let signature = signature.unwrap_or_default();
     let cacheable = fingerprint.zip(candidates).map(|(fingerprint, candidates)| Cacheable { fingerprint, candidates });
-    ScanOutcome::Scanned { size, hashes, hits, rule_failures, unpacked, output: Vec::new(), signature, cacheable }
+    ScanOutcome::Scanned {
+        size,
+        hashes,
+        hits,
+        rule_failures,
+        unpacked,
+        output: Vec::new(),
+        signature,
+        cacheable,
+        packed_programs,
+    }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

@@ -8,7 +8,7 @@ use std::{
     rc::Rc,
 };
 
-use archive::{Extras, Spill, Visited};
+use archive::{Extras, Spill, Visited, upx};
 use corpus::MemberBudget;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
 use scanner::{
@@ -56,6 +56,8 @@ pub(super) struct Results {
     pub(super) rule_failures: Vec<RuleFailure>,
     /// The units that passed the prefilter, or `None` if they are not reported.
     pub(super) candidates: Option<BTreeSet<usize>>,
+    /// Number of UPX-packed programs among the file and its members.
+    pub(super) packed_programs: u32,
 }
 
 impl Container<'_> {
@@ -114,6 +116,7 @@ impl Container<'_> {
         };
         let mut members = indexer.as_ref().map(|indexer| indexer.start_members(self.limit.timeout()));
         let mut visit = |member: Visited<'_>| {
+            scan.results.packed_programs += u32::from(upx::is_packed(member.content));
             if member.is_oversized {
                 // The index lacks this member, so it must not rule the archive out.
                 members = None;

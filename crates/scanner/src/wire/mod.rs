@@ -282,6 +282,8 @@ pub enum ScanOutcome {
         signature: Vec<u8>,
         /// `None` if [`FileToScan::known_contents`] is not set, or the content changed during the scan.
         cacheable: Option<Cacheable>,
+        /// Number of UPX-packed programs among the file and its members.
+        packed_programs: u32,
     },
     /// The result of the first of [`KnownContents::with_results`] with this fingerprint holds for the file.
     Skipped {

@@ -107,6 +107,7 @@ impl Coverage {
         }
         self.copy_exceptions(layout, merged);
         self.copy_archives(layout, merged);
+        self.copy_packed(layout, merged);
         // The state records how many files the index excluded, but not which. The merge may have omitted some of them,
         // so cap the count at the number of clean files.
         let clean = layout.files() - matched - u32::try_from(self.excepted_of(merged).count()).unwrap_or_default();
@@ -200,6 +201,7 @@ impl Coverage {
     fn forget(&mut self, segment: SegmentOrdinal) {
         self.set_index_excluded(segment, 0);
         self.set_findings(segment, None);
+        self.set_packed(segment, BTreeMap::new());
         let Self {
             done,
             excepted,
@@ -218,6 +220,7 @@ impl Coverage {
             findings: _,
             unchanged: _,
             index_excluded: _,
+            packed: _,
             // Endings outlive a rescan of their segment.
             ended: _,
             // These fields hold no per-segment data.

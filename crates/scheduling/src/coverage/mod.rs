@@ -9,6 +9,7 @@ mod archives;
 mod budget;
 mod compaction;
 mod missing;
+mod packed;
 mod partly_scanned;
 mod slice;
 mod transfer;
@@ -114,6 +115,9 @@ pub struct Coverage {
     /// The ended entries that may have findings. Added in log format 14.
     #[serde(default, skip_serializing_if = "Endings::is_unused")]
     pub(crate) ended: Endings,
+    /// The [packed programs](ScanDone::packed) of each segment's latest result. Added in log format 15.
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    packed: PagedMap<SegmentOrdinal, BTreeMap<FileOrdinal, u32>>,
 }
 
 /// Identifies the object that holds a segment's findings. The object's key includes the lease ID, so a worker that lost
@@ -178,6 +182,9 @@ pub struct Hunt {
     /// `caught_up_at` from being set. Added in log format 13.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub held_files: u64,
+    /// Number of UPX-packed programs among the scanned files and their members. Added in log format 15.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub packed_programs: u64,
 }
 
 impl Hunt {
@@ -446,6 +453,7 @@ impl Coverage {
         self.reset_at = reset_at;
         self.excepted = PagedMap::default();
         self.partly_scanned = PagedMap::default();
+        self.packed = PagedMap::default();
         self.missing.clear();
         self.rule_failures.clear();
         self.reasons = Arc::default();
@@ -529,6 +537,7 @@ impl Coverage {
     fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
         let index_excluded = u64::from(self.index_excluded_of(segment));
         let partly_scanned = self.partly_scanned_of(segment).count() as u64;
+        let packed_programs = self.packed_programs_of(segment);
         let held = corpus.segment(segment).and_then(|descriptor| self.held_part(segment, descriptor.files));
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
         let (matched, findings) = self.findings.get(segment).map_or((0, 0), |found| (found.files, found.findings));
@@ -548,6 +557,7 @@ impl Coverage {
             hunt.rule_failures.files += rule_failures;
             hunt.index_excluded += index_excluded;
             hunt.partly_scanned += partly_scanned;
+            hunt.packed_programs += packed_programs;
             hunt.hold(held);
         } else {
             hunt.unhold(held);
@@ -559,6 +569,7 @@ impl Coverage {
             hunt.rule_failures.subtract(rule_failures);
             hunt.index_excluded -= index_excluded;
             hunt.partly_scanned -= partly_scanned;
+            hunt.packed_programs -= packed_programs;
         }
     }
 
@@ -597,6 +608,8 @@ impl Coverage {
         let index_excluded = done.index_excluded.max(earlier);
         self.set_index_excluded(ordinal, index_excluded);
         self.set_partly_scanned(ordinal, done.partly_scanned.iter().copied().collect());
+        self.set_packed(ordinal, done.packed.clone());
+        let packed_programs = self.packed_programs_of(ordinal);
         if self.withholds(ordinal, version) {
             self.lacking_rules.insert(ordinal.0);
         } else {
@@ -613,6 +626,7 @@ impl Coverage {
         let hunt = self.hunts.entry(version).or_default();
         hunt.index_excluded += u64::from(index_excluded);
         hunt.partly_scanned += done.partly_scanned.len() as u64;
+        hunt.packed_programs += packed_programs;
         hunt.outcomes.add(Outcome::Matched, u64::from(matched));
         hunt.outcomes.add(Outcome::Clean, clean);
         for (_, exception) in excepted {

@@ -48,6 +48,7 @@ impl Coverage {
             outdated: copy_bits(&self.outdated, segments.clone()),
             lacking_rules: copy_bits(&self.lacking_rules, segments.clone()),
             ended: Endings::default(),
+            packed: copy_pages(&self.packed, segments.clone()),
         };
         for (segment, position) in segments {
             sliced.set_index_excluded(position, self.index_excluded_of(segment));

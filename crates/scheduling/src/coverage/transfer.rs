@@ -113,7 +113,7 @@ impl Coverage {
             done |= segments;
         }
         let mut of_results = (self.excepted.keys().chain(self.partly_scanned.keys()).chain(self.rule_failures.keys()))
-            .chain(self.reasons.keys().chain(self.abandoned.keys()))
+            .chain(self.reasons.keys().chain(self.abandoned.keys()).chain(self.packed.keys()))
             .copied()
             .chain(self.archives().map(|(segment, _)| segment));
         if !self.marked_for_rescan.is_subset(&done)
@@ -138,12 +138,13 @@ impl Coverage {
                 && self.rule_failures_of(*segment) <= files
                 && self.partly_scanned_of(*segment).count() as u64 <= matched
                 && self.partly_scanned_of(*segment).all(|(file, _)| file.0 < descriptor.files)
+                && self.packed_of(*segment).all(|(file, _)| file.0 < descriptor.files)
         };
         if !self.index_excluded.iter().all(|(segment, _)| done.contains(segment.0) && fits(&segment)) {
             return Err("the index excluded files that are not clean");
         }
         let with_unscanned = self.excepted.keys().chain(self.partly_scanned.keys());
-        let others = with_unscanned.chain(self.rule_failures.keys()).copied();
+        let others = with_unscanned.chain(self.rule_failures.keys()).chain(self.packed.keys()).copied();
         match self.findings().map(|(segment, _)| segment).chain(others).all(|segment| fits(&segment)) {
             true => Ok(()),
             false => Err("a result has more files than its segment"),
@@ -169,6 +170,7 @@ impl Coverage {
             }
             sum.index_excluded += u64::from(self.index_excluded_of(segment));
             sum.partly_scanned += self.partly_scanned_of(segment).count() as u64;
+            sum.packed_programs += self.packed_programs_of(segment);
             sum.rule_failures.files += self.rule_failures_of(segment);
             self.archives_of(segment).into_iter().for_each(|archives| sum.archives.merge(&archives.totals()));
             sum.hold(corpus.segment(segment).and_then(|descriptor| self.held_part(segment, descriptor.files)));
@@ -184,5 +186,5 @@ fn outcomes(counts: &OutcomeCounts) -> impl Iterator<Item = u64> {
 fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
     let others =
         [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded, hunt.partly_scanned];
-    outcomes(&hunt.outcomes).chain(others).chain([hunt.held_files])
+    outcomes(&hunt.outcomes).chain(others).chain([hunt.held_files, hunt.packed_programs])
 }

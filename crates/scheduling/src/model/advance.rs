@@ -47,8 +47,8 @@ impl Model {
             return None;
         }
         // The outcomes stay, and all costs are 0.
-        let ScanDone { matched, findings, excepted, reasons, archives, .. } = row.done.clone();
-        let done = ScanDone { matched, findings, excepted, reasons, archives, ..ScanDone::default() };
+        let ScanDone { matched, findings, excepted, reasons, archives, packed, .. } = row.done.clone();
+        let done = ScanDone { matched, findings, excepted, reasons, archives, packed, ..ScanDone::default() };
         Some(ResultRow { stored_version: row.stored_version, ..ResultRow::new(to, row.lease, done) })
     }
 

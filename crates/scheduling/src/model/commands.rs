@@ -680,6 +680,8 @@ impl Model {
             Some("fewer findings than matched files")
         } else if !are_matches {
             Some("partly scanned files are not ascending ordinals of matched files")
+        } else if done.packed.keys().any(|file| file.0 >= files) {
+            Some("packed programs are not files of the segment")
         } else {
             let differs = done.unchanged && self.findings_object(key).map(|it| it.findings) != Some(done.findings);
             archives::inconsistency(files, done)

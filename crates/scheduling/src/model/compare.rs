@@ -353,6 +353,11 @@ impl Model {
                         &result.map(|row| row.done.partly_scanned.clone()).unwrap_or_default(),
                     );
                     differences.compare(
+                        format_args!("packed programs {key:?}"),
+                        &coverage.packed_of(segment).collect::<std::collections::BTreeMap<_, _>>(),
+                        &result.map(|row| row.done.packed.clone()).unwrap_or_default(),
+                    );
+                    differences.compare(
                         format_args!("version of findings {key:?}"),
                         &coverage.findings_version(segment),
                         &self.findings_version(key),

@@ -40,6 +40,7 @@ impl Model {
             outcomes,
             held_files,
             partly_scanned,
+            packed_programs,
             bytes: done_bytes,
             scanned_bytes,
             bucket_reads,
@@ -60,6 +61,7 @@ impl Model {
             stored_bytes: self.bytes(corpus_id).saturating_add(hunt.expired_bytes),
             outcomes,
             partly_scanned,
+            packed_programs,
             pending_files: self.pending_files(key, hunt) + held_files,
             held_files,
             read_plan: hunt.read_plan.clone(),
@@ -219,6 +221,7 @@ impl Totals {
         self.bytes = self.bytes.saturating_add(segment.bytes);
         self.findings += u64::from(done.findings);
         self.rule_failures += done.rule_failures.files;
+        self.packed_programs += done.packed.values().copied().map(u64::from).sum::<u64>();
         if !lacks_rules {
             self.partly_scanned += done.partly_scanned.len() as u64;
             self.index_excluded += u64::from(done.index_excluded);

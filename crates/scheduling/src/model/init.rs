@@ -148,6 +148,7 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVers
         excepted: coverage.excepted_of(segment).collect(),
         partly_scanned: coverage.partly_scanned_of(segment).collect(),
         index_excluded: coverage.index_excluded_of(segment),
+        packed: coverage.packed_of(segment).collect(),
         archives: coverage.archives_of(segment).cloned(),
         reasons: coverage.reasons_of(segment).cloned().unwrap_or_default(),
         rule_failures: RuleFailures { files: coverage.rule_failures_of(segment), ..RuleFailures::default() },
@@ -179,6 +180,7 @@ fn hunt_row(hunt: &Hunt, is_current: bool) -> HuntRow {
         (before.outcomes, before.held_files, before.bytes) = (hunt.outcomes, hunt.held_files, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
         (before.index_excluded, before.partly_scanned) = (hunt.index_excluded, hunt.partly_scanned);
+        before.packed_programs = hunt.packed_programs;
     }
     HuntRow {
         caught_up_at: hunt.caught_up_at,

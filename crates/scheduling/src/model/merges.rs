@@ -181,6 +181,7 @@ impl Model {
             sum.excepted.extend(done.excepted.iter().filter_map(|(file, it)| Some((renumber(*file)?, *it))));
             sum.partly_scanned
                 .extend(done.partly_scanned.iter().filter_map(|(file, it)| Some((renumber(*file)?, *it))));
+            sum.packed.extend(done.packed.iter().filter_map(|(file, programs)| Some((renumber(*file)?, *programs))));
             reasons.absorb(&done.reasons, renumber);
             let Some(own) = &done.archives else { continue };
             archives.files = archives.files.wrapping_add(own.files);

@@ -117,6 +117,7 @@ struct HuntRow {
 struct Totals {
     outcomes: OutcomeCounts,
     partly_scanned: u64,
+    packed_programs: u64,
     held_files: u64,
     bytes: u64,
     scanned_bytes: u64,

@@ -246,5 +246,8 @@ fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static st
     {
         return Err("partly scanned files are not ascending ordinals of matched files");
     }
+    if done.packed.last_key_value().is_some_and(|(file, _)| file.0 >= segment.files) {
+        return Err("packed programs are not files of the segment");
+    }
     archives::check(segment, done)
 }

@@ -507,6 +507,9 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
             let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
             done.archives = is_opened.then(|| random_archives(files, done, limits, rng));
             report_index(done, files, rng);
+            if state.format() >= crate::PACKED_FORMAT && done.matched > 0 {
+                done.packed.insert(FileOrdinal(files / 2), done.matched);
+            }
             if state.format() >= crate::PARTLY_SCANNED_FORMAT && done.matched > 0 && rng.one_in(2) {
                 done.partly_scanned = vec![(FileOrdinal(rng.below_u32(files + 1)), rng.pick(&Exception::ALL))];
             }

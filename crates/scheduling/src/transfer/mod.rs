@@ -204,6 +204,8 @@ impl Contents {
             crate::TALLY_AUTHORS_FORMAT
         } else if hunts.clone().any(|hunt| hunt.coverage.has_evidence()) {
             crate::EVIDENCE_FORMAT
+        } else if hunts.clone().any(|hunt| hunt.coverage.has_packed()) {
+            crate::PACKED_FORMAT
         } else if self.uses_large_files() {
             crate::LARGE_FILES_FORMAT
         } else if self.uses_lifecycle() {

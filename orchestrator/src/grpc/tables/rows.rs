@@ -160,6 +160,7 @@ pub(super) const TABLES: &[Table] = &[
             "partly_scanned#",
             "held_files#",
             "reused_files#",
+            "packed_programs#",
         ],
         rows: hunts,
     },
@@ -428,6 +429,7 @@ fn hunts(source: &Source<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.partly_scanned),
             integer(held_files(source.state, &hunt)),
             integer(hunt.reused_files),
+            integer(hunt.packed_programs),
         ])?;
     }
     ControlFlow::Continue(())

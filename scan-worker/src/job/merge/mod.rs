@@ -110,6 +110,7 @@ pub fn merge(
     let mut rows = Vec::new();
     let mut incomplete = Incomplete::default();
     let mut scanned_bytes = 0;
+    let mut packed = target.packed.clone();
     let engine = parts.delta.engine;
     for FileResult { file, pass_targets, outcome } in results {
         let Some((part, pass_target)) =
@@ -118,6 +119,7 @@ pub fn merge(
             continue;
         };
         completed.insert(*file, None);
+        packed.remove(file);
         match outcome {
             FileOutcome::Excepted(Exception::Gone) => {
                 excepted.insert(*file, segment.exception_if_not_found(*file));
@@ -139,8 +141,11 @@ pub fn merge(
                 let hits = hits.filter_map(|hit| with_owning_unit(parts.part(pass_target), hit));
                 rows.extend(hits.map(|hit| row(segment, target, engine, *file, sha256, hit)));
             }
-            FileOutcome::Scanned { bytes, hashes, hits, rule_failures, archive } => {
+            FileOutcome::Scanned { bytes, hashes, hits, rule_failures, archive, packed_programs } => {
                 scanned_bytes += *bytes;
+                if *packed_programs > 0 {
+                    packed.insert(*file, *packed_programs);
+                }
                 completed.insert(*file, archive.as_ref().map(|archive| archive.report_for(part)));
                 let program = parts.part(pass_target);
                 let target_hits: Vec<_> = hits
@@ -181,6 +186,7 @@ pub fn merge(
             completed.insert(*file, None);
         }
     }
+    packed.retain(|file, _| excepted.get(file) != Some(&Exception::Gone));
     for failure in prior_failures.iter().filter(|it| is_reusable(target, &parts.delta, it.unit, it.file)) {
         incomplete.reuse(failure.clone());
     }
@@ -211,6 +217,7 @@ pub fn merge(
         unchanged: may_keep && has_same_rows && are_same_failures(&failures, &prior_failures),
         scanned_bytes,
         archives: archives.map(Into::into),
+        packed: packed.into_iter().map(v1::PackedFile::from).collect(),
         ..unscanned
     };
     Ok(Merged { rows, rule_failures: failures, done })

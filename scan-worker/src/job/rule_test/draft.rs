@@ -43,6 +43,7 @@ impl Draft {
             excepted: [].into(),
             kept: [].into(),
             archives: SegmentArchives::default(),
+            packed: Default::default(),
             disabled: rules::Disabled::default(),
             is_partial: false,
             was_partial: false,

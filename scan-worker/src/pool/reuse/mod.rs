@@ -163,6 +163,7 @@ impl Reuse {
             signature,
             cacheable: Some(Cacheable { fingerprint, candidates }),
             output: _,
+            packed_programs,
         } = outcome
         else {
             return Vec::new();
@@ -197,6 +198,7 @@ impl Reuse {
             hashes: *hashes,
             hits: hits.clone(),
             unpacked: unpacked.clone(),
+            packed_programs: *packed_programs,
             signature: signature.clone(),
             bytes,
         });

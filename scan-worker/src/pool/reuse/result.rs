@@ -49,6 +49,7 @@ pub(in crate::pool) struct CachedResult {
     pub(super) hashes: ContentHashes,
     pub(super) hits: Vec<Hit>,
     pub(super) unpacked: Option<Box<Unpacked>>,
+    pub(super) packed_programs: u32,
     pub(in crate::pool) signature: Vec<u8>,
     /// The estimated size in memory.
     pub(super) bytes: usize,
@@ -63,6 +64,7 @@ impl CachedResult {
             hits: self.hits.clone(),
             rule_failures: Vec::new(),
             archive: self.unpacked.as_deref().map(|unpacked| Box::new(unpacked.clone().into())),
+            packed_programs: self.packed_programs,
         }
     }
 

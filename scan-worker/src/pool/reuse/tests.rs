@@ -45,7 +45,17 @@ fn record(reuse: &Reuse, path: &str, scan: Scan) -> Vec<Mismatch> {
     let (hashes, candidates) = (Some(ContentHashes::new(SHA256)), has_run.then_some(0).into_iter().collect());
     let cacheable = Some(Cacheable { fingerprint: reuse.key.fingerprint(b"x"), candidates });
     let (output, signature) = Default::default();
-    let outcome = ScanOutcome::Scanned { size: 1, hashes, hits, rule_failures, unpacked, output, signature, cacheable };
+    let outcome = ScanOutcome::Scanned {
+        size: 1,
+        hashes,
+        hits,
+        rule_failures,
+        unpacked,
+        output,
+        signature,
+        cacheable,
+        packed_programs: 0,
+    };
     reuse.record(Probe { is_hashed, ..probe(path, 0) }, &outcome)
 }
 

@@ -100,6 +100,8 @@ pub enum FileOutcome {
         rule_failures: Vec<RuleFailure>,
         /// `None` unless the file was opened as an archive.
         archive: Option<Box<ScannedArchive>>,
+        /// Number of UPX-packed programs among the file and its members.
+        packed_programs: u32,
     },
     Excepted(Exception),
 }

@@ -60,6 +60,8 @@ pub struct StolenFileResult {
     pub archive: Option<ArchiveReport>,
     /// See [`ScannedArchive::members`].
     pub members: Vec<MemberIdentity>,
+    /// Number of UPX-packed programs among the file and its members.
+    pub packed_programs: u32,
     /// The file's encoded signature. Empty unless the job builds a content index.
     #[serde(with = "rules::as_bytes")]
     pub signature: Vec<u8>,
@@ -138,14 +140,20 @@ impl Task {
         if !steal.files.is_empty() {
             state.steals.insert(index, steal);
         }
-        for StolenFileResult { file, hashes, reads, hits, archive, members, signature: _ } in results {
+        for StolenFileResult { file, hashes, reads, hits, archive, members, packed_programs, signature: _ } in results {
             if let Origin::Bucket(bucket) = &self.files.source {
                 bucket.record_reads(&self.files.manifest.files[file.0 as usize], reads);
             }
             let archive =
                 archive.map(|report| Box::new(ScannedArchive { report, members, ..ScannedArchive::default() }));
-            let outcome =
-                FileOutcome::Scanned { bytes: self.files.size(file), hashes, hits, rule_failures: Vec::new(), archive };
+            let outcome = FileOutcome::Scanned {
+                bytes: self.files.size(file),
+                hashes,
+                hits,
+                rule_failures: Vec::new(),
+                archive,
+                packed_programs,
+            };
             state.store_result(FileResult { file, pass_targets: Arc::clone(&pass_targets), outcome }, self);
         }
         self.finish_if_done(&mut state);

@@ -45,6 +45,7 @@ fn lack_of_space() -> ScanOutcome {
         output: Default::default(),
         signature: Default::default(),
         cacheable: Default::default(),
+        packed_programs: 0,
     }
 }
 

@@ -108,6 +108,7 @@ pub(super) fn result(
         findings: scan.findings.into_iter().map(finding).collect(),
         rulesets: response.answers.iter().map(ruleset).collect(),
         members: archive.members,
+        packed_programs: response.packed_programs,
         problems,
     })
 }

@@ -162,6 +162,8 @@ pub(crate) struct ScanResult {
     pub(crate) rulesets: Vec<ScanRuleset>,
     /// Number of archive members that were scanned.
     pub(crate) members: u64,
+    /// Number of UPX-packed programs among the file and its members. They do not change the verdict.
+    pub(crate) packed_programs: u32,
     /// The reasons why the scan is incomplete: some rules have no result for the file or for a part of it.
     pub(crate) problems: Vec<String>,
 }

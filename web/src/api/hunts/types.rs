@@ -34,6 +34,8 @@ pub(crate) struct Hunt {
     pub(crate) index_excluded: u64,
     /// The number of files that got the result of an identical file instead of a scan.
     pub(crate) reused_files: u64,
+    /// The number of UPX-packed programs among the scanned files and their members. They change no outcome.
+    pub(crate) packed_programs: u64,
     /// The total size of `files`.
     pub(crate) bytes: u64,
     /// The total size of the files that have an outcome.

@@ -85,6 +85,7 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: O
         outcomes: HuntOutcomes { matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned, pending },
         index_excluded: hunt.index_excluded,
         reused_files: hunt.reused_files,
+        packed_programs: hunt.packed_programs,
         bytes: receipt.stored_bytes,
         done_bytes: receipt.done_bytes,
         uncommitted_files: hunt.uncommitted_files,

@@ -16,7 +16,7 @@ interface PropertiesCardProps {
 }
 
 export function PropertiesCard({ file: { sha256, size, total_locations }, details, lookup }: PropertiesCardProps) {
-  const { format, modified_at } = details.data ?? {};
+  const { format, modified_at, packed_programs } = details.data ?? {};
   const result = lookup.totals?.results[0];
   const unread = <Muted>{details.isPending ? "Reading the file…" : "Unavailable"}</Muted>;
 
@@ -43,6 +43,9 @@ export function PropertiesCard({ file: { sha256, size, total_locations }, detail
         items={[
           ["Type", format?.description ? <Text value={format.description} /> : unread],
           format?.mime_type ? ["MIME type", <Text value={format.mime_type} />] : null,
+          packed_programs
+            ? ["Packed", `${plural(packed_programs, "UPX-packed program")}; rules see the contents only after upx -d`]
+            : null,
           ["Size", size < 1024 ? plural(size, "byte") : `${formatBytes(size)} (${plural(size, "byte")})`],
           [
             "File first seen",

@@ -171,7 +171,7 @@ function Footnotes({ hunt, onShowPartial }: { hunt: Hunt; onShowPartial: () => v
     skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
   ].filter(Boolean);
   const counts = partial_files + index_excluded + bucket_bytes + uncounted.length + (archives?.files ?? 0);
-  if (counts + hunt.reused_files === 0 && !formats_rescan) return null;
+  if (counts + hunt.reused_files + hunt.packed_programs === 0 && !formats_rescan) return null;
   return (
     <p className="hunts-footnotes muted small">
       {partial_files > 0 && (
@@ -187,6 +187,12 @@ function Footnotes({ hunt, onShowPartial }: { hunt: Hunt; onShowPartial: () => v
       {archives && archives.files > 0 && (
         <span>
           Includes {plural(archives.files, "archive")} with {plural(archives.members, "scanned member")}
+        </span>
+      )}
+      {hunt.packed_programs > 0 && (
+        <span>
+          Includes {plural(hunt.packed_programs, "UPX-packed program")}; rules see the contents only after{" "}
+          <code>upx -d</code>
         </span>
       )}
       {bucket_bytes > 0 && (

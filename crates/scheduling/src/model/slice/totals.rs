@@ -27,6 +27,7 @@ struct CorpusSums {
 struct HuntSums {
     outcomes: OutcomeCounts,
     partly_scanned: u64,
+    packed_programs: u64,
     missing_files: u64,
     done_bytes: u64,
     findings: u64,
@@ -82,6 +83,7 @@ impl HuntSums {
             self.outcomes.add(Outcome::Excepted(exception), hunt.outcomes.count(exception));
         }
         self.partly_scanned += hunt.partly_scanned;
+        self.packed_programs += hunt.packed_programs;
         self.missing_files += hunt.missing_files;
         self.done_bytes = self.done_bytes.saturating_add(hunt.done_bytes);
         self.findings += hunt.findings;

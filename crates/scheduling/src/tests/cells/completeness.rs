@@ -75,6 +75,7 @@ fn snapshots_backups_and_moves_keep_all_tenant_state() {
             cell_with_containers(),
             cell_with_large_files(),
             cell_with_measured_archives(),
+            cell_with_packed_programs(),
             restricted_cell(),
             cell_with_live_alerts(),
             cell_with_late_corpus(),
@@ -262,6 +263,14 @@ fn cell_with_measured_archives() -> Scenario {
         let done = ScanDone { matched: 1, findings: 1, archives: Some(archives), ..ScanDone::default() };
         scenario.scan_next(&AttemptResult::Done(done));
     }
+    into_cell(scenario)
+}
+
+/// Returns a cell with an archive of packed programs.
+fn cell_with_packed_programs() -> Scenario {
+    let (mut scenario, ..) = Scenario::with_segments(1);
+    let packed = [(FileOrdinal(3), 2)].into();
+    scenario.scan_next(&AttemptResult::Done(ScanDone { packed, ..ScanDone::default() }));
     into_cell(scenario)
 }
 

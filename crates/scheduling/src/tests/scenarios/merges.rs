@@ -238,6 +238,23 @@ fn result_that_does_not_add_up_fails_the_job() {
 }
 
 #[test]
+fn merge_renumbers_packed_programs() {
+    let (mut scenario, corpus, rules) = Scenario::with_segments(2);
+    let packed =
+        |file| AttemptResult::Done(ScanDone { packed: [(FileOrdinal(file), 2)].into(), ..ScanDone::default() });
+    scenario.scan_first((corpus, rules), 0, &packed(1));
+    scenario.scan_first((corpus, rules), 1, &packed(3));
+    assert_eq!(scenario.state.format(), crate::PACKED_FORMAT);
+
+    let job = scenario.start_merge(corpus, &[0, 1]);
+    scenario.finish_merge(&job);
+    let merged: Vec<_> = scenario.coverage(corpus, rules).packed_of(SegmentOrdinal(2)).collect();
+    assert_eq!(merged, [(FileOrdinal(1), 2), (FileOrdinal(13), 2)]);
+    let hunt = scenario.hunt(corpus, rules, 1);
+    assert_eq!((hunt.packed_programs, hunt.outcomes.clean), (4, 20));
+}
+
+#[test]
 fn rescan_at_the_same_version_keeps_the_excluded_files() {
     let (mut scenario, corpus, rules) = Scenario::with_segments(1);
     let excluding = |index_excluded| AttemptResult::Done(ScanDone { index_excluded, ..ScanDone::default() });

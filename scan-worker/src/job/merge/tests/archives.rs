@@ -24,7 +24,7 @@ fn archive(members: u64, found: &[MemberHit<'_>], problems: &[ArchiveProblem]) -
         evidence: None,
     };
     let archive = Some(Box::new(ScannedArchive { report, ..ScannedArchive::default() }));
-    FileOutcome::Scanned { bytes, hashes, hits, rule_failures, archive }
+    FileOutcome::Scanned { bytes, hashes, hits, rule_failures, archive, packed_programs: 0 }
 }
 
 /// Returns the parts for an update from the rules `old` to the rules `new`.

@@ -46,6 +46,7 @@ fn target(excepted: &[u32]) -> Target {
         excepted: excepted.iter().copied().map(FileOrdinal).collect(),
         kept: BTreeMap::new(),
         archives: SegmentArchives::default(),
+        packed: BTreeMap::new(),
         disabled: rules::Disabled::default(),
         is_partial: false,
         was_partial: false,
@@ -75,6 +76,7 @@ fn hits(rules: &[&str]) -> FileOutcome {
         hits: rules.iter().map(hit).collect(),
         rule_failures: Vec::new(),
         archive: None,
+        packed_programs: 0,
     }
 }
 
@@ -129,6 +131,22 @@ fn prior(files: &[u32], unit: Digest) -> Vec<Finding> {
 
 fn summary(merged: &Merged) -> Vec<(u32, &str, u32)> {
     merged.rows.iter().map(|row| (row.file, row.rule.as_str(), row.found_in)).collect()
+}
+
+#[test]
+fn packed_programs_are_kept_for_unread_files_and_replaced_for_scanned_ones() {
+    let packed = [0, 1, 2, GONE].map(|file| (FileOrdinal(file), 7)).into();
+    let mut with_two = hits(&[]);
+    if let FileOutcome::Scanned { packed_programs, .. } = &mut with_two {
+        *packed_programs = 2;
+    }
+    let mut results = [
+        file_result(1, false, with_two),
+        file_result(2, false, hits(&[])),
+        file_result(GONE, false, FileOutcome::Excepted(Exception::Gone)),
+    ];
+    let done = merged(&Target { packed, ..target(&[]) }, &[1, 2, GONE], Vec::new(), &mut results).unwrap().done;
+    assert_eq!(done.packed, [v1::PackedFile { file: 0, programs: 7 }, v1::PackedFile { file: 1, programs: 2 }]);
 }
 
 #[test]
@@ -198,7 +216,7 @@ fn failed_rule_is_reported_and_other_findings_are_kept() {
         let FileOutcome::Scanned { bytes, hashes, hits, .. } = hits(rules) else { unreachable!() };
         let (part, rule, reason) = (0, "added".to_owned(), "slow".to_owned());
         let unanswered = RuleFailure { part, unit: parts().2, rule, reason, exception };
-        FileOutcome::Scanned { bytes, hashes, hits, rule_failures: vec![unanswered], archive: None }
+        FileOutcome::Scanned { bytes, hashes, hits, rule_failures: vec![unanswered], archive: None, packed_programs: 0 }
     };
     let mut results = [
         file_result(0, true, with_failure(&["kept"], Exception::TimedOut)),

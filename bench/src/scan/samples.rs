@@ -123,6 +123,13 @@ pub(crate) fn shuffled(from: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>> {
     Ok(files)
 }
 
+/// Returns whether a file is readable, and starts like an ELF or PE file.
+pub(super) fn is_program(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let is_read = File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
+    is_read && (&start == b"\x7fELF" || start.starts_with(b"MZ"))
+}
+
 pub(super) fn is_pe(path: &Path) -> bool {
     let mut start = [0; 2];
     File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && &start == b"MZ"

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{Comparison, MAX_MEMORY_MIB, NAME, PLANTED, with_peak_memory};
 use crate::cluster::{Cluster, Corpora};
 use crate::report::{Better, Row};
-use crate::scan::samples::shuffled;
+use crate::scan::samples::{is_program, shuffled};
 use crate::scan::whole_command::{parse_json, parse_lines, run_peer, run_timed};
 
 /// The rule that the second version adds.
@@ -40,6 +40,9 @@ impl Comparison<'_> {
             Ok((first.as_secs_f64(), update.as_secs_f64()))
         })?;
         println!("  dragnet: first scan {first:.1} s, update {update:.1} s, {memory:.0} MiB");
+        // An update repeats all rules on a file with an archive that was not fully scanned.
+        let receipt = cluster.dragnet(&["receipt", NAME])?.pop().context("the hunt has no receipt")?;
+        println!("  embedded archives: {}", receipt["archives"]);
         // The peers do not open the archives that some programs embed.
         let findings = cluster.findings(NAME)?;
         let lines: Vec<_> = findings.iter().filter(|line| line["member"].is_null()).map(Value::to_string).collect();
@@ -67,16 +70,15 @@ impl Comparison<'_> {
 
 /// Writes `bytes` bytes of the programs in `dirs` to `path`, repeating them as needed, and then the planted text.
 fn concatenate(dirs: &[PathBuf], bytes: u64, path: &Path) -> Result<()> {
-    let programs = shuffled(dirs)?;
+    // A script at the start would make the file a text with encoded parts, which is too large to unpack.
+    let mut programs = shuffled(dirs)?;
+    programs.retain(|(path, _)| is_program(path));
     let mut output = File::create(path)?;
     let mut left = bytes;
     while left > 0 {
         let before = left;
         for (program, _) in &programs {
-            // Some programs are readable only by root.
-            if let Ok(input) = File::open(program) {
-                left -= io::copy(&mut io::Read::take(input, left), &mut output)?;
-            }
+            left -= io::copy(&mut io::Read::take(File::open(program)?, left), &mut output)?;
         }
         ensure!(left < before, "found no programs; set --programs");
     }

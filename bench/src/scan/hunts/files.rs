@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::bucket::workloads::{BUCKET, MARKER};
 use crate::scan::DEFAULT_SAMPLE_MB;
 use crate::scan::command_inputs::{flush, scaled};
 use crate::scan::many::Options;
-use crate::scan::samples::{is_pe, shuffled};
+use crate::scan::samples::{is_pe, is_program, shuffled};
 
 /// The name of the corpus's directory, and its prefix in the bucket.
 pub(super) const PREFIX: &str = "files";
@@ -76,12 +75,6 @@ impl CorpusKind {
 fn distinct_programs(dirs: &[PathBuf], bytes: u64) -> Result<Vec<PathBuf>> {
     let mut sizes = BTreeSet::new();
     sample(dirs, bytes, usize::MAX, |path, size| is_program(path) && sizes.insert(size))
-}
-
-fn is_program(path: &Path) -> bool {
-    let mut start = [0; 4];
-    let is_read = File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok();
-    is_read && (&start == b"\x7fELF" || start.starts_with(b"MZ"))
 }
 
 /// Selects wanted files in a seeded order, until they reach `bytes` or `count`. Skips missing directories.

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctime, Ctimes, FileEntry, ListedFile, TouchedFile, ended, heartbeat::BeatingReader};
+use corpus::{Ctimes, FileEntry, ListedFile, TouchedFile, ended, heartbeat::BeatingReader};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::time::Instant;

@@ -362,6 +362,7 @@ impl Check<'_> {
         let (max_bytes, oversized) = (self.corpus.max_file_bytes, self.corpus.oversized());
         let mut missing = self.doubts.of_segment(status.ordinal);
         missing.retain(|(_, doubt)| *doubt == Doubt::Missing);
+        let named = self.doubts.named_in(status.ordinal);
         let compare = move || {
             let mut compared = Vec::with_capacity(suspects.len());
             for touched in suspects {
@@ -371,10 +372,18 @@ impl Check<'_> {
                 let Some(entry) = manifest.files.get(touched.file.0 as usize) else { continue };
                 let is_moved = has_moved(&touched, &ctimes);
                 let is_missing = missing.binary_search_by_key(&touched.file, |(file, _)| *file).is_ok();
+                let is_container = oversized.contains(&entry.size);
+                let may_hide_write = has_aged(&touched, &ctimes) || named.binary_search(&touched.file).is_ok();
                 let content = match (hashes.get(touched.file), ctimes.get(touched.file)) {
                     // Hashing a container holds up the listing, so it is done only if nothing else suggests a change.
-                    (Some(_), _) if oversized.contains(&entry.size) && (is_moved || is_missing) => Content::Different,
-                    (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes, &cancel)?,
+                    (Some(_), _) if is_container && (is_moved || is_missing) => Content::Different,
+                    // A call that waits for a verdict has its file looked up every few seconds.
+                    (Some(_), _) if is_container && !may_hide_write => Content::Same,
+                    (Some(expected), _) => match compare_file(&origin, entry, expected, max_bytes, &cancel)? {
+                        // Every listing would read the container up to the error, whereas a scan's retries back off.
+                        Content::Unreadable if is_container => Content::Different,
+                        content => content,
+                    },
                     (None, _) if is_being_read && unread.contains(&touched.file) => Content::Unknown,
                     (None, _) if !is_moved => Content::Same,
                     // The file was touched after its scan, and there is no hash to show that its content is unchanged.

@@ -89,6 +89,16 @@ async fn event_finds_a_write_to_a_container_that_moved_no_time() {
 }
 
 #[tokio::test]
+async fn look_up_without_an_event_hashes_a_container_only_if_its_change_time_has_aged() {
+    let fixture = directory().await;
+    record_scan(&fixture, b"old").await;
+    edit_ctime(&fixture, |ctime| Ctime { age: CtimeAge::Settled, ..ctime }).await;
+    assert_eq!(segments_after(&fixture, look_up(with_containers(&fixture), Vec::new())).await, 1);
+    edit_ctime(&fixture, |ctime| Ctime { age: CtimeAge::SameTick, ..ctime }).await;
+    assert_eq!(segments_after(&fixture, look_up(with_containers(&fixture), Vec::new())).await, 2);
+}
+
+#[tokio::test]
 async fn listing_stores_a_container_in_a_bucket_again_if_a_scan_missed_its_content() {
     let (fixture, _s3) = bucket().await;
     record_scan(&fixture, b"old").await;

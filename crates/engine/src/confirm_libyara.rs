@@ -1,6 +1,6 @@
 //! Plans and runs libyara's scans of one file.
 
-use std::{rc::Rc, time::Duration};
+use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use crate::{
     ScanError, Scanner,
@@ -92,14 +92,24 @@ impl Confirmation<'_, '_> {
         };
         let is_full = matches!(run.method, Method::Full);
         let is_wanted = program.owns(wanted);
-        let owns = |rule: &yara::Rule<'_>| is_full || is_wanted(rule.namespace, rule.identifier);
+        let records_others = program.is_one_rule(wanted) && !self.reporting.unmatched;
+        let other_matches = RefCell::new(Vec::new());
+        let owns = |rule: &yara::Rule<'_>| {
+            let is_owned = is_full || is_wanted(rule.namespace, rule.identifier);
+            if records_others && !is_owned {
+                other_matches.borrow_mut().push((rule.namespace.to_owned(), rule.identifier.to_owned()));
+            }
+            is_owned
+        };
         let scanned = self.timed(run, |this, deadline| {
             scanner.scan_into(this.bytes, this.vars, guide, deadline, &mut this.hits, owns)
         });
         // libyara disables a pattern that has too many matches. That is not a failure if the group has only one rule
-        // and the rule matched anyway.
+        // and the rule matched anyway, or cannot match because another one did.
         let matches = (self.hits.len() > before) != self.reporting.unmatched;
-        let has_disabled_pattern = self.hits.take_disabled_pattern() && !(matches && program.is_one_rule(wanted));
+        let has_disabled_pattern = self.hits.take_disabled_pattern()
+            && !(matches && program.is_one_rule(wanted))
+            && !program.is_ruled_out(wanted, &other_matches.borrow());
         // A single unit cannot be split further, so keep its hits.
         let keep_hits = scanned.is_ok() && (!has_disabled_pattern || (wanted.len() == 1 && !self.reporting.unmatched));
         if !keep_hits {

@@ -346,6 +346,16 @@ impl Program {
         matches!(units, [unit] if self.unit(*unit).2.rules.len() == 1)
     }
 
+    /// Returns whether `units` report one rule, whose condition requires that one of the `matched` rules does not
+    /// match. Those are given by compiled namespace and name.
+    pub(crate) fn is_ruled_out(&self, units: &[usize], matched: &[(String, String)]) -> bool {
+        let &[unit] = units else { return false };
+        let [rule] = self.unit(unit).2.rules.as_slice() else { return false };
+        let source = self.source_of(unit);
+        let Some(negated) = rules::negated_rule(&source.text, rule) else { return false };
+        matched.iter().any(|(namespace, name)| *namespace == source.namespace && name == negated)
+    }
+
     pub(crate) fn rule_failure(&self, unit: usize, error: ScanError) -> RuleFailure {
         let (part, _, unit) = self.unit(unit);
         RuleFailure { part, unit: unit.digest, rule: unit.rules.first().cloned().unwrap_or_default(), error }

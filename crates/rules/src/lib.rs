@@ -55,6 +55,7 @@ mod lints;
 mod load;
 mod load_yara_cli;
 mod match_lengths;
+mod negation;
 mod opener;
 mod outline;
 mod parallel;
@@ -95,6 +96,7 @@ pub use load::{
 };
 pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
 pub use match_lengths::{SearchMethod, depends_on_search_method};
+pub use negation::negated_rule;
 pub use opener::{Opened, Opener};
 pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, rename_patterns};
 pub use preconditions::{

@@ -553,6 +553,13 @@ fn reports_the_failure_of_a_single_rule() {
 }
 
 #[test]
+fn disabled_pattern_does_not_fail_a_rule_that_a_match_rules_out() {
+    let text = "rule strong { strings: $a = \"a\" condition: $a }
+        rule weak { strings: $a = \"a\" condition: not strong and ($a) }";
+    assert_eq!(scan_both_ways(text, &[b'a'; 1_000_100], LONG_TIMEOUT_SECS), (vec!["strong".to_owned()], vec![]));
+}
+
+#[test]
 fn slow_rule_does_not_affect_other_rules() {
     let slow = "for all i in (0..filesize - 1) : (for all j in (0..filesize - 1) : (uint8(i) + uint8(j) >= 0))";
     let text =

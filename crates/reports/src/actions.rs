@@ -84,9 +84,9 @@ pub async fn activate(cluster: &Cluster, name: &Name, alerts_on_possible: bool) 
         if !has_them && let Some(source) = generate::identity_rules(&definition, &title) {
             prepare::append(&mut artifact, rules::split(vec![source]));
         }
-        authoring::push::encode(&artifact)
+        generate::check_size(artifact.source_bytes()).map(|()| authoring::push::encode(&artifact))
     };
-    summary(cluster.change_report(name, ReportAction::Activate, spawn_blocking(complete).await?).await?)
+    summary(cluster.change_report(name, ReportAction::Activate, spawn_blocking(complete).await??).await?)
 }
 
 pub(crate) fn summary(report: Option<v1::Report>) -> Result<ReportSummary, Error> {

@@ -5,13 +5,13 @@ use std::{collections::HashSet, fmt::Write as _};
 use indicators::IndicatorKind;
 use protocol::name_evidence::{STREAM_SEPARATORS, prefetch_stem};
 use types::{
-    RulesetSource,
+    MAX_RULESET_BYTES, RulesetSource,
     lifecycle::IDENTITY_NAMESPACE,
     report::{FRAGMENT_PREFIX, prefetch_hashes, rule_suffix},
 };
 
 use crate::{
-    ReportIndicator, block_list,
+    Error, ReportIndicator, block_list,
     definition::{Definition, Entry},
     grade::POSSIBLE_PREFIX,
     indicator::one_line,
@@ -67,7 +67,7 @@ pub(crate) fn words(text: &str, separator: &str, limit: usize) -> String {
 }
 
 /// Returns the rules for hashes and text in the contents of files, if there are any.
-pub(crate) fn text_rules(definition: &Definition, title: &str) -> Option<RulesetSource> {
+pub(crate) fn text_rules(definition: &Definition, title: &str) -> Result<Option<RulesetSource>, Error> {
     let needs_import = definition.hunted().any(|entry| block_list::applies_to(&entry.indicator));
     let mut text = if needs_import { block_list::IMPORT.to_owned() } else { String::new() };
     let generated = definition.hunted().filter(|it| it.indicator.kind != IndicatorKind::YaraRule);
@@ -77,8 +77,19 @@ pub(crate) fn text_rules(definition: &Definition, title: &str) -> Option<Ruleset
         if let Some(name) = possible_rule {
             push_rule(&mut text, name, indicator, title, &possible_body(indicator, rule));
         }
+        // The rules can be many times as large as the indicators, so stop before they exhaust memory.
+        check_size(text.len())?;
     }
-    (!text.is_empty()).then(|| RulesetSource { namespace: TEXT_NAMESPACE.to_owned(), text })
+    Ok((!text.is_empty()).then(|| RulesetSource { namespace: TEXT_NAMESPACE.to_owned(), text }))
+}
+
+/// Rejects a report whose sources have more `bytes` than a ruleset may have.
+pub(crate) fn check_size(bytes: usize) -> Result<(), Error> {
+    if bytes <= MAX_RULESET_BYTES {
+        return Ok(());
+    }
+    let limit = MAX_RULESET_BYTES >> 20;
+    Err(Error::TooLarge(format!("the rules for the report's indicators exceed the limit of {limit} MiB; split it")))
 }
 
 /// Returns whether stored text rules match only whole tokens, as those of release 0.5 do.

@@ -41,11 +41,12 @@ pub fn prepare(report: NewReport) -> Result<Prepared, Error> {
         let problem = problem.map(|(name, problem)| format!(": {name}: {problem}")).unwrap_or_default();
         return Err(Error::Invalid(format!("the report has only YARA rules, and none can run{problem}")));
     }
-    let generated = generate::text_rules(&definition, &title);
+    let generated = generate::text_rules(&definition, &title)?;
     let mut artifact = rules::split(generated.into_iter().chain([definition.to_source()]).collect());
     if let Some(own_rules) = own_rules {
         append(&mut artifact, own_rules);
     }
+    generate::check_size(artifact.source_bytes())?;
     let request = v1::PutReportRequest {
         key: None,
         title,
@@ -190,6 +191,15 @@ mod tests {
         };
         let request = prepare(report((0..10).map(name).collect())).unwrap().request;
         assert!(request.artifact.len() / 10 * crate::MAX_INDICATORS < types::MAX_RULESET_BYTES);
+    }
+
+    #[test]
+    fn most_domains_fit_a_ruleset_and_larger_rules_are_refused() {
+        let domain = |number| indicator(IndicatorKind::Domain, &format!("update-{number}.lantern-moth.example"));
+        let (_, artifact, _) = built(report((0..10).map(domain).collect()));
+        generate::check_size(artifact.source_bytes() / 10 * crate::MAX_INDICATORS).unwrap();
+        let error = generate::check_size(types::MAX_RULESET_BYTES + 1).unwrap_err().to_string();
+        assert_eq!(error, "the rules for the report's indicators exceed the limit of 64 MiB; split it");
     }
 
     #[test]

@@ -77,6 +77,7 @@ use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, ContentEncoding, Times
 pub use crate::{
     container::{Region, Spill, is_blank, is_scanned_whole},
     names::MAX_NAME_BYTES,
+    opaque::is_opaque,
 };
 use crate::{format::Format, layout::Layout, walker::Walker};
 
@@ -170,26 +171,19 @@ pub fn walk(
             if let Some(report) = container::failed_upload(bytes, name, options) {
                 return Some((report, false));
             }
-            let Some(layout) = Layout::of_large_file(bytes, options.is_expired) else {
-                return opaque::report(bytes, options).map(|report| (report, false));
-            };
-            Some(layout)
+            Some(Layout::of_large_file(bytes, options.is_expired)?)
         } else {
             layout
         }
     } else if let Some(report) = container::failed_upload(bytes, name, options) {
         return Some((report, false));
     } else {
-        let Some(layout) = Layout::detect_encoded(bytes, name, extras.encoding) else {
-            return opaque::report(bytes, options).map(|report| (report, false));
-        };
-        Some(layout)
+        Some(Layout::detect_encoded(bytes, name, extras.encoding)?)
     };
     Some(Walker::new(name, options, extras, visit).run(bytes, layout.as_ref()))
 }
 
-/// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank) or only looks
-/// encrypted.
+/// Returns whether [`unpack`] would return a report for this file, unless it is [blank](is_blank).
 pub fn is_archive(bytes: &[u8], name: &str) -> bool {
     Layout::detect(bytes, name).is_some()
 }

@@ -1,7 +1,5 @@
 //! Recognizes content that looks encrypted, although no signature says so.
 
-use types::{ArchiveProblem, ArchiveReport, EvidenceBytes, Unopened};
-
 use crate::Options;
 
 /// Minimum size of opaque content. Keys, tokens and cache entries are smaller.
@@ -58,7 +56,7 @@ const MEDIA_BOXES: [&[u8]; 9] = [b"ftyp", b"styp", b"moov", b"moof", b"mdat", b"
 /// Returns whether content that is no archive may be an encrypted collection, whatever its name.
 ///
 /// This applies only if `options` allow large containers. Elsewhere, such a file is just a file.
-pub(crate) fn is_opaque(bytes: &[u8], options: &Options<'_>) -> bool {
+pub fn is_opaque(bytes: &[u8], options: &Options<'_>) -> bool {
     options.limits.max_container_bytes > 0
         && bytes.len() >= MIN_OPAQUE_BYTES
         && !is_ordinary(bytes)
@@ -68,20 +66,6 @@ pub(crate) fn is_opaque(bytes: &[u8], options: &Options<'_>) -> bool {
 /// Returns whether most of a file looks encrypted or compressed.
 pub(crate) fn looks_random(bytes: &[u8]) -> bool {
     is_uniform(bytes, MAX_COMPRESSED_CHI_SQUARED)
-}
-
-/// Returns the report for an [opaque](is_opaque) stored file, or `None` for any other.
-pub(crate) fn report(bytes: &[u8], options: &Options<'_>) -> Option<ArchiveReport> {
-    if !is_opaque(bytes, options) {
-        return None;
-    }
-    let evidence = Some(EvidenceBytes { searched: 0, skipped: bytes.len() as u64 });
-    Some(ArchiveReport { problems: vec![problem(Vec::new())], evidence, ..ArchiveReport::default() })
-}
-
-/// Returns the problem of an opaque member, or of the stored file if the path is empty.
-pub(crate) fn problem(member: Vec<String>) -> Unopened {
-    Unopened { problem: ArchiveProblem::Unsupported, member, detail: "random-looking collection".to_owned() }
 }
 
 fn is_ordinary(bytes: &[u8]) -> bool {
@@ -102,6 +86,9 @@ fn is_uniform(bytes: &[u8], max_chi_squared: usize) -> bool {
         return false;
     }
     let fails = |part: &&[u8]| {
+        if has_few_values(&part[..256]) {
+            return true;
+        }
         let mut counts = [0_usize; 256];
         for byte in &part[..BLOCK_BYTES] {
             counts[usize::from(*byte)] += 1;
@@ -110,4 +97,13 @@ fn is_uniform(bytes: &[u8], max_chi_squared: usize) -> bool {
     };
     // Stopping at the fourth failure keeps ordinary files cheap.
     bytes.chunks_exact(bytes.len() / BLOCKS).filter(fails).nth(BLOCKS / 4 - 1).is_none()
+}
+
+/// Rules out text and padding from 256 bytes. Random ones have about 162 distinct values, with a deviation of 5.
+fn has_few_values(sample: &[u8]) -> bool {
+    let mut is_present = [false; 256];
+    for byte in sample {
+        is_present[usize::from(*byte)] = true;
+    }
+    is_present.iter().filter(|is_present| **is_present).count() < 110
 }

@@ -56,8 +56,8 @@ pub(crate) struct Walker<'a> {
     direct_entries: u64,
     /// The path of the outermost container whose end is missing.
     truncated: Option<Vec<String>>,
-    /// The path of the first member that looks encrypted.
-    opaque_member: Option<Vec<String>>,
+    /// Whether some member looks encrypted.
+    has_opaque_member: bool,
     /// The addresses of the members of the current archive that were opened as archives.
     opened: Vec<Range<*const u8>>,
     report: ArchiveReport,
@@ -94,7 +94,7 @@ impl<'a> Walker<'a> {
             entries: 0,
             direct_entries: 0,
             truncated: None,
-            opaque_member: None,
+            has_opaque_member: false,
             opened: Vec::new(),
             report: ArchiveReport::default(),
             ledger: Ledger::default(),
@@ -115,14 +115,9 @@ impl<'a> Walker<'a> {
         debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
         self.report_truncation(bytes);
         let evidence = self.ledger.finish(bytes.len() as u64);
-        // Ordinary machines have some random data, so it is a problem only if it is most of the file.
-        if let Some(member) = self.opaque_member
-            && self.report.has_all_members()
-            && evidence.is_some_and(EvidenceBytes::is_mostly_skipped)
-        {
-            self.report.add(opaque::problem(member));
-        }
-        if !self.report.has_all_members() {
+        // Ordinary machines have some random data, so a complete archive records it only if it is most of the file.
+        let is_opaque = self.has_opaque_member && evidence.is_some_and(EvidenceBytes::is_mostly_skipped);
+        if is_opaque || !self.report.has_all_members() {
             self.report.evidence = evidence;
         }
         (self.report, self.uses_passwords)
@@ -449,9 +444,7 @@ impl<'a> Walker<'a> {
     fn weigh_if_opaque(&mut self, content: &[u8]) {
         if self.extras.wanted.is_empty() && opaque::is_opaque(content, self.options) {
             self.ledger.add_fault();
-            if self.opaque_member.is_none() {
-                self.opaque_member = Some(self.path.clone());
-            }
+            self.has_opaque_member = true;
         }
     }
 

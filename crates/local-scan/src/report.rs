@@ -81,15 +81,8 @@ impl From<ScanOutcome> for Outcome {
                 packed_programs,
             } => {
                 let sha256 = hashes.map(|hashes| *hashes.sha256.as_bytes());
-                Self::Scanned {
-                    size,
-                    sha256,
-                    hits,
-                    rule_failures,
-                    output,
-                    archive: unpacked.map(|unpacked| unpacked.report),
-                    packed_programs,
-                }
+                let archive = unpacked.filter(|unpacked| unpacked.is_archive()).map(|unpacked| unpacked.report);
+                Self::Scanned { size, sha256, hits, rule_failures, output, archive, packed_programs }
             }
             ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),
             ScanOutcome::Unreadable | ScanOutcome::Skipped { .. } => Self::Failed(ScanFailure::Unreadable),

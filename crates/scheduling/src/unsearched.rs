@@ -158,6 +158,11 @@ impl UnsearchedFile {
         }
     }
 
+    fn opaque(archive: &ListedArchive) -> Self {
+        let detail = "random-looking collection".to_owned();
+        Self { causes: [Cause::Unsupported].into(), detail, ..Self::of_archive(archive) }
+    }
+
     /// Returns the searched and the skipped bytes of the file, given its stored size.
     pub fn bytes(&self, size: u64) -> EvidenceBytes {
         match self.extent {
@@ -188,6 +193,16 @@ impl UnsearchedFiles {
                 if !archive.has_all_members() {
                     self.add(corpus, segment, file, UnsearchedFile::of_archive(archive));
                 }
+            }
+        }
+        self.add_opaque(corpus, hunt, hunt);
+    }
+
+    /// Adds the files that look encrypted to `hunt`, from the segments that `search` has a result for.
+    fn add_opaque(&mut self, corpus: &Corpus, hunt: &Coverage, search: &Coverage) {
+        for (segment, archives) in hunt.archives().filter(|(segment, _)| search.done_version(*segment).is_some()) {
+            for (file, archive) in archives.listed.iter().filter(|(_, archive)| archive.is_opaque()) {
+                self.add(corpus, segment, *file, UnsearchedFile::opaque(archive));
             }
         }
     }
@@ -239,6 +254,8 @@ impl State {
         if let Some((hunt, search)) = search {
             files.deleted_since = Some(search.created_at);
             files.add_hunt(corpus, hunt);
+            // The search does not read the files that the index or their hashes exclude.
+            self.active_hunts(id).for_each(|(_, _, active)| files.add_opaque(corpus, active, hunt));
             return files;
         }
         self.active_hunts(id).for_each(|(_, _, hunt)| files.add_hunt(corpus, hunt));

@@ -277,7 +277,8 @@ pub struct ArchiveReport {
     pub expanded_bytes: u64,
     /// The problems found, sorted by kind. Only the first of each kind is kept. Empty if everything was scanned.
     pub problems: Vec<Unopened>,
-    /// The searched and the skipped bytes. `None` unless unpacking itself skipped something.
+    /// The searched and the skipped bytes. `None` unless unpacking itself skipped something, or most of the content
+    /// looks encrypted. The latter is no problem: only the decision whether a host was searched uses it.
     #[serde(default)]
     pub evidence: Option<EvidenceBytes>,
 }
@@ -293,6 +294,16 @@ pub struct Unopened {
 }
 
 impl ArchiveReport {
+    /// Returns the report for a file of `size` bytes that is no archive, but looks encrypted.
+    pub fn of_opaque_file(size: u64) -> Self {
+        Self { evidence: Some(EvidenceBytes { searched: 0, skipped: size }), ..Self::default() }
+    }
+
+    /// Returns whether this report is that [of an opaque file](Self::of_opaque_file), which counts as no archive.
+    pub fn is_opaque_file(&self) -> bool {
+        self.members == 0 && self.problems.is_empty() && self.evidence.is_some()
+    }
+
     /// Records a problem, unless one of its kind has already been recorded.
     pub fn add(&mut self, unopened: Unopened) {
         if let Err(at) = self.problems.binary_search_by_key(&unopened.problem, |known| known.problem) {

@@ -28,12 +28,12 @@ pub struct UnpackSettings {
     pub unpacker: Unpacker,
 }
 
-/// The record of an archive that was not fully scanned, or on which a rule failed.
+/// The record of an archive that was not fully scanned, on which a rule failed, or that looks encrypted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedArchive {
     pub members: u64,
     pub expanded_bytes: u64,
-    /// The reasons why the archive was not fully scanned. Empty if the only problem was a failed rule.
+    /// The reasons why the archive was not fully scanned. Empty if a rule failed, or if it only looks encrypted.
     pub problems: BTreeSet<ArchiveProblem>,
     /// A human-readable description of the problems, naming the affected members. The text is untrusted and may be
     /// empty.
@@ -49,12 +49,22 @@ impl ListedArchive {
     pub fn has_all_members(&self) -> bool {
         self.problems.iter().all(|problem| *problem == ArchiveProblem::ContainerBytes)
     }
+
+    /// Returns whether everything was scanned, but most of it looks encrypted.
+    pub fn is_opaque(&self) -> bool {
+        self.evidence.is_some() && self.has_all_members()
+    }
+
+    /// See [`ArchiveReport::is_opaque_file`].
+    pub fn is_opaque_file(&self) -> bool {
+        self.members == 0 && self.problems.is_empty() && self.evidence.is_some()
+    }
 }
 
 /// The results of scanning one segment's archives with one ruleset version.
 ///
 /// An archive with an incomplete scan or a failed rule may be rescanned, so it gets an entry in `listed` that the
-/// rescan can replace. All other archives are only added to the totals.
+/// rescan can replace. So does a file that looks encrypted. All other archives are only added to the totals.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct SegmentArchives {
@@ -81,7 +91,7 @@ impl SegmentArchives {
     ) {
         self.listed.remove(&file);
         let Some(&ArchiveReport { members, expanded_bytes, ref problems, evidence }) = report else { return };
-        if problems.is_empty() && !has_rule_failures {
+        if problems.is_empty() && !has_rule_failures && evidence.is_none() {
             self.files = self.files.saturating_add(1);
             self.members = self.members.saturating_add(members);
             self.expanded_bytes = self.expanded_bytes.saturating_add(expanded_bytes);
@@ -137,7 +147,7 @@ impl SegmentArchives {
     pub fn totals(&self) -> ArchiveTotals {
         let Self { files, members, expanded_bytes, ref listed } = *self;
         let mut totals = ArchiveTotals { files, members, expanded_bytes, ..ArchiveTotals::new(true) };
-        for archive in listed.values() {
+        for archive in listed.values().filter(|archive| !archive.is_opaque_file()) {
             totals.add_file(archive.members, archive.expanded_bytes, archive.problems.iter().copied());
         }
         totals

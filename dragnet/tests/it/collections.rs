@@ -249,3 +249,19 @@ fn look_ups_and_searches_print_what_was_skipped() {
         });
     }
 }
+
+#[test]
+fn random_file_is_clean_but_leaves_its_host_unsearched() {
+    let fixture = CorpusFixture::start();
+    fixture.write("files/ws-01/notes", "notes");
+    let random = "head -c 200000 /dev/zero | openssl enc -aes-128-ctr -K 01 -iv 02 > files/ws-01/collection";
+    assert!(Command::new("sh").args(["-ec", random]).current_dir(fixture.path("")).status().unwrap().success());
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--host-pattern={host}/"]);
+    fixture.hunt("rules");
+    let receipt = lines(&fixture, &["receipt"]).remove(0);
+    assert_eq!(receipt["clean"], 2, "{receipt}");
+    let host = lines(&fixture, &["host", "show", "ws-01"]).remove(0);
+    assert_eq!(host["status"], "incomplete", "{host}");
+    assert_eq!(host["skipped"]["bytes"], 200_000, "{host}");
+}

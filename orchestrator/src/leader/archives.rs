@@ -50,7 +50,9 @@ pub(super) fn downgrade(state: &State, command: &mut Command) {
     for result in results {
         let AttemptResult::Done(done) = &mut result.outcome else { continue };
         done.packed.clear();
-        for archive in done.archives.iter_mut().flat_map(|archives| archives.listed.values_mut()) {
+        let Some(archives) = &mut done.archives else { continue };
+        archives.listed.retain(|_, archive| !archive.is_opaque_file());
+        for archive in archives.listed.values_mut() {
             archive.evidence = None;
         }
     }

@@ -156,6 +156,9 @@ impl ScannedSegment {
         let mut reports = BTreeMap::<_, ArchiveReport>::new();
         for FileResult { file, pass_targets, outcome } in &self.result.results {
             let FileOutcome::Scanned { archive: Some(archive), .. } = outcome else { continue };
+            if archive.report.is_opaque_file() {
+                continue;
+            }
             let report = reports.entry(*file).or_default();
             report.members = report.members.max(archive.report.members);
             report.expanded_bytes = report.expanded_bytes.max(archive.report.expanded_bytes);

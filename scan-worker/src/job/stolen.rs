@@ -154,8 +154,9 @@ fn complete_result(
         && rule_failures.is_empty()
         && archive.as_ref().is_none_or(|archive| is_final(archive, same_passwords));
     // The index records the owner's passwords for an archive's members.
-    let signature =
-        signature.filter(|_| archive.is_none() || same_passwords).map(Signature::encode).unwrap_or_default();
+    let is_plain = archive.as_ref().is_none_or(|archive| archive.report.is_opaque_file());
+    let signature = if is_plain || same_passwords { signature } else { None };
+    let signature = signature.map(Signature::encode).unwrap_or_default();
     let (archive, members) = archive.map(|archive| (archive.report, archive.members)).unzip();
     is_complete.then(|| StolenFileResult {
         file,

@@ -96,6 +96,9 @@ pub(super) fn record_non_archives(hashes: &mut Hashes, scanned: &ScannedSegment)
         let is_as_listed = !copied.contains(file) && !scanned.superseded.contains(file);
         match outcome {
             FileOutcome::Scanned { archive: None, .. } if is_as_listed => hashes.set_non_archive(*file),
+            FileOutcome::Scanned { archive: Some(archive), .. } if is_as_listed && archive.report.is_opaque_file() => {
+                hashes.set_non_archive(*file);
+            }
             FileOutcome::Scanned { archive: Some(_), .. } if is_as_listed => hashes.clear_non_archive(*file),
             FileOutcome::Scanned { .. } | FileOutcome::Excepted(_) => {}
         }

@@ -60,8 +60,11 @@ fn skipped_bytes(script: &str) -> Option<u64> {
     let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
     let settings = Settings { limits, ..Settings::default() };
     let file = build(&format!("{random}; {script}"));
-    let report = archive::unpack(&file, "ws-01", &settings.options(), &mut |_, _, _| ControlFlow::Continue(()))?;
-    assert_eq!(report.problems.is_empty(), report.evidence.is_none(), "{script}");
+    let options = settings.options();
+    let Some(report) = archive::unpack(&file, "ws-01", &options, &mut |_, _, _| ControlFlow::Continue(())) else {
+        return archive::is_opaque(&file, &options).then_some(file.len() as u64);
+    };
+    assert!(report.problems.is_empty(), "{script}");
     Some(report.evidence?.skipped)
 }
 

@@ -279,6 +279,7 @@ impl Survey {
             FileVerdict::Clean if findings.total > 0 || reports_incomplete || has_strong_hit(&reports) => {
                 HostStatus::NoOpenFindings
             }
+            FileVerdict::Clean if skipped.files > 0 => HostStatus::NoOpenFindings,
             FileVerdict::Clean => HostStatus::Clean,
         };
         let (corpora, causes) = (corpora.into_iter().collect(), Cause::codes(&causes));

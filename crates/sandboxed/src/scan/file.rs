@@ -131,7 +131,7 @@ impl FileScan<'_> {
         known.extend(content.as_ref().and_then(Fingerprinted::cached_hash));
         results.packed_programs = u32::from(upx::is_packed(bytes));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
-        let is_archive = self.request.unpack.is_some().then_some(unpacked.is_some());
+        let is_archive = self.request.unpack.is_some().then_some(unpacked.as_deref().is_some_and(Unpacked::is_archive));
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));
         let hashes = self.hashes(hasher, bytes, &known, !results.hits.is_empty());

@@ -73,7 +73,7 @@ impl Container<'_> {
     }
 
     /// Scans the members of the archive in `bytes`, and appends their results to `results`. Returns `None` if `bytes`
-    /// is not an archive. Also indexes the members if there is an `indexer`.
+    /// is not an archive, unless it looks encrypted. Also indexes the members if there is an `indexer`.
     pub(super) fn scan_members(
         &self,
         scanner: &mut ProgramScanner<'_>,
@@ -128,7 +128,14 @@ impl Container<'_> {
             members.iter_mut().for_each(|members| members.add(member.content));
             scan.visit(scanner, member)
         };
-        let (mut report, uses_passwords) = archive::walk(bytes, &file_name(self.path), &options, extras, &mut visit)?;
+        let walked = archive::walk(bytes, &file_name(self.path), &options, extras, &mut visit);
+        let Some((mut report, uses_passwords)) = walked else {
+            if !archive::is_opaque(bytes, &options) {
+                return None;
+            }
+            let report = ArchiveReport::of_opaque_file(bytes.len() as u64);
+            return Some(Box::new(Unpacked { report, ..Unpacked::default() }));
+        };
         // A copy of the file may find more space, so this result must not be cached.
         if report.problems.iter().any(|part| part.problem == ArchiveProblem::TemporarySpace) {
             scan.results.candidates = None;

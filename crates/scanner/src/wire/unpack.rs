@@ -89,7 +89,7 @@ impl Unpack {
     }
 }
 
-/// The result for a file that was recognized as an archive.
+/// The result for a file that was recognized as an archive, or that looks encrypted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Unpacked {
     pub report: ArchiveReport,
@@ -98,4 +98,11 @@ pub struct Unpacked {
     /// The members that [`Unpack::list_members`] selects, up to [`corpus::MemberBudget::of_archive`]. Members with hits
     /// come first. The list is partial if `report` counts more members.
     pub members: Vec<MemberIdentity>,
+}
+
+impl Unpacked {
+    /// Returns `false` if the file only looks encrypted.
+    pub fn is_archive(&self) -> bool {
+        !self.report.is_opaque_file()
+    }
 }

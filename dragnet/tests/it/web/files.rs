@@ -294,7 +294,7 @@ fn container_is_searched_and_downloaded() {
     let web = Web::start();
     web.cluster.write_dir("scratch", &[("member.txt", &sample())]);
     // The container has several chunks.
-    shell(&web, "mkdir files; cd scratch; head -c 3000000 /dev/urandom | split -b 100000; zip -q ../files/c.zip *");
+    shell(&web, "mkdir files; cd scratch; head -c 3000000 /dev/urandom | split -b 500000; zip -q ../files/c.zip *");
     let (files, path) = (absolute(&web, "files"), absolute(&web, "files/c.zip"));
     run(&web, &["approval", "add", &files]);
     run(&web, &["corpus", "add", "files", &files, "--max-file-size", "1MiB", "--max-container-size", "1GiB"]);

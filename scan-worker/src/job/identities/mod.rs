@@ -108,6 +108,7 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         let contents = match (settings, archive) {
             (None, _) => Contents::Unknown,
             (Some(_), None) => Contents::NOT_ARCHIVE,
+            (Some(_), Some(archive)) if archive.report.is_opaque_file() => Contents::NOT_ARCHIVE,
             (Some(settings), Some(archive)) => {
                 let members = mem::take(&mut archive.members);
                 // A complete list from before the object's `Content-Encoding` was known would let other rulesets skip

@@ -75,6 +75,9 @@ impl Incomplete {
     pub(super) fn defer_problems(&self, reports: &mut BTreeMap<FileOrdinal, Option<ArchiveReport>>) {
         for file in self.failed_lookups.keys() {
             if let Some(Some(report)) = reports.get_mut(file) {
+                if !report.has_all_members() {
+                    report.evidence = None;
+                }
                 report.problems.clear();
             }
         }

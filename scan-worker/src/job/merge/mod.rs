@@ -192,7 +192,10 @@ pub fn merge(
     }
     if parts.delta.adds_units() {
         for (file, report) in segment.excluded_archives {
-            completed.entry(*file).or_insert_with(|| Some(report.clone()));
+            // Only reading an archive shows that it looks encrypted.
+            let earlier = target.archives.listed.get(file).filter(|archive| archive.is_opaque());
+            let evidence = earlier.and_then(|archive| archive.evidence);
+            completed.entry(*file).or_insert_with(|| Some(ArchiveReport { evidence, ..report.clone() }));
         }
     }
     incomplete.defer_problems(&mut completed);
@@ -245,6 +248,10 @@ fn archives(
     // units updates the previous counts.
     let is_partial = target.from.is_some() && !delta.adds_units();
     let mut archives = if is_partial { target.archives.clone() } else { SegmentArchives::default() };
+    // The index or a stored hash may have excluded a file that looks encrypted.
+    for (file, archive) in target.archives.listed.iter().filter(|(_, archive)| archive.is_opaque_file()) {
+        archives.listed.insert(*file, archive.clone());
+    }
     for (file, report) in reports {
         archives.record(*file, report.as_ref(), failed_files.contains(file), settings);
     }

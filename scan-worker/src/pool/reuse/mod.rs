@@ -184,8 +184,9 @@ impl Reuse {
         let per_copy = self.digests(&per_copy_units);
         let mut matched = hits.iter().filter_map(|hit| self.owner(hit.part, &hit.namespace, &hit.rule));
         // Per-copy units need the copy's bytes, and would also need those of its members.
+        let is_plain = unpacked.as_deref().is_none_or(|unpacked| unpacked.report.is_opaque_file());
         let suits_copies =
-            per_copy.is_empty() || (is_hashed && unpacked.is_none() && !matched.any(|unit| per_copy.contains(&unit)));
+            per_copy.is_empty() || (is_hashed && is_plain && !matched.any(|unit| per_copy.contains(&unit)));
         let bytes = estimated_bytes(&context.path, hits, unpacked.as_deref(), signature)
             + size_of_val(per_copy_units.as_slice());
         let is_reusable = is_complete && has_outputs && suits_copies && !hits.iter().any(|hit| hit.truncated);

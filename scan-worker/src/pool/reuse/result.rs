@@ -103,7 +103,7 @@ impl<'a> Matcher<'a> {
         // A name can select a format, and names the member of a compressed file.
         let selects_format =
             || *self.name_selects_format.get_or_init(|| Unpack::depends_on_name(file_name(&copy.path)));
-        let name_matters = || uses.name || unpacked.is_some() || selects_format();
+        let name_matters = || uses.name || unpacked.as_deref().is_some_and(Unpacked::is_archive) || selects_format();
         let owner_matters = || uses.owner || self.tests(TextVariable::Owner);
         copy.outputs == original.outputs
             && copy.path != original.path

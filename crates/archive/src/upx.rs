@@ -260,6 +260,22 @@ mod tests {
     }
 
     #[test]
+    fn headers_that_upx_wrote_are_valid() {
+        // From UPX's own programs: for Windows, for x86-64 Linux and for big-endian ARM Linux.
+        let headers = [
+            b"UPX!\x0d\x09\x08\x07\x93\x67\xb1\x51\xa2\x03\x76\xb2\x8b\xf6\
+              \x1c\x00\x65\x5c\x06\x00\x00\x5e\x1c\x00\x26\x15\x00\x2a",
+            b"UPX!\x0d\x16\x0e\x0a\x81\xac\xeb\xcb\x7e\xa9\x89\xec\x60\x07\
+              \x00\x00\xd5\x01\x00\x00\xf8\x79\x1d\x00\x49\x17\x00\x12",
+            b"UPX!\x0d\x85\x0e\x0a\x00\x00\x02\x9c\x00\x00\x00\xef\x1b\x24\
+              \x30\xba\x07\xa2\xd5\xf9\x00\x1c\x82\x64\x00\x00\x00\xf7",
+        ];
+        for (header, format) in headers.into_iter().zip([9_u8, 22, 133]) {
+            assert_eq!(formats(header).next(), Some(format));
+        }
+    }
+
+    #[test]
     fn header_of_another_program_does_not_count() {
         let document = [&b"a dump: "[..], &upx::pack_header(22)].concat();
         let with_appended_pe = [&upx::elf(2_000)[..64], &pe()].concat();

@@ -73,6 +73,28 @@ mod tests {
     };
 
     #[test]
+    fn packed_programs_are_logged_only_from_format_15() {
+        let settle = |packed: &[(FileOrdinal, u32)]| {
+            let done = ScanDone { scanned_bytes: 7, packed: packed.iter().copied().collect(), ..ScanDone::default() };
+            let result =
+                RulesetResult { ruleset: RulesetId(1), to: RulesetVersion(1), outcome: AttemptResult::Done(done) };
+            Command::SettleAttempt { lease: LeaseId { index: 1, slot: 0 }, results: vec![result] }
+        };
+        let reported = settle(&[(FileOrdinal(0), 2)]);
+        assert_eq!(reported.format(), scheduling::PACKED_FORMAT);
+
+        let mut state = State::default();
+        let steps = [(1, Command::EnableFormat14, settle(&[])), (2, Command::EnableFormat15, reported.clone())];
+        for (index, enable, expected) in steps {
+            state.apply(Stamp { index, at: state.now(), first_slot: 0 }, enable);
+            let mut logged = reported.clone();
+            downgrade(&state, &mut logged);
+            assert_eq!(logged, expected);
+            assert!(logged.format() <= state.format());
+        }
+    }
+
+    #[test]
     fn rescan_of_an_archive_keeps_the_other_exception_and_its_reason() {
         let (corpus, ruleset, segment, to) = (CorpusId(1), RulesetId(1), SegmentOrdinal(0), RulesetVersion(1));
         let (mut state, mut index) = (state_with(&[("default", 0)]), 100);

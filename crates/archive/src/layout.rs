@@ -34,6 +34,8 @@ pub(crate) struct Layout<'a> {
     unclaimed: Range<usize>,
     appended_zip: AppendedZip,
     encoding: ContentEncoding,
+    /// Whether the file is oversized, and starts with no known format.
+    is_large: bool,
 }
 
 impl<'a> Layout<'a> {
@@ -50,7 +52,7 @@ impl<'a> Layout<'a> {
 
     /// Returns the layout of oversized content that starts with no known format, or `None` if it holds no archive.
     pub(crate) fn of_large_file(bytes: &'a [u8], poll: Poll<'_>) -> Option<Self> {
-        Self::starting_with(None, bytes, ContentEncoding::default()).with_embedded(poll)
+        Self { is_large: true, ..Self::starting_with(None, bytes, ContentEncoding::default()) }.with_embedded(poll)
     }
 
     /// Adds the archives that do not start the file. Returns `None` if there is nothing to unpack.
@@ -86,8 +88,16 @@ impl<'a> Layout<'a> {
 
     fn starting_with(format: Option<&'static Format>, bytes: &'a [u8], encoding: ContentEncoding) -> Self {
         let (direct, embedded, unclaimed) = (Vec::new(), Vec::new(), 0..bytes.len());
-        let mut layout =
-            Self { bytes, direct, trailing: None, embedded, unclaimed, appended_zip: AppendedZip::Direct, encoding };
+        let mut layout = Self {
+            bytes,
+            direct,
+            trailing: None,
+            embedded,
+            unclaimed,
+            appended_zip: AppendedZip::Direct,
+            encoding,
+            is_large: false,
+        };
         if let Some(format) = format {
             layout.add(format, 0);
             if content_encoding::is_decoded_by(format, encoding, bytes) {
@@ -183,7 +193,7 @@ impl<'a> Layout<'a> {
     fn search_program(&mut self, program: &Program, poll: Poll<'_>) {
         self.embedded = embedded::in_resources(self.bytes, program, poll);
         self.unclaimed.start = program.end;
-        if let Some((format, start)) = self.payload(program) {
+        if let Some((format, start)) = self.payload(program, poll) {
             self.embedded.extend(embedded::search(self.bytes, program.end..start, Scope::Overlay, poll));
             self.add(format, start);
         }
@@ -199,9 +209,10 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the container that directly follows a program, and its offset.
-    fn payload(&self, program: &Program) -> Option<(&'static Format, usize)> {
+    fn payload(&self, program: &Program, poll: Poll<'_>) -> Option<(&'static Format, usize)> {
         program.payload_starts(self.bytes).find_map(|start| {
-            let format = Format::detect(&self.bytes[start..], "")?;
+            let rest = &self.bytes[start..];
+            let format = if self.is_large { Format::detect_large(rest, "", poll)? } else { Format::detect(rest, "")? };
             // A format that is detected by its end, such as PyInstaller, may start with a zlib stream.
             let is_known = self.has(format) || (!self.direct.is_empty() && self.bytes[start] == ZLIB_START);
             (!is_known).then_some((format, start))

@@ -166,8 +166,11 @@ pub fn walk(
 ) -> Option<(ArchiveReport, bool)> {
     let layout = if is_oversized(bytes.len() as u64, &options.limits, options.max_member_bytes) {
         let layout = Layout::of_container(bytes, extras.encoding);
-        let is_plain = layout.is_none() && !extras.encoding.is_encoded() && Format::detect(bytes, name).is_none();
-        if is_plain && options.limits.scan_large_files {
+        let is_plain = options.limits.scan_large_files
+            && layout.is_none()
+            && !extras.encoding.is_encoded()
+            && Format::detect_large(bytes, name, options.is_expired).is_none();
+        if is_plain {
             if let Some(report) = container::failed_upload(bytes, name, options) {
                 return Some((report, false));
             }

@@ -15,6 +15,7 @@ pub(crate) use self::{
 };
 use crate::{
     error::{Fault, Result},
+    long_pass::Poll,
     walker::Walker,
 };
 
@@ -37,6 +38,8 @@ enum Detector {
     /// Any of these signatures at this offset.
     Magic(usize, &'static [&'static [u8]]),
     Content(fn(&[u8]) -> bool),
+    /// A test that may read or copy the whole file, and its variant for oversized content.
+    Search(fn(&[u8]) -> bool, fn(&[u8], Poll<'_>) -> bool),
     /// The hint that the file's name must give, and then a test of its content, for a format without a signature.
     Named(Hint, fn(&[u8], &str) -> bool),
 }
@@ -59,6 +62,14 @@ impl Format {
         FORMATS.iter().find(|format| format.matches(bytes, name))
     }
 
+    /// Like [`Self::detect`], for oversized content. Searches a text with bounded memory, and polls meanwhile.
+    pub(crate) fn detect_large(bytes: &[u8], name: &str, poll: Poll<'_>) -> Option<&'static Self> {
+        FORMATS.iter().find(|format| match format.detector {
+            Detector::Search(_, detect) => detect(bytes, poll),
+            _ => format.matches(bytes, name),
+        })
+    }
+
     pub(crate) fn is(&self, other: &Self) -> bool {
         self.name == other.name
     }
@@ -68,7 +79,7 @@ impl Format {
             Detector::Magic(offset, signatures) => signatures
                 .iter()
                 .any(|signature| bytes.get(offset) == signature.first() && bytes[offset..].starts_with(signature)),
-            Detector::Content(detect) => detect(bytes),
+            Detector::Content(detect) | Detector::Search(detect, _) => detect(bytes),
             Detector::Named(hint, detect) => Hint::of(name) == Some(hint) && detect(bytes, name),
         }
     }

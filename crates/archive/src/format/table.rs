@@ -6,7 +6,7 @@
 use sniff::name::{Hint, is_later_volume};
 
 use super::{
-    Detector::{Content, Magic, Named},
+    Detector::{Content, Magic, Named, Search},
     Format, ends, signatures,
 };
 use crate::{
@@ -177,11 +177,16 @@ pub(super) static FORMATS: &[Format] = &[
     magic("Vim encryption", 0, &[b"VimCrypt~0"]),
     // Formats without a signature at a fixed position
     Format::opened("PyInstaller", Content(pyinstaller::detect), pyinstaller::unpack),
-    Format::opened("e-mail, mbox, MHT, PKCS #7", Content(mail::detect), mail::unpack).with_trailing_zip(),
+    Format::opened(
+        "e-mail, mbox, MHT, PKCS #7",
+        Search(mail::detect, |bytes, _| mail::detect_large(bytes)),
+        mail::unpack,
+    )
+    .with_trailing_zip(),
     Format::opened("PDF", Content(pdf::detect), pdf::unpack),
     BROTLI,
     Format::reported("split archive", Named(Hint::Volume, is_later_volume)),
-    Format::opened("Base64 in text, uuencode", Content(text::detect), text::unpack),
+    Format::opened("Base64 in text, uuencode", Search(text::detect, text::detect_large), text::unpack),
     Format::reported("bare Base64", Named(Hint::Base64, |bytes, _| !bytes.is_empty())),
     Format::reported("LZMA86", Named(Hint::Lzma86, |bytes, _| matches!(bytes, [0 | 1, ..]))),
     // A disk can start like any other format, and is then opened in addition to it.

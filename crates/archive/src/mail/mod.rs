@@ -42,6 +42,12 @@ pub(crate) fn detect(bytes: &[u8]) -> bool {
     cms::detect(bytes) || detect::is_mail(bytes) || bare_cr::is_mail(bytes)
 }
 
+/// Like [`detect()`], but reads only the start of a message, because a single line can have gigabytes.
+pub(crate) fn detect_large(bytes: &[u8]) -> bool {
+    let head = &bytes[..bytes.len().min(crate::long_pass::STEP_BYTES)];
+    cms::detect(bytes) || detect::is_mail(head) || bare_cr::is_mail(head)
+}
+
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     if cms::detect(bytes) {
         return cms::unpack(bytes, walker);

@@ -5,6 +5,7 @@
 //! byte by byte only where one of these matches.
 
 mod data_url;
+mod large;
 mod markup;
 mod mime;
 mod runs;
@@ -12,6 +13,7 @@ mod uuencode;
 
 use std::{borrow::Cow, collections::BTreeSet, ops::Range};
 
+pub(crate) use self::large::detect_large;
 use crate::{
     error::{Fault, Result},
     mail::{
@@ -41,6 +43,12 @@ type Spans = BTreeSet<(usize, usize)>;
 /// A function that returns the first payload of one kind.
 type Find = fn(&[u8]) -> Option<Payload>;
 
+/// The searches for parts in order of precedence, and the one for URLs.
+type Finders = ([Option<Find>; 5], Option<Find>);
+
+/// A function that decodes a code unit of UTF-16.
+type DecodeUnit = fn([u8; 2]) -> u16;
+
 /// The searches that depend on line endings.
 const LINE_FINDERS: [Find; 2] = [mime::find, uuencode::find];
 
@@ -52,11 +60,12 @@ impl Payload {
 
 /// Returns whether the file is text with at least one payload.
 pub(crate) fn detect(bytes: &[u8]) -> bool {
-    as_text(bytes).is_some_and(|text| {
-        let (parts, urls) = finders(&text);
-        parts.into_iter().chain([urls]).flatten().any(|find| find(&text).is_some())
-            || with_line_feeds(&text).is_some_and(|text| LINE_FINDERS.iter().any(|find| find(&text).is_some()))
-    })
+    as_text(bytes).is_some_and(|text| has_payload(&text, finders(&text)))
+}
+
+fn has_payload(text: &[u8], (parts, urls): Finders) -> bool {
+    parts.into_iter().chain([urls]).flatten().any(|find| find(text).is_some())
+        || with_line_feeds(text).is_some_and(|text| LINE_FINDERS.iter().any(|find| find(&text).is_some()))
 }
 
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
@@ -108,15 +117,20 @@ fn unpack_numbered(
     Ok(spans)
 }
 
-/// Returns the searches that apply to a text: those for parts in order of precedence, and the one for URLs.
-fn finders(text: &[u8]) -> ([Option<Find>; 5], Option<Find>) {
+/// Returns the searches that apply to a text.
+fn finders(text: &[u8]) -> Finders {
     let has_run = runs::sample(text, 0).is_some();
     let is_markup = markup::starts_with_tag(text) || markup::has_tag(if has_run { text } else { head(text) });
-    let has_mime = has_run || (!markup::starts_with_tag(text) && mime::has_encoding_field(text));
+    finders_for_part(text, text, has_run, is_markup)
+}
+
+/// Returns the searches for `text`, which is a part of the file that begins with `start`. The flags describe that file.
+fn finders_for_part(start: &[u8], text: &[u8], has_run: bool, is_markup: bool) -> Finders {
+    let has_mime = has_run || (!markup::starts_with_tag(start) && mime::has_encoding_field(text));
     let parts: [Option<Find>; 5] = [
         has_mime.then_some(mime::find),
         Some(uuencode::find),
-        markup::is_xml(text).then_some(markup::find_element),
+        markup::is_xml(start).then_some(markup::find_element),
         is_markup.then_some(markup::find_data_url),
         (is_markup && has_run).then_some(markup::find_literal),
     ];
@@ -137,17 +151,26 @@ fn for_each_payload(mut text: &[u8], finders: &[Find], visit: &mut dyn FnMut(Pay
 
 /// Returns the text without a byte order mark and with 1 byte for each ASCII character, or `None` for a binary file.
 fn as_text(bytes: &[u8]) -> Option<Cow<'_, [u8]>> {
+    let (units, decode) = split_encoding(bytes)?;
+    Some(narrow(units, decode))
+}
+
+/// Returns the text without a byte order mark, and its decoder if it is UTF-16. Returns `None` for a binary file.
+fn split_encoding(bytes: &[u8]) -> Option<(&[u8], Option<DecodeUnit>)> {
     // Browsers accept NUL in markup.
     let is_text = |text: &[u8]| memchr::memchr(0, head(text)).is_none() || markup::starts_with_tag(text);
-    let (units, decode): (_, fn([u8; 2]) -> u16) = match bytes {
+    let (units, decode): (_, DecodeUnit) = match bytes {
         [0xff, 0xfe, units @ ..] | units @ [b'<', 0, 1..=0x7f, 0, ..] => (units, u16::from_le_bytes),
         [0xfe, 0xff, units @ ..] | units @ [0, b'<', 0, 1..=0x7f, ..] => (units, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => return is_text(text).then_some(Cow::Borrowed(text)),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => return is_text(text).then_some((text, None)),
     };
-    let narrow = |units: &[u8]| -> Vec<u8> {
-        units.as_chunks().0.iter().map(|&unit| u8::try_from(decode(unit)).unwrap_or(b'?')).collect()
-    };
-    is_text(&narrow(head(units))).then(|| Cow::Owned(narrow(units)))
+    is_text(&narrow(head(units), Some(decode))).then_some((units, Some(decode)))
+}
+
+/// Returns `units` with 1 byte for each ASCII character.
+fn narrow(units: &[u8], decode: Option<DecodeUnit>) -> Cow<'_, [u8]> {
+    let Some(decode) = decode else { return Cow::Borrowed(units) };
+    Cow::Owned(units.as_chunks().0.iter().map(|&unit| u8::try_from(decode(unit)).unwrap_or(b'?')).collect())
 }
 
 fn head(bytes: &[u8]) -> &[u8] {

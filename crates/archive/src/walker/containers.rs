@@ -86,7 +86,8 @@ impl Walker<'_> {
             self.problem(Fault::too_large(self.max_member_bytes()));
             return Ok(());
         }
-        let mut is_archive = layout.is_some() || Format::detect(bytes, self.archive_name()).is_some();
+        let mut is_archive =
+            layout.is_some() || Format::detect_large(bytes, self.archive_name(), self.options.is_expired).is_some();
         if !is_archive {
             layout = Layout::of_large_file(bytes, self.options.is_expired);
             is_archive = layout.is_some();

@@ -36,6 +36,8 @@ pub(crate) struct Layout<'a> {
     encoding: ContentEncoding,
     /// Whether the file is oversized, and starts with no known format.
     is_large: bool,
+    /// Whether `embedded` may hold fragments, because the file is large and is no installer.
+    has_fragments: bool,
 }
 
 impl<'a> Layout<'a> {
@@ -97,6 +99,7 @@ impl<'a> Layout<'a> {
             appended_zip: AppendedZip::Direct,
             encoding,
             is_large: false,
+            has_fragments: false,
         };
         if let Some(format) = format {
             layout.add(format, 0);
@@ -134,7 +137,12 @@ impl<'a> Layout<'a> {
             let archive = &self.bytes[range.clone()];
             let Range { start, end } = archive.as_ptr_range();
             if opened[..opened.partition_point(|member| member.start <= start)].last().is_none_or(|it| it.end < end) {
-                walker.member(&format!("[offset {}]", range.start), archive)?;
+                let name = format!("[offset {}]", range.start);
+                if self.has_fragments && !walker.is_oversized(archive) {
+                    walker.fragment(&name, archive)?;
+                } else {
+                    walker.member(&name, archive)?;
+                }
             }
         }
         self.trailing.map_or(Ok(()), |zip| walker.trailing(zip))?;
@@ -185,9 +193,16 @@ impl<'a> Layout<'a> {
             self.add_appended_zip();
             return self.add(format, start);
         }
+        self.search_unclaimed(first_zero.saturating_sub(embedded::MAX_SIGNATURE_BYTES), poll);
+    }
+
+    /// Searches the unclaimed data after `from`, which is no installer's payload.
+    fn search_unclaimed(&mut self, from: usize, poll: Poll<'_>) {
         self.add_appended_zip();
-        let start = self.unclaimed.start.max(first_zero.saturating_sub(embedded::MAX_SIGNATURE_BYTES));
-        self.embedded = embedded::search(self.bytes, start..self.unclaimed.end, Scope::Data, poll);
+        self.has_fragments = self.is_large;
+        let scope = if self.is_large { Scope::Image } else { Scope::Data };
+        let range = self.unclaimed.start.max(from)..self.unclaimed.end;
+        self.embedded.extend(embedded::search(self.bytes, range, scope, poll));
     }
 
     fn search_program(&mut self, program: &Program, poll: Poll<'_>) {
@@ -196,6 +211,11 @@ impl<'a> Layout<'a> {
         if let Some((format, start)) = self.payload(program, poll) {
             self.embedded.extend(embedded::search(self.bytes, program.end..start, Scope::Overlay, poll));
             self.add(format, start);
+        } else if self.is_large
+            && program.payload_starts(self.bytes).any(|start| Program::parse(&self.bytes[start..]).is_some())
+        {
+            // Programs contain compressed data and the signatures of installers, which would extend to the file's end.
+            return self.search_unclaimed(program.end, poll);
         }
         self.add_appended_zip();
         let mut appended = embedded::search(self.bytes, self.unclaimed.clone(), Scope::Overlay, poll);

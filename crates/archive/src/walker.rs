@@ -48,6 +48,8 @@ pub(crate) struct Walker<'a> {
     owner: Option<String>,
     visit: &'a mut Visitor<'a>,
     is_visiting: bool,
+    /// Whether a [fragment](Self::fragment) is being read.
+    is_in_fragment: bool,
     /// The path of the archive that is being read.
     path: Vec<String>,
     /// The number of members so far, including those that could not be read.
@@ -90,6 +92,7 @@ impl<'a> Walker<'a> {
             owner: None,
             visit,
             is_visiting: false,
+            is_in_fragment: false,
             path: Vec::new(),
             entries: 0,
             direct_entries: 0,
@@ -165,6 +168,16 @@ impl<'a> Walker<'a> {
             walker.count(bytes.len() as u64)?;
             walker.scan(bytes)
         })
+    }
+
+    /// Like [`Self::member`], for an archive of which only pieces may be present, as in a memory image.
+    ///
+    /// Its readable members are scanned. Damage is expected, and is not a problem of the stored file.
+    pub(crate) fn fragment(&mut self, name: &str, bytes: &[u8]) -> Result {
+        let outer = mem::replace(&mut self.is_in_fragment, true);
+        let result = self.member(name, bytes);
+        self.is_in_fragment = outer;
+        result
     }
 
     /// Like [`Self::member`], for an archive whose members the caller has passed on already.
@@ -293,6 +306,9 @@ impl<'a> Walker<'a> {
 
     /// Records a problem of the current archive.
     pub(crate) fn problem(&mut self, Fault { problem, mut detail }: Fault) {
+        if self.is_in_fragment && problem == ArchiveProblem::Damaged {
+            return;
+        }
         if problem != ArchiveProblem::ContainerBytes {
             self.ledger.add_fault();
         }
@@ -442,7 +458,7 @@ impl<'a> Walker<'a> {
 
     /// Counts the member at the current path, which is no archive, as skipped if it looks encrypted.
     fn weigh_if_opaque(&mut self, content: &[u8]) {
-        if self.extras.wanted.is_empty() && opaque::is_opaque(content, self.options) {
+        if self.extras.wanted.is_empty() && !self.is_in_fragment && opaque::is_opaque(content, self.options) {
             self.ledger.add_fault();
             self.has_opaque_member = true;
         }

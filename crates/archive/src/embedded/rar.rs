@@ -14,6 +14,8 @@ pub(crate) struct Blocks {
     pub(crate) end: usize,
     /// Whether that block ends the archive. Otherwise, the archive is encrypted, truncated or has no end marker.
     pub(crate) is_complete: bool,
+    /// Whether encrypted headers follow that block.
+    pub(crate) is_encrypted: bool,
     /// Whether the main header is followed by another block or by encrypted headers.
     pub(crate) has_content: bool,
 }
@@ -38,8 +40,9 @@ pub(crate) fn walk(bytes: &[u8]) -> Option<Blocks> {
         rest = rest.get(to_usize(length)..).unwrap_or_default();
         (next, count) = (following, count + 1);
     }
-    let has_content = count > 1 || matches!(next, Next::Encrypted);
-    Some(Blocks { end: bytes.len() - rest.len(), is_complete: matches!(next, Next::End), has_content })
+    let is_encrypted = matches!(next, Next::Encrypted);
+    let has_content = count > 1 || is_encrypted;
+    Some(Blocks { end: bytes.len() - rest.len(), is_complete: matches!(next, Next::End), is_encrypted, has_content })
 }
 
 fn is_main_header_v4(block: &[u8]) -> Option<bool> {

@@ -24,6 +24,8 @@ const MAX_VERIFIED_BYTES: usize = 512;
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(crate) enum Scope {
     Data,
+    /// Like `Data`, in a large file such as a memory image. A RAR archive without an end ends at its last block.
+    Image,
     /// The data after a program.
     Overlay,
 }
@@ -61,7 +63,7 @@ pub(crate) fn search(bytes: &[u8], range: Range<usize>, scope: Scope, poll: Poll
         let block_end = range.end.min(position + BLOCK_BYTES);
         let block = &bytes[position..bytes.len().min(block_end + MAX_SIGNATURE_BYTES)];
         let may_match = match scope {
-            Scope::Data => may_have_signature::<4>(block),
+            Scope::Data | Scope::Image => may_have_signature::<4>(block),
             Scope::Overlay => may_have_signature::<6>(block),
         };
         if !may_match {
@@ -74,8 +76,15 @@ pub(crate) fn search(bytes: &[u8], range: Range<usize>, scope: Scope, poll: Poll
         hits.sort_unstable_by_key(|(at, _)| *at);
         for (at, locate) in hits.drain(..) {
             if (position..block_end).contains(&at)
-                && let Some(archive) = locate(bytes, at)
+                && let Some(mut archive) = locate(bytes, at)
             {
+                // A fragment would otherwise extend over gigabytes, and hide the archives in them.
+                if scope == Scope::Image
+                    && let Some(blocks) = rar::walk(&bytes[archive.start..])
+                    && !blocks.is_encrypted
+                {
+                    archive.end = archive.start + blocks.end;
+                }
                 // A ZIP file is found by its end, after the archives that it stores.
                 found.truncate(found.iter().rposition(|earlier| earlier.start < archive.start).map_or(0, |at| at + 1));
                 position = archive.end;

@@ -59,7 +59,7 @@ impl Walker<'_> {
 
     /// Records that the end of the current archive is missing.
     pub(crate) fn mark_truncated(&mut self) {
-        if self.truncated.as_ref().is_none_or(|known| self.path.len() < known.len()) {
+        if !self.is_in_fragment && self.truncated.as_ref().is_none_or(|known| self.path.len() < known.len()) {
             self.truncated = Some(self.path.clone());
         }
     }

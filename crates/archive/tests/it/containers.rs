@@ -277,6 +277,12 @@ fn archives_embedded_in_a_large_file_or_member_are_opened_or_reported() {
     let embed = "zip -q inner.zip a; { head -c 5000 /dev/zero; cat inner.zip; head -c 70000 /dev/zero; } >";
     let script = "{ echo '#!/bin/sh'; seq -f 'echo %g' 1000; tar c a; } > out.run";
     let cabinet = "gcab -c inner.cab b c; { head -c 5000 /dev/zero; cat inner.cab; } > out.raw";
+    // The cabinet's data is missing, as if its next page were elsewhere in a memory image.
+    let fragment = "gcab -c inner.cab b; { head -c 5000 /dev/zero; head -c 62 inner.cab; head -c 9000 /dev/zero; } >";
+    let image = pack(&format!("{fragment} out.raw"));
+    let walked = archive::walk(&image, "stored", &options, with_spill(), &mut |_| ControlFlow::Continue(()));
+    assert!(walked.unwrap().0.problems.is_empty());
+
     for (bytes, expected, problems) in [
         (pack(&format!("{embed} out.raw")), vec!["[offset 5000]", "a"], vec![]),
         (pack(&format!("{embed} raw; tar cf out.tar raw")), vec!["raw", "[offset 5000]", "a"], vec![ContainerBytes]),

@@ -82,7 +82,8 @@ impl<'a> FolderReader<'a> {
         let (data, size, is_intact) = self.rest.next_block().ok_or_else(Fault::truncated)?;
         self.has_checksum_failure |= !is_intact;
         match size {
-            0 => return Err(Fault::unsupported("split across cabinets")),
+            // Zeros or other foreign data in place of a block also have this size.
+            0 if is_intact && !data.is_empty() => return Err(Fault::unsupported("split across cabinets")),
             1..=MAX_BLOCK_BYTES => self.block.resize(size, 0),
             _ => return Err(Fault::damaged("invalid block size")),
         }

@@ -24,10 +24,43 @@ const SIGNATURES: [(&[u8], &str); 12] = [
     (b"\x89PNG", "an image"),
     (b"\xff\xd8\xff", "an image"),
 ];
+/// Number of bytes at the start of a file in which text has no zero byte, unless it is all UTF-16.
+const START_BYTES: usize = 16;
+/// Minimum number of characters in a passage of UTF-16 inside other text.
+const MIN_WIDE_CHARACTERS: usize = 4;
 
 /// Decodes UTF-8 or UTF-16. Bytes that are invalid in UTF-8 are taken for Windows-1252.
 pub(crate) fn to_text(bytes: &[u8]) -> Result<Cow<'_, str>, ReadError> {
     let utf16 = types::text::from_utf16(bytes);
+    let first_zero = bytes.iter().position(|byte| *byte == 0);
+    if utf16.is_none() && first_zero.is_some_and(|offset| offset >= START_BYTES) {
+        let narrowed = narrow_wide_passages(bytes);
+        return decode(&narrowed, None).map(|text| Cow::Owned(text.into_owned()));
+    }
+    decode(bytes, utf16)
+}
+
+/// Removes the zero bytes from passages of ASCII in UTF-16, such as a quote from a sample's configuration.
+fn narrow_wide_passages(bytes: &[u8]) -> Vec<u8> {
+    let is_wide = |pair: &&[u8; 2]| pair[1] == 0 && (pair[0].is_ascii_graphic() || pair[0].is_ascii_whitespace());
+    let mut narrowed = Vec::with_capacity(bytes.len());
+    let mut rest = bytes;
+    while let Some((first, others)) = rest.split_first() {
+        let passage = rest.as_chunks::<2>().0.iter().take_while(is_wide);
+        let length = passage.clone().count();
+        if length >= MIN_WIDE_CHARACTERS {
+            narrowed.extend(passage.map(|pair| pair[0]));
+            rest = &rest[2 * length..];
+        } else {
+            narrowed.push(*first);
+            rest = others;
+        }
+    }
+    narrowed
+}
+
+/// Returns the text of `bytes`, which is `utf16` if they have that encoding.
+fn decode(bytes: &[u8], utf16: Option<String>) -> Result<Cow<'_, str>, ReadError> {
     if let Some(format) = binary_format(utf16.as_ref().map_or(bytes, String::as_bytes)) {
         return Err(ReadError::NotText { format });
     }
@@ -63,7 +96,7 @@ fn binary_format(bytes: &[u8]) -> Option<&'static str> {
     let is_pdf =
         lines.map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)).any(|it| it.starts_with(b"%PDF-"));
     let known = SIGNATURES.iter().find(|(signature, _)| bytes.starts_with(signature)).map(|(_, format)| *format);
-    let is_binary = || start(16).contains(&0) || has_many_controls(start(4096)) || has_many_controls(bytes);
+    let is_binary = || start(START_BYTES).contains(&0) || has_many_controls(start(4096)) || has_many_controls(bytes);
     known.or(is_pdf.then_some("a PDF document")).or_else(|| is_binary().then_some("binary data"))
 }
 

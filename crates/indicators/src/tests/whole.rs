@@ -31,6 +31,13 @@ fn binary_input_is_refused() {
 }
 
 #[test]
+fn passage_of_utf16_inside_other_text_is_read() {
+    let wide: String = fill("{sha1}\r\n").chars().flat_map(|character| [character, '\0']).collect();
+    let before = "{md5}\n".repeat(10);
+    assert_eq!(describe(&reading(&[before.as_str(), &wide].concat())), describe(&reading("{md5}\n{sha1}\n")));
+}
+
+#[test]
 fn limits_count_distinct_values() {
     let text = fill("{md5}\n{md5}\n# {sha1}\n{other}\na.example");
     let limits = Limits { bytes: text.len(), indicators: 4, hashes: 2 };

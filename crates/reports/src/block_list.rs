@@ -25,22 +25,44 @@ const MIN_SAMPLED_ENTRIES: usize = 8;
 const DENSE_FILTERS: usize = SAMPLE / 64;
 /// Maximum number of matches in a block list. It also bounds the condition's time.
 const MAX_MATCHES: usize = 50;
+/// The first 8 bytes of a list of filters in Adblock Plus's syntax.
+const FILTER_HEADERS: [&[u8; 8]; 2] = [b"[Adblock", b"! Title:"];
+/// Typical size of a filter. It gives the minimum size of a list that has a header.
+const FILTER_BYTES: usize = 32;
 
 /// Returns whether a block list lowers the grade of the indicator's hits.
 pub(crate) fn applies_to(indicator: &ReportIndicator) -> bool {
-    indicator.is_text() && indicator.kind != IndicatorKind::FileName && !indicator.possible
+    indicator.is_text() && indicator.directories.is_empty() && !indicator.possible
 }
 
 /// Returns a condition that is true if every match of a token is in a block list, given its number of patterns.
-pub(crate) fn condition(patterns: usize) -> String {
+pub(crate) fn condition(kind: IndicatorKind, patterns: usize) -> String {
+    let other_spellings = if patterns > ENTRY_PATTERNS { "not any of ($text_*, $utf16_*) and " } else { "" };
+    // A list with one file name per line may be a host's directory listing.
+    if kind == IndicatorKind::FileName {
+        return format!("{other_spellings}{}", has_filter_header());
+    }
+    format!("{other_spellings}({} or {})", has_filter_header(), all_matches_are_entries())
+}
+
+/// Tests for a long file that starts like a list of filters. Such lists mix too many kinds of filter to be sampled.
+fn has_filter_header() -> String {
+    let tests = FILTER_HEADERS.map(|header| {
+        let words = header.as_chunks::<4>().0;
+        format!("uint32be(0)=={} and uint32be(4)=={}", u32::from_be_bytes(words[0]), u32::from_be_bytes(words[1]))
+    });
+    format!("(filesize >= {} and ({}))", MIN_ENTRIES * FILTER_BYTES, tests.join(" or "))
+}
+
+/// Tests whether the samples of every match look like a list.
+fn all_matches_are_entries() -> String {
     let near = sample_before(&format!("@[i] + {}", SAMPLE / 2));
     // The second sample lies towards the middle of the file.
     let far =
         sample_before(&format!("math.abs(@[i] + {DISTANCE} - {} * math.to_number(@[i] * 2 > filesize))", 2 * DISTANCE));
-    let is_list = format!("({} or {} or {}) and {}", filters(), lines(), json_array(), is_text());
-    let other_spellings = if patterns > ENTRY_PATTERNS { "not any of ($text_*, $utf16_*) and " } else { "" };
+    let is_list = format!("({} or {} or {} or {}) and {}", filters(), lines(), hosts(), json_array(), is_text());
     format!(
-        "{other_spellings}for all of ($text, $utf16) : (# == 0 or (# <= {MAX_MATCHES} and \
+        "for all of ($text, $utf16) : (# == 0 or (# <= {MAX_MATCHES} and \
          for all i in (1..#) : (for all s in ({near}, {far}) : ({is_list}))))"
     )
 }
@@ -58,19 +80,22 @@ fn filters() -> String {
     entries(&count(b"^"), &format!("{} >= n and ({is_entry})", count(b"|")))
 }
 
-/// Tests for lines with one value each, and for a hosts file. The lines of a log have a time or more fields.
+/// Tests for lines with one value each. The lines of a log have a time or more fields.
 fn lines() -> String {
-    let dots = count(b".");
-    let spaces = count(b" \t");
-    let few_colons = format!("{} * 4 <= n", count(b":"));
-    let values = format!("{spaces} * 4 <= n and ({few_colons} or {} >= n)", count(b"/"));
+    let is_value = format!("{} * 4 <= n and ({} * 4 <= n or {} >= n)", count(b" \t"), count(b":"), count(b"/"));
+    // In a JSON string, each line ends with a backslash and an `n`.
+    let line_ends = format!("{}, {}", count(b"\n"), count(b"\\"));
+    entries(&line_ends, &format!("{} >= n - 1 and {} * 4 <= n and {is_value}", count(b"."), count(b",;|\"")))
+}
+
+/// Tests for a hosts file. Each entry has one separator, and so does a comment such as `# [moth.example]`.
+fn hosts() -> String {
+    let separators = format!("{} - {}", count(b" \t"), count(b"#"));
     // These are the digits of 0.0.0.0 or 127.0.0.1. A DNS cache has other addresses.
     let zeros = count(b"0");
     let is_blocked = format!("{zeros} * 2 >= n * 7 or ({zeros} * 4 >= n * 7 and {} * 8 >= n * 7)", count(b"7"));
-    let hosts = format!("{spaces} * 2 <= n * 3 and {few_colons} and {dots} >= n * 3 and ({is_blocked})");
-    // In a JSON string, each line ends with a backslash and an `n`.
-    let line_ends = format!("{}, {}", count(b"\n"), count(b"\\"));
-    entries(&line_ends, &format!("{dots} >= n - 1 and {} * 4 <= n and (({values}) or ({hosts}))", count(b",;|\"")))
+    let has_two_fields = format!("n * 2 <= {} * 3 and {} * 4 <= n", count(b"\n\\"), count(b":,;|\""));
+    entries(&separators, &format!("{has_two_fields} and {} >= n * 3 and ({is_blocked})", count(b".")))
 }
 
 /// Tests for a flat JSON array of values. Records have brackets, keys, or fewer commas than strings.

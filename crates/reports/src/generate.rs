@@ -109,7 +109,7 @@ fn text_body(indicator: &ReportIndicator) -> String {
     }
     let mut patterns = token::patterns(kind, value);
     let is_token = if block_list::applies_to(indicator) {
-        format!("({ANY_TOKEN} and not ({}))", block_list::condition(patterns.len()))
+        format!("({ANY_TOKEN} and not ({}))", block_list::condition(kind, patterns.len()))
     } else {
         ANY_TOKEN.to_owned()
     };

@@ -260,6 +260,7 @@ fn block_lists_are_told_from_records_in_both_encodings() {
     let layouts = [
         ("possible", "@\r\n"),
         ("possible", "127.0.0.1\t@\n"),
+        ("possible", "# [site.example]\n127.0.0.1 @\n\n"),
         ("possible", "http://@:8080/a/b.sh\n"),
         ("possible", "    \"@\",\n"),
         ("possible", r"0.0.0.0 @\n"),
@@ -288,6 +289,25 @@ fn block_lists_are_told_from_records_in_both_encodings() {
     hits.sort();
     expected.sort();
     assert_eq!(hits, expected);
+}
+
+#[test]
+fn value_in_a_long_list_of_filters_with_a_header_is_only_possible() {
+    let fixture = CorpusFixture::start();
+    let filter = "@@/lampsrv.exe$script,domain=a.example|moth.example.com\n";
+    let others = "site.example##.banner, .popup > div:has(a)\n".repeat(1000);
+    fixture.write("files/ws-1/list.txt", &format!("[Adblock Plus 2.0]\n{filter}{others}"));
+    fixture.write("files/ws-2/list.txt", &format!("! Title: Filters\n{others}{filter}"));
+    fixture.write("files/ws-3/list.txt", &format!("! Title: Filters\n{filter}"));
+    fixture.write("files/ws-4/list.txt", &format!("{others}{filter}"));
+    let _worker = start(&fixture, &[]);
+    fixture.write("iocs.txt", "lampsrv.exe\nmoth.example.com\n");
+    let answer = Answer::of(&fixture, &["add", "iocs.txt"]);
+    for value in ["lampsrv.exe", "moth.example.com"] {
+        let mut hits = answer.hits(value);
+        hits.sort();
+        assert_eq!(hits, ["ws-1 possible token", "ws-2 possible token", "ws-3 strong token", "ws-4 strong token"]);
+    }
 }
 
 #[test]

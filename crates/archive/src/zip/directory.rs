@@ -52,10 +52,17 @@ pub(super) fn after_end(bytes: &[u8], end_record: u64) -> &[u8] {
     le16(end, 20).and_then(|comment| end.get(END_BYTES + usize::from(comment)..)).unwrap_or_default()
 }
 
+/// Returns the comment of the end record at `end_record`.
+pub(super) fn comment(bytes: &[u8], end_record: u64) -> &[u8] {
+    let length = le16(clamp(bytes, end_record, u64::MAX), 20).unwrap_or(0);
+    clamp(bytes, end_record + END_BYTES as u64, u64::from(length))
+}
+
 pub(super) struct Directory {
     /// The position of the end record.
     pub(super) end_record: u64,
-    start: u64,
+    /// The position of the first record.
+    pub(super) start: u64,
     size: u64,
     entries: u64,
     /// The amount to add to each stored offset, using wrapping arithmetic. This corrects the offsets if data was

@@ -3,6 +3,8 @@
 //! ZIP programs can find different members in an unusual file, because some read the central directory and others read
 //! the local headers. This module scans the entries in the central directory, and also searches the gaps between them
 //! for unlisted entries. The same search handles truncated and concatenated files.
+//!
+//! The bytes of an oversized file are not scanned, so its comment and the other data in its gaps become members.
 
 mod crypto;
 mod directory;
@@ -23,9 +25,14 @@ use crate::{
     walker::Walker,
 };
 
+/// Maximum size of a data descriptor, which is the only ordinary content of a gap.
+const MAX_DESCRIPTOR_BYTES: usize = 24;
+const COMMENT: &str = "[comment]";
+
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let size = bytes.len() as u64;
-    let mut reader = Reader { bytes, walker, extractor: Extractor::new(), position: 0, overlap_left: size };
+    let mut reader =
+        Reader { bytes, walker, extractor: Extractor::new(), position: 0, overlap_left: size, entries_end: size };
     let end_record = match Directory::find(bytes, reader.walker.deadline()) {
         Some(directory) if directory.is_split => {
             reader.walker.problem(Fault::unsupported("split archive"));
@@ -39,6 +46,10 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         walker.mark_truncated();
         return Err(Fault::damaged("no central directory").into());
     };
+    let comment = directory::comment(bytes, end_record);
+    if walker.is_oversized(bytes) && !comment.is_empty() {
+        walker.member(COMMENT, comment)?;
+    }
     walker.trailing(directory::after_end(bytes, end_record))
 }
 
@@ -51,6 +62,8 @@ struct Reader<'w, 'a> {
     /// Remaining budget, in bytes, for reading entries that overlap earlier ones. It keeps the work linear in the
     /// file's size.
     overlap_left: u64,
+    /// The offset of the central directory, or the file's size if it has none.
+    entries_end: u64,
 }
 
 impl Reader<'_, '_> {
@@ -63,10 +76,12 @@ impl Reader<'_, '_> {
         if let Some(fault) = fault {
             self.walker.problem(fault);
         }
+        self.entries_end = directory.start;
         for (index, &(offset, record)) in positions.iter().enumerate() {
             self.read_unlisted(offset.min(directory.end_record))?;
             // If the file is truncated, its last end record may belong to a nested, uncompressed ZIP file.
             if index == 0 && self.position > directory.end_record {
+                self.entries_end = self.bytes.len() as u64;
                 return Ok(false);
             }
             let next = positions.get(index + 1).map_or(directory.end_record, |(offset, _)| *offset);
@@ -111,6 +126,7 @@ impl Reader<'_, '_> {
 
     /// Reads the entries whose local headers start between the current position and `end`.
     fn read_unlisted(&mut self, end: u64) -> Result {
+        let mut gap_start = self.position;
         while self.position + LOCAL_SIGNATURE.len() as u64 <= end {
             let gap = clamp(self.bytes, self.position, end - self.position);
             let Some(distance) = long_pass::find(gap, LOCAL_SIGNATURE, self.walker.deadline(), Some) else {
@@ -126,9 +142,21 @@ impl Reader<'_, '_> {
             if entry.has_descriptor() {
                 entry.apply_descriptor(&rest[header_bytes..], self.walker.deadline());
             }
+            self.read_gap(gap_start..self.position)?;
             self.read(&entry, self.position + header_bytes as u64, 0)?;
+            gap_start = self.position;
         }
-        Ok(())
+        self.read_gap(gap_start..end)
+    }
+
+    /// Scans bytes of an oversized file that belong to no entry, unless they are all zeros.
+    fn read_gap(&mut self, range: Range<u64>) -> Result {
+        let gap = clamp(self.bytes, range.start, range.end.min(self.entries_end).saturating_sub(range.start));
+        let is_needed = gap.len() > MAX_DESCRIPTOR_BYTES && self.walker.is_oversized(self.bytes);
+        if !is_needed || long_pass::is_zero(gap, self.walker.deadline()) {
+            return Ok(());
+        }
+        self.walker.member(&format!("[offset {}]", range.start), gap)
     }
 
     /// Returns whether the entry at `range` may be read. An entry that overlaps earlier ones is reported as damage, but

@@ -299,3 +299,24 @@ fn archives_embedded_in_a_large_file_or_member_are_opened_or_reported() {
         assert_eq!(report.problems.iter().map(|part| part.problem).collect::<Vec<_>>(), problems, "{expected:?}");
     }
 }
+
+#[test]
+fn gaps_and_the_comment_are_members_only_of_an_oversized_zip_file() {
+    let zip = |gap_bytes: usize, entry_bytes: usize| {
+        pack(&format!(
+            r#"python3 -c '
+import zipfile
+with zipfile.ZipFile("out.zip", "w") as archive:
+    archive.writestr("a", "x" * {entry_bytes})
+    archive.fp.write(b"g" * {gap_bytes})
+    archive.start_dir = archive.fp.tell()
+    archive.writestr("b", "y" * 1000)
+    archive.comment = b"note"'"#
+        ))
+    };
+    let walked = |bytes: &[u8]| walk(bytes, 1 << 30, with_spill());
+    assert_eq!(walked(&zip(100, 100)), (vec![], "a b".to_owned()));
+    assert_eq!(walked(&zip(0, 4000)), (vec![ContainerBytes], "a b [comment]".to_owned()));
+    assert_eq!(walked(&zip(100, 4000)), (vec![ContainerBytes], "a [offset 4031] b [comment]".to_owned()));
+    assert!(walked(&zip(5000, 100)).0.contains(&MemberSizeLimit));
+}

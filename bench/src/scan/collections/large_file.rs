@@ -21,7 +21,7 @@ const ADDED_RULE: &str = "large_file_added";
 const MIN_UPDATE_RATIO: f64 = 2.0;
 
 impl Comparison<'_> {
-    /// Adds the rows for a file of `bytes` bytes. This adds a rule to the rules, so call it once.
+    /// Adds the rows for a file of `bytes` bytes. This replaces the rules, so call it once.
     pub(super) fn measure_large_file(&self, bytes: u64, rows: &mut Vec<Row>) -> Result<()> {
         let dir = tempfile::tempdir().context("failed to create a directory for the large file")?;
         let tree = dir.path().canonicalize().context("failed to resolve the temporary directory")?;
@@ -32,10 +32,11 @@ impl Comparison<'_> {
         let cluster = Cluster::start(self.cores, &[])?;
         let location = tree.to_str().context("the corpus path is not UTF-8")?;
         cluster.dragnet(&["corpus", "add", NAME, location, "--scan-large-files", "--max-container-size", "1TiB"])?;
+        let added = format!("rule {ADDED_RULE} {{ strings: $a = \"{PLANTED}\" condition: $a and filesize > 0 }}");
         let ((first, update), memory) = with_peak_memory(cluster.worker_pid(), || {
             let first = cluster.sweep(NAME, &self.commands.rules, &Corpora::named(NAME))?.time;
             let mut rules = File::options().append(true).open(&self.commands.rules)?;
-            writeln!(rules, "rule {ADDED_RULE} {{ strings: $a = \"{PLANTED}\" condition: $a and filesize > 0 }}")?;
+            writeln!(rules, "{added}")?;
             let update = cluster.sweep(NAME, &self.commands.rules, &Corpora::named(NAME))?.time;
             Ok((first.as_secs_f64(), update.as_secs_f64()))
         })?;
@@ -61,6 +62,12 @@ impl Comparison<'_> {
             let theirs: BTreeSet<_> = parse_lines(&printed, &tree).into_iter().map(|(rule, _)| rule).collect();
             let what = format!("{label}: findings that differ from {peer}");
             rows.push(Row::expect_equal(&what, "findings", ours.symmetric_difference(&theirs).count() as u64, 0));
+        }
+        fs::write(&self.commands.rules, added).context("failed to write the added rule")?;
+        for peer in self.args.peers.iter().map(|peer| peer.side()) {
+            let (seconds, _) = run_peer(self.commands.command(peer, &tree)?.arg("-r"))?;
+            let what = format!("{label}: update against {peer} with only the added rule");
+            rows.push(Row::against_peer(&what, "s", update, seconds, Better::Lower));
         }
         let what = format!("{label}: private memory of the worker and its scanners");
         rows.push(Row::standalone(&what, "MiB", memory).with_ours_below(MAX_MEMORY_MIB));

@@ -3424,6 +3424,11 @@ export interface components {
              * @description The modification time. Null for objects in buckets and for archive members.
              */
             modified_at: string | null;
+            /**
+             * Format: int32
+             * @description Number of UPX-packed programs among the file and its members. Rules see only their packed bytes.
+             */
+            packed_programs: number;
             sha1: string;
             sha256: string;
             /**
@@ -4276,6 +4281,8 @@ export interface components {
             reports: components["schemas"]["HostReport"][];
             /** @description Whether `reports` may lack hits, for a reason in `report_notes`. Such a host is never `clean`. */
             reports_incomplete: boolean;
+            /** @description The contents that were not searched, weighed as for a report. `largest` is empty in a list of hosts. */
+            skipped: components["schemas"]["SkippedEvidence"];
             status: components["schemas"]["HostStatus"];
         };
         /** @description One host, with some of its unscanned files. */
@@ -4402,7 +4409,8 @@ export interface components {
          *
          *     `incomplete` means that there is no open finding, but that some files may lack a result. `unknown` means that no
          *     existing file has the host. A host with `no_open_findings` is fully scanned, and has closed or suppressed findings,
-         *     a strong hit of a report, or `reports_incomplete`.
+         *     a strong hit of a report, or `reports_incomplete`. It may also have files in unsupported formats, if `skipped` is
+         *     not `decisive`.
          * @enum {string}
          */
         HostStatus: "open_findings" | "incomplete" | "unknown" | "no_open_findings" | "clean";
@@ -4498,6 +4506,11 @@ export interface components {
             index_excluded: number;
             listing_overdue_since: components["schemas"]["Time"] | null;
             outcomes: components["schemas"]["HuntOutcomes"];
+            /**
+             * Format: int64
+             * @description The number of UPX-packed programs among the scanned files and their members. They change no outcome.
+             */
+            packed_programs: number;
             /**
              * Format: int64
              * @description The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
@@ -4688,6 +4701,8 @@ export interface components {
         };
         /** @description The answer for one indicator. */
         IndicatorResult: {
+            /** @description The ends of the directories in which a file name is strong evidence. Absent if its grade is the same in all. */
+            directories?: string[];
             /** @description Whether the whole indicator is dismissed. */
             dismissed: boolean;
             /**
@@ -5214,6 +5229,11 @@ export interface components {
                 index_excluded: number;
                 listing_overdue_since: components["schemas"]["Time"] | null;
                 outcomes: components["schemas"]["HuntOutcomes"];
+                /**
+                 * Format: int64
+                 * @description The number of UPX-packed programs among the scanned files and their members. They change no outcome.
+                 */
+                packed_programs: number;
                 /**
                  * Format: int64
                  * @description The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
@@ -6637,6 +6657,11 @@ export interface components {
              */
             members: number;
             name: string;
+            /**
+             * Format: int32
+             * @description Number of UPX-packed programs among the file and its members. They do not change the verdict.
+             */
+            packed_programs: number;
             /** @description The reasons why the scan is incomplete: some rules have no result for the file or for a part of it. */
             problems: string[];
             /** @description The rulesets that ran. */

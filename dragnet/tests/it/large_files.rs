@@ -76,3 +76,25 @@ fn large_file_and_member_have_the_findings_and_offsets_of_yara() {
         }
     }
 }
+
+#[test]
+fn update_opens_the_embedded_archives_of_a_large_file_again() {
+    let fixture = CorpusFixture::start();
+    fixture.write("note", &"first second ".repeat(50));
+    fixture.write("files/plain.raw", &format!("{}first second", "\0".repeat(9000)));
+    let script = "zip -q inner.zip note; { head -c 5000 /dev/zero; cat inner.zip; head -c 70000 /dev/zero; } > files/a";
+    assert!(Command::new("sh").args(["-c", script]).current_dir(fixture.path("")).status().unwrap().success());
+    let _worker = fixture.worker_with_env("worker-a", &[("DRAGNET_MIN_FREE_TEMP", "1KiB".to_owned())]);
+    fixture.ok(&["corpus", "add", "files", "files", "--max-file-size", "4KiB", "--scan-large-files"]);
+    let mut rules = Vec::new();
+    for (word, start) in [("first", 0), ("second", 6)] {
+        rules.push(format!("rule {word} {{ strings: $a = \"{word}\" condition: $a }}\n"));
+        fixture.write("large.yar", &rules.concat());
+        fixture.ok(&["rules", "push", "large.yar"]);
+        fixture.catch_up();
+        let findings = fixture.objects(&["findings"]);
+        for (stored, offset) in [("/a", start), ("/plain.raw", 9000 + start)] {
+            assert!(matches_in(&findings, stored).contains(&(word.to_owned(), "$a".to_owned(), offset)), "{stored}");
+        }
+    }
+}

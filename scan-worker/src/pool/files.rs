@@ -69,6 +69,8 @@ pub struct SegmentFiles {
     pub identified: BTreeSet<FileOrdinal>,
     /// The files whose stored identity has their own MD5 and SHA-1, even if it lacks members.
     pub with_all_hashes: BTreeSet<FileOrdinal>,
+    /// The files in which an earlier scan found no archive. Empty unless the job only updates results.
+    pub plain_files: BTreeSet<FileOrdinal>,
     /// The access to the worker's cache of results. If `None`, every file is scanned.
     pub reuse: Option<Arc<Reuse>>,
 }
@@ -96,6 +98,7 @@ impl SegmentFiles {
             listed_archives: BTreeSet::new(),
             identified: BTreeSet::new(),
             with_all_hashes: BTreeSet::new(),
+            plain_files: BTreeSet::new(),
             reuse: None,
         }
     }

@@ -621,6 +621,7 @@ fn scan_input(
     let mut unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
     if let Some(unpack) = &mut unpack {
         unpack.skips_own_hashes = !is_touched && files.keeps_stored_hashes(file);
+        unpack.is_known_plain = unpack.skips_own_hashes && files.plain_files.contains(&file) && !encoding.is_encoded();
     }
     let context = InFlight {
         task: Arc::clone(&batch.task),

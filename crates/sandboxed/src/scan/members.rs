@@ -128,7 +128,11 @@ impl Container<'_> {
             members.iter_mut().for_each(|members| members.add(member.content));
             scan.visit(scanner, member)
         };
-        let walked = archive::walk(bytes, &file_name(self.path), &options, extras, &mut visit);
+        let walked = if self.unpack.is_known_plain {
+            None
+        } else {
+            archive::walk(bytes, &file_name(self.path), &options, extras, &mut visit)
+        };
         let Some((mut report, uses_passwords)) = walked else {
             if !archive::is_opaque(bytes, &options) {
                 return None;

@@ -36,6 +36,8 @@ pub struct Unpack {
     pub hash_members: bool,
     /// Whether an oversized file's own hashes are left out, because the caller has them. Members are not affected.
     pub skips_own_hashes: bool,
+    /// Whether an earlier scan found no archive in this content, so that it is not searched for one again.
+    pub is_known_plain: bool,
     /// When to hash a member and list it in [`Unpacked::members`].
     pub list_members: HashPolicy,
     /// Enrichment data for archive members, keyed by SHA-256. Members without an entry get the default values.
@@ -52,6 +54,7 @@ impl Unpack {
             passwords,
             hash_members: false,
             skips_own_hashes: false,
+            is_known_plain: false,
             list_members: HashPolicy::Never,
             member_enrichment: BTreeMap::new(),
         }

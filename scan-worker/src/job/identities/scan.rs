@@ -115,6 +115,10 @@ impl SegmentIdentities {
         if prepared.iter().all(|it| it.target.from.is_some()) {
             files.listed_archives =
                 files.ordinals().filter(|file| members(*file).is_some_and(|members| !members.is_empty())).collect();
+            let is_plain = |file: &FileOrdinal| {
+                self.known.get(*file).is_some_and(|identity| identity.contents == Contents::NOT_ARCHIVE)
+            };
+            files.plain_files = files.ordinals().filter(is_plain).collect();
         }
         let is_identified = |file: &FileOrdinal| {
             let identity = files.hashes.as_ref().and_then(|hashes| hashes.get(*file)).and(self.known.get(*file));

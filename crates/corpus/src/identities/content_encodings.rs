@@ -25,12 +25,14 @@ pub(super) fn encode(rows: &Digest, encodings: &BTreeMap<FileOrdinal, ContentEnc
         body.extend(file.0.to_le_bytes());
         body.extend(encoding.to_bytes());
     }
-    if body.is_empty() { body } else { trailer::encode(SKIPPABLE_MAGIC, rows, &body) }
+    let digest = trailer::with_magic(SKIPPABLE_MAGIC, rows);
+    if body.is_empty() { body } else { trailer::encode(SKIPPABLE_MAGIC, &digest, &body) }
 }
 
 /// Returns the encodings in the frame at the end of `bytes`, or `None` if there is no intact one.
 pub(super) fn decode(rows: &Digest, mut bytes: &[u8]) -> Option<BTreeMap<FileOrdinal, ContentEncoding>> {
-    let mut fields = FieldReader(trailer::take(SKIPPABLE_MAGIC, rows, &mut bytes)?);
+    let digest = trailer::with_magic(SKIPPABLE_MAGIC, rows);
+    let mut fields = FieldReader(trailer::take(SKIPPABLE_MAGIC, &digest, &mut bytes)?);
     let mut encodings = BTreeMap::new();
     while !fields.is_empty() {
         let file = FileOrdinal(u32::from_le_bytes(fields.array()?));

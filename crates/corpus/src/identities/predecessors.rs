@@ -59,12 +59,14 @@ pub(super) fn encode(rows: &Digest, predecessors: &BTreeMap<FileOrdinal, Predece
         body.extend_from_slice(predecessor.sha256.as_bytes());
         push_optional(&mut body, predecessor.first_seen.map(|time| time.0.to_le_bytes()));
     }
-    if body.is_empty() { body } else { trailer::encode(SKIPPABLE_MAGIC, rows, &body) }
+    let digest = trailer::with_magic(SKIPPABLE_MAGIC, rows);
+    if body.is_empty() { body } else { trailer::encode(SKIPPABLE_MAGIC, &digest, &body) }
 }
 
 /// Removes the frame at the end of `bytes`, and returns its predecessors. Returns `None` if there is no intact one.
 pub(super) fn take(rows: &Digest, bytes: &mut &[u8]) -> Option<BTreeMap<FileOrdinal, Predecessor>> {
-    let mut fields = FieldReader(trailer::take(SKIPPABLE_MAGIC, rows, bytes)?);
+    let digest = trailer::with_magic(SKIPPABLE_MAGIC, rows);
+    let mut fields = FieldReader(trailer::take(SKIPPABLE_MAGIC, &digest, bytes)?);
     let mut predecessors = BTreeMap::new();
     while !fields.is_empty() {
         let file = FileOrdinal(u32::from_le_bytes(fields.array()?));

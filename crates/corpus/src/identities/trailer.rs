@@ -12,6 +12,13 @@ use super::encoding::push_len;
 
 const CHECKSUM_BYTES: usize = 32;
 
+/// Returns a digest to use in place of `rows`, so that a frame's checksum also covers its `magic`.
+///
+/// Otherwise, a damaged magic could make the frame pass as one of another kind. The frames of release 0.6 use `rows`.
+pub(super) fn with_magic(magic: u32, rows: &Digest) -> Digest {
+    Digest::of_parts([&rows.as_bytes()[..], &magic.to_le_bytes()[..]])
+}
+
 pub(crate) fn encode(magic: u32, rows: &Digest, body: &[u8]) -> Vec<u8> {
     let mut frame = magic.to_le_bytes().to_vec();
     push_len(&mut frame, body.len() + CHECKSUM_BYTES + size_of::<u32>());

@@ -92,6 +92,7 @@ impl<'s> Slot<'s> {
             unpack: self.server.config.unpack.clone(),
             index_percent: None,
             known_contents: None,
+            hashed_content: None,
         };
         // After an error, the driver kills the scanner and reports its exit.
         let _ = self.driver.scan(PROGRAM, vec![input], true);

@@ -141,6 +141,7 @@ impl<'a> ScannerSlot<'a> {
                         unpack,
                         index_percent: None,
                         known_contents: None,
+                        hashed_content: None,
                     });
                 }
                 Err(failure) => self.report_failure(queued, failure)?,

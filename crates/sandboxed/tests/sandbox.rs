@@ -139,6 +139,7 @@ fn scan(driver: &mut Driver<()>, content: &[u8]) -> ScanOutcome {
         unpack: None,
         index_percent: None,
         known_contents: None,
+        hashed_content: None,
     };
     driver.scan(PROGRAM, vec![input], false).unwrap();
     match next_event(driver) {

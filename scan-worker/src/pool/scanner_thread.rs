@@ -617,6 +617,7 @@ fn scan_input(
     let reuse = reuse.filter(|_| !files.is_oversized(file));
     let probe = reuse.and_then(|reuse| reuse.prepare(files, file, &path, owner, is_hashed));
     let known_contents = reuse.zip(probe.as_ref()).map(|(reuse, probe)| reuse.known_contents(probe));
+    let hashed_content = if is_hashed { None } else { reuse.and_then(|reuse| reuse.hashed_content(files, file)) };
     let space = batch.space.of(file);
     let mut unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
     if let Some(unpack) = &mut unpack {
@@ -646,6 +647,7 @@ fn scan_input(
         unpack,
         index_percent: files.signature_percent(file),
         known_contents,
+        hashed_content,
     }
 }
 

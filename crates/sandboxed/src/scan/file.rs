@@ -11,7 +11,7 @@ use scanner::{
     wire::{Cacheable, FileToScan, Fingerprint, Hit, RuleFailure, ScanOutcome, Unpacked},
 };
 use tokio::time::Instant;
-use types::{ContentHashes, FileHash};
+use types::{ContentHashes, Digest, FileHash};
 
 use super::{
     clock::Clock,
@@ -98,7 +98,11 @@ impl FileScan<'_> {
         let hashes = if self.request.all_hashes.applies(is_matched) {
             engine::with_contents(self.file, buffer, |bytes| self.hashes(hasher, bytes, &known, is_matched))?
         } else if self.request.hash.applies(is_matched) {
-            let sha256 = indexed_hash.map_or_else(|| sha256_of_file(self.file, buffer), Ok);
+            let mut sha256 = indexed_hash;
+            if let (None, Some(hashed)) = (sha256, &self.request.hashed_content) {
+                sha256 = engine::with_contents(self.file, buffer, |bytes| hashed.sha256_of(bytes))?;
+            }
+            let sha256 = sha256.map_or_else(|| sha256_of_file(self.file, buffer), Ok);
             Some(ContentHashes::new(sha256.map_err(|_| ScanError::Unreadable)?))
         } else {
             None
@@ -128,9 +132,11 @@ impl FileScan<'_> {
         let container = self.container(hasher);
         let hits = scanner.scan_mem_within(bytes, &self.vars(size), self.limit)?;
         let (mut results, mut known) = (self.results(scanner, hits), scanner.take_hashes());
-        known.extend(content.as_ref().and_then(Fingerprinted::cached_hash));
         results.packed_programs = u32::from(upx::is_packed(bytes));
         let unpacked = container.and_then(|it| it.scan_members(scanner, bytes, &mut results, indexer.as_mut()));
+        if self.request.hash.applies(!results.hits.is_empty()) {
+            known.extend(self.earlier_hash(bytes, content.as_ref()).map(FileHash::Sha256));
+        }
         let is_archive = self.request.unpack.is_some().then_some(unpacked.as_deref().is_some_and(Unpacked::is_archive));
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));
@@ -176,6 +182,12 @@ impl FileScan<'_> {
         let unpack = request.unpack.as_ref()?;
         let clock = Clock::new(limit, unpack.extra_time(request.size, limit.timeout()), send_position);
         Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit, clock, spill })
+    }
+
+    /// Returns the SHA-256 from an earlier scan, if the fingerprint of `bytes` proves that it still holds.
+    fn earlier_hash(&self, bytes: &[u8], content: Option<&Fingerprinted<'_>>) -> Option<Digest> {
+        let hashed = self.request.hashed_content.as_ref()?;
+        content.map_or_else(|| hashed.sha256_of(bytes), |content| content.cached_hash(hashed))
     }
 
     /// Computes the requested hashes of the file. `known` has those that scanning or indexing computed.

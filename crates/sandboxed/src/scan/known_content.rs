@@ -1,7 +1,7 @@
 //! Compares a file with the contents that the supervisor has cached.
 
-use scanner::wire::{Fingerprint, KnownContent, KnownContents};
-use types::FileHash;
+use scanner::wire::{Fingerprint, HashedContent, KnownContent, KnownContents};
+use types::Digest;
 
 /// A file's content, with its fingerprint from before the scan.
 pub(super) struct Fingerprinted<'a> {
@@ -19,8 +19,9 @@ impl<'a> Fingerprinted<'a> {
         self.known.with_results.iter().find(|it| it.fingerprint == self.fingerprint)
     }
 
-    pub(super) fn cached_hash(&self) -> Option<FileHash> {
-        self.known.hashed.filter(|(of, _)| *of == self.fingerprint).map(|(_, sha256)| FileHash::Sha256(sha256))
+    /// Like [`HashedContent::sha256_of`], without a second pass over the content.
+    pub(super) fn cached_hash(&self, hashed: &HashedContent) -> Option<Digest> {
+        (hashed.fingerprint == self.fingerprint).then_some(hashed.sha256)
     }
 
     /// Returns the fingerprint, unless the content has changed since.
@@ -38,7 +39,7 @@ mod tests {
     use std::os::unix::fs::FileExt as _;
 
     use scanner::wire::FingerprintKey;
-    use types::{CorpusId, Digest};
+    use types::CorpusId;
 
     use super::*;
 
@@ -46,7 +47,7 @@ mod tests {
         let key = FingerprintKey::of(CorpusId(1));
         let fingerprint = key.fingerprint(content);
         let with_results = vec![KnownContent { fingerprint, per_copy_units: Vec::new() }];
-        KnownContents { key, with_results, hashed: Some((fingerprint, Digest::of(content))) }
+        KnownContents { key, with_results }
     }
 
     #[test]
@@ -54,7 +55,8 @@ mod tests {
         let known = knowing(b"abc");
         let [equal, other] = [b"abc", b"abd"].map(|bytes| Fingerprinted::new(&known, bytes));
         assert!(equal.cached_result().is_some() && other.cached_result().is_none());
-        assert_eq!([equal.cached_hash(), other.cached_hash()], [Some(FileHash::Sha256(Digest::of(b"abc"))), None]);
+        let hashed = HashedContent { key: known.key, fingerprint: equal.fingerprint, sha256: Digest::of(b"abc") };
+        assert_eq!([equal.cached_hash(&hashed), other.cached_hash(&hashed)], [Some(hashed.sha256), None]);
     }
 
     #[test]

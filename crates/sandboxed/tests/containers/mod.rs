@@ -58,6 +58,7 @@ pub(super) fn assert_nested_container_is_spilled_if_there_is_space() {
             unpack: Some(Unpack { min_free_bytes, list_members: Always, ..unpack }),
             index_percent: Some(10),
             known_contents: None,
+            hashed_content: None,
         };
         driver.scan(PROGRAM, vec![input], false).unwrap();
         let Event::Scanned { mut files, .. } = next_event(&mut driver) else { panic!("expected a result") };

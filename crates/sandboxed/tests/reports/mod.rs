@@ -14,12 +14,13 @@ use scanner::{
     driver::{Driver, Event, Limits, ScanInput},
     inspector,
     wire::{
+        FingerprintKey,
         HashPolicy::{self, Always, IfMatched, Never},
-        LoadPart, ScanOutcome, Settings, Unpack,
+        HashedContent, LoadPart, ScanOutcome, Settings, Unpack,
     },
 };
 use sha1::Sha1;
-use types::{ArchiveLimits, ContentEncoding, ContentHashes, Digest, RulesetSource};
+use types::{ArchiveLimits, ContentEncoding, ContentHashes, CorpusId, Digest, RulesetSource};
 
 use super::{PROGRAM, next_event};
 
@@ -55,11 +56,15 @@ pub(super) fn hashes_of(content: &[u8]) -> ContentHashes {
 fn scan(
     driver: &mut Driver<()>,
     content: &[u8],
-    (hash, all_hashes): (HashPolicy, HashPolicy),
+    policies: (HashPolicy, HashPolicy),
     unpack: Option<Unpack>,
 ) -> (Option<ContentHashes>, Vec<ContentHashes>) {
+    scan_input(driver, input(content, policies, unpack))
+}
+
+fn input(content: &[u8], (hash, all_hashes): (HashPolicy, HashPolicy), unpack: Option<Unpack>) -> ScanInput<()> {
     let (file, size, path) = (Arc::new(file_with(content)), content.len() as u64, b"/file".to_vec());
-    let input = ScanInput {
+    ScanInput {
         context: (),
         owner: None,
         file,
@@ -71,7 +76,11 @@ fn scan(
         unpack,
         index_percent: None,
         known_contents: None,
-    };
+        hashed_content: None,
+    }
+}
+
+fn scan_input(driver: &mut Driver<()>, input: ScanInput<()>) -> (Option<ContentHashes>, Vec<ContentHashes>) {
     driver.scan(PROGRAM, vec![input], false).unwrap();
     let Event::Scanned { mut files, .. } = next_event(driver) else { panic!("expected a result") };
     let ScanOutcome::Scanned { hashes, unpacked, .. } = files.remove(0).outcome else { panic!("the scan failed") };
@@ -96,6 +105,7 @@ pub(super) fn assert_scanner_hashes_and_lists_only_on_request() {
         assert_eq!(hashes(&clean, (Never, IfMatched)), None);
         assert_eq!(hashes(&clean, (Always, IfMatched)), Some(sha256_of(&clean)));
         assert_eq!(hashes(&clean, (Never, Always)), Some(hashes_of(&clean)));
+        assert_earlier_hash_is_used_only_for_equal_content(&mut driver, &matched);
     }
 
     let member = |text| format!("{:<16}{:<12}{:<6}{:<6}{:<8}{:<10}`\n{text}", "name/", 0, 0, 0, 644, 4);
@@ -109,6 +119,21 @@ pub(super) fn assert_scanner_hashes_and_lists_only_on_request() {
     assert_eq!(unpack(IfMatched, IfMatched).1, [hashes_of(b"xxxx")]);
     assert_eq!(unpack(Always, Always).1, [hashes_of(b"xxxx"), hashes_of(b"aaaa")]);
     driver.abort();
+}
+
+fn assert_earlier_hash_is_used_only_for_equal_content(driver: &mut Driver<()>, matched: &[u8]) {
+    // A wrong hash shows that the scanner has not computed its own.
+    let wrong = sha256_of(b"other");
+    let key = FingerprintKey::of(CorpusId(1));
+    let hashed_content = Some(HashedContent { key, fingerprint: key.fingerprint(matched), sha256: wrong.sha256 });
+    let mut changed = matched.to_vec();
+    changed[1] ^= 1;
+    for unpack in [None, Some(Unpack::new(ArchiveLimits::DEFAULT, 1 << 20, Arc::default()))] {
+        for (content, expected) in [(matched, wrong), (&changed[..], sha256_of(&changed))] {
+            let request = ScanInput { hashed_content, ..input(content, (IfMatched, Never), unpack.clone()) };
+            assert_eq!(scan_input(driver, request).0, Some(expected));
+        }
+    }
 }
 
 fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {

@@ -35,8 +35,8 @@ use crate::{
     Launcher, Passwords, ProcessError,
     process::Process,
     wire::{
-        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, KnownContents, LoadPart, Position,
-        ProgramId, Received, Reply, Request, Unpack,
+        self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, HashedContent, KnownContents,
+        LoadPart, Position, ProgramId, Received, Reply, Request, Unpack,
     },
 };
 
@@ -61,6 +61,7 @@ pub struct ScanInput<T> {
     pub unpack: Option<Unpack>,
     pub index_percent: Option<u8>,
     pub known_contents: Option<KnownContents>,
+    pub hashed_content: Option<HashedContent>,
 }
 
 /// Controls one scanner process from the parent process. `T` is the data that the caller attaches to each file.
@@ -296,6 +297,7 @@ impl<T> Driver<T> {
                 unpack,
                 index_percent,
                 known_contents,
+                hashed_content,
             } = input;
             running.last_sent += 1;
             let sequence = running.last_sent;
@@ -323,6 +325,7 @@ impl<T> Driver<T> {
                 unpack,
                 index_percent,
                 known_contents,
+                hashed_content,
                 owner,
                 path,
             });
@@ -553,6 +556,7 @@ mod tests {
             unpack: None,
             index_percent: None,
             known_contents: None,
+            hashed_content: None,
         }
     }
 

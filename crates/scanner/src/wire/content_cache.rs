@@ -17,8 +17,21 @@ pub struct KnownContents {
     pub key: FingerprintKey,
     /// The scanner may skip a file with one of these contents.
     pub with_results: Vec<KnownContent>,
-    /// A content whose SHA-256 the scanner need not compute again.
-    pub hashed: Option<(Fingerprint, Digest)>,
+}
+
+/// A content whose SHA-256 the scanner need not compute again.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct HashedContent {
+    pub key: FingerprintKey,
+    pub fingerprint: Fingerprint,
+    pub sha256: Digest,
+}
+
+impl HashedContent {
+    /// Returns the SHA-256 if `bytes` is this content.
+    pub fn sha256_of(&self, bytes: &[u8]) -> Option<Digest> {
+        (self.key.fingerprint(bytes) == self.fingerprint).then_some(self.sha256)
+    }
 }
 
 /// A content for which the supervisor has a result.
@@ -88,5 +101,13 @@ mod tests {
             seen.extend([of(1, &content), of(1, &content[..at])]);
         }
         assert_eq!(seen.len(), 2002);
+    }
+
+    #[test]
+    fn only_equal_content_gets_the_known_hash() {
+        let key = FingerprintKey::of(CorpusId(1));
+        let sha256 = Digest::of(b"abc");
+        let content = HashedContent { key, fingerprint: key.fingerprint(b"abc"), sha256 };
+        assert_eq!([b"abc", b"abd"].map(|bytes| content.sha256_of(bytes)), [Some(sha256), None]);
     }
 }

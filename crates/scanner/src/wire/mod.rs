@@ -16,7 +16,7 @@ mod socket;
 mod trace;
 mod unpack;
 
-pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, KnownContent, KnownContents};
+pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, HashedContent, KnownContent, KnownContents};
 pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use position::Position;
 pub use progress::Progress;
@@ -148,6 +148,8 @@ pub struct FileToScan {
     /// If set, the supervisor caches results by content. The scanner may skip a file with one of these contents.
     /// Otherwise it scans and hashes one read of the file, and reports the units that ran.
     pub known_contents: Option<KnownContents>,
+    /// The content that the file had in an earlier scan. If it still has that content, its SHA-256 is not computed.
+    pub hashed_content: Option<HashedContent>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.

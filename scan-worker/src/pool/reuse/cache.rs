@@ -56,6 +56,8 @@ struct Entry {
     /// The [`name_hash`] of that path.
     name: u64,
     is_common: bool,
+    /// `None` until a scanner has hashed the content.
+    fingerprint: Option<Fingerprint>,
     /// Oldest first.
     results: Vec<Arc<CachedResult>>,
     /// The scope of `claim` and `failures`.
@@ -116,9 +118,16 @@ impl ResultCache {
         self.entries.get(&key).is_some_and(|entry| entry.is_common && is_cacheable(entry))
     }
 
-    /// Returns the content's fingerprint, if it has a result for any rules.
+    /// Returns the content's fingerprint, if a scan with any rules has recorded it.
     pub(super) fn fingerprint(&self, key: Key) -> Option<Fingerprint> {
-        Some(self.entries.get(&key)?.results.last()?.fingerprint)
+        self.entries.get(&key)?.fingerprint
+    }
+
+    /// Records the fingerprint of a content that was just visited.
+    pub(super) fn set_fingerprint(&mut self, key: Key, fingerprint: Fingerprint) {
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.fingerprint = Some(fingerprint);
+        }
     }
 
     /// Returns the results of the contents that a file with this size and path most likely has.
@@ -151,7 +160,7 @@ impl ResultCache {
             keys.push(key);
             by_name.insert(name, key.sha256);
             *bytes += ENTRY_BYTES;
-            Entry { path: path_hash, name, is_common: false, results, scope, claim, failures: 0 }
+            Entry { path: path_hash, name, is_common: false, fingerprint: None, results, scope, claim, failures: 0 }
         });
         *bytes -= entry.bytes();
         *common_bytes -= entry.common_bytes();

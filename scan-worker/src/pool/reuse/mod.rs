@@ -22,7 +22,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use scanner::wire::{Cacheable, Fingerprint, FingerprintKey, HashPolicy, KnownContent, KnownContents, ScanOutcome};
+use scanner::wire::{
+    Cacheable, Fingerprint, FingerprintKey, HashPolicy, HashedContent, KnownContent, KnownContents, ScanOutcome,
+};
 use types::{CorpusId, Digest, FileOrdinal, Lock as _};
 
 use super::{Handle, Program, SegmentFiles, TargetRules, plan::PassTarget};
@@ -53,8 +55,6 @@ pub(super) struct Probe {
     is_hashed: bool,
     /// The results that the file reuses if it has their content.
     guesses: Vec<Arc<CachedResult>>,
-    /// The fingerprint of the content with the file's stored SHA-256, and that hash.
-    hashed: Option<(Fingerprint, Digest)>,
 }
 
 /// A rule for which a scan contradicts a cached result.
@@ -115,14 +115,12 @@ impl Reuse {
     ) -> Option<Probe> {
         if !is_hashed {
             let key = self.stored_key(files, file)?;
-            let cache = self.cache.locked();
             // A second download costs much more than a hash.
-            let pays = matches!(files.source, Origin::Bucket(_)) || cache.expects_copies(key, self.scope);
+            let pays = matches!(files.source, Origin::Bucket(_)) || self.cache.locked().expects_copies(key, self.scope);
             return pays.then(|| Probe {
                 context: context(files, file, path.to_vec(), owner),
                 is_hashed,
                 guesses: Vec::new(),
-                hashed: cache.fingerprint(key).zip(Some(key.sha256)),
             });
         }
         let context = context(files, file, path.to_vec(), owner);
@@ -132,7 +130,7 @@ impl Reuse {
         if !guesses.is_empty() && self.cache.locked().is_check_due() {
             guesses.clear();
         }
-        Some(Probe { context, is_hashed, guesses, hashed: None })
+        Some(Probe { context, is_hashed, guesses })
     }
 
     pub(super) fn known_contents(&self, probe: &Probe) -> KnownContents {
@@ -140,7 +138,14 @@ impl Reuse {
             fingerprint: it.fingerprint,
             per_copy_units: it.per_copy_units.clone(),
         };
-        KnownContents { key: self.key, with_results: probe.guesses.iter().map(known).collect(), hashed: probe.hashed }
+        KnownContents { key: self.key, with_results: probe.guesses.iter().map(known).collect() }
+    }
+
+    /// Returns the content with the file's stored SHA-256, if the cache has its fingerprint.
+    pub(super) fn hashed_content(&self, files: &SegmentFiles, file: FileOrdinal) -> Option<HashedContent> {
+        let key = self.stored_key(files, file)?;
+        let fingerprint = self.cache.locked().fingerprint(key)?;
+        Some(HashedContent { key: self.key, fingerprint, sha256: key.sha256 })
     }
 
     /// Returns the result for a file that the scanner skipped, or `None` if it was not offered `fingerprint`.
@@ -170,7 +175,10 @@ impl Reuse {
         };
         let key = Key { corpus: self.corpus, size: *size, sha256: hashes.sha256 };
         let is_complete = rule_failures.is_empty() && unpacked.as_ref().is_none_or(|it| it.report.problems.is_empty());
-        let cached = self.cache.locked().visit(key, self.scope, &context.path);
+        let mut cache = self.cache.locked();
+        let cached = cache.visit(key, self.scope, &context.path);
+        cache.set_fingerprint(key, *fingerprint);
+        drop(cache);
         let matcher = Matcher::new(&self.program, &context);
         if let Some(cached) = cached.iter().find(|cached| is_complete && matcher.accepts(cached)) {
             let per_copy = self.digests(&cached.per_copy_units);

@@ -28,7 +28,7 @@ fn reuse(condition: &str) -> Reuse {
 fn probe(path: &str, owner: u32) -> Probe {
     let outputs = Outputs { all_hashes: HashPolicy::Never, list_members: HashPolicy::Never, index_percent: None };
     let context = FileContext { path: path.into(), owner: Some(owner), outputs };
-    Probe { context, is_hashed: false, guesses: Vec::new(), hashed: None }
+    Probe { context, is_hashed: false, guesses: Vec::new() }
 }
 
 #[derive(Default)]
@@ -130,6 +130,16 @@ fn incomplete_results_are_not_cached() {
         record(&reuse, ORIGINAL, scan);
         assert_eq!(is_reused(&reuse, "/b/x.dll", 0), expected);
     }
+}
+
+#[test]
+fn fingerprint_is_kept_even_if_the_result_is_not() {
+    let reuse = reuse("true");
+    let fingerprint = || reuse.cache.locked().fingerprint(Key { corpus: reuse.corpus, size: 1, sha256: SHA256 });
+    assert_eq!(fingerprint(), None);
+    record(&reuse, ORIGINAL, Scan { hits: vec![hit(true)], ..Scan::default() });
+    assert!(!is_reused(&reuse, "/b/x.dll", 0));
+    assert_eq!(fingerprint(), Some(reuse.key.fingerprint(b"x")));
 }
 
 #[test]

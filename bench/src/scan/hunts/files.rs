@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use tempfile::TempDir;
 use testcluster::{Delays, S3Proxy, S3Server};
 
+use super::directory::CorpusDir;
 use crate::bucket::CLOUD_MS;
 use crate::bucket::workloads::{BUCKET, MARKER};
 use crate::scan::DEFAULT_SAMPLE_MB;
-use crate::scan::command_inputs::{flush, scaled};
+use crate::scan::command_inputs::scaled;
 use crate::scan::many::Options;
 use crate::scan::samples::{is_pe, is_program, shuffled};
 
@@ -24,11 +24,14 @@ pub(super) const PREFIX: &str = "files";
 // The sizes of one host at the default `--sample`.
 const PE_BYTES: u64 = 155_000_000;
 const PROGRAM_BYTES: u64 = 1_500_000_000;
+const MANY_PROGRAM_BYTES: u64 = 5_200_000_000;
 const LINUX_FILES: u64 = 10_000;
 const MAX_LINUX_BYTES: u64 = 1_000_000_000;
 
 /// A file is skipped if it is larger than a host's size divided by this number, because only one core can scan it.
 const MAX_FILE_DIVISOR: u64 = 8;
+/// Larger files are skipped, to stay below a corpus's default size limit of 512 MiB.
+const MAX_FILE_BYTES: u64 = 500_000_000;
 /// One in this many files has the marker.
 const MARKER_INTERVAL: usize = 50;
 
@@ -45,26 +48,88 @@ pub(super) enum CorpusKind {
     LinuxHosts,
     /// 1.5 GB of distinct ELF and PE files from `--programs`
     Programs,
+    /// 5.2 GB of such files; skipped if there are fewer
+    ManyPrograms,
+}
+
+/// The files that each host gets a copy of.
+#[derive(Default)]
+pub(super) struct Selection {
+    pub(super) paths: Vec<PathBuf>,
+    bytes: u64,
 }
 
 impl CorpusKind {
-    /// Returns the files that each host gets a copy of.
-    pub(super) fn select(self, options: &Options, programs: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    /// Returns the directories from which the files are selected.
+    pub(super) fn source_dirs<'a>(self, options: &Options<'a>, programs: &'a [PathBuf]) -> &'a [PathBuf] {
         match self {
-            Self::Pe | Self::PeHosts => {
-                sample(options.pe, scaled(PE_BYTES, options), usize::MAX, |path, _| is_pe(path))
-            }
+            Self::Pe | Self::PeHosts => options.pe,
+            Self::Linux | Self::LinuxHosts => options.files,
+            Self::Programs | Self::ManyPrograms => programs,
+        }
+    }
+
+    /// Returns the size at which the selection stops.
+    pub(super) fn wanted_bytes(self, options: &Options) -> u64 {
+        let bytes = match self {
+            Self::Pe | Self::PeHosts => PE_BYTES,
+            Self::Linux | Self::LinuxHosts => MAX_LINUX_BYTES,
+            Self::Programs => PROGRAM_BYTES,
+            Self::ManyPrograms => MANY_PROGRAM_BYTES,
+        };
+        scaled(bytes, options)
+    }
+
+    /// Selects the files of one host from `dirs`.
+    pub(super) fn select(self, options: &Options, dirs: &[PathBuf]) -> Result<Selection> {
+        let bytes = self.wanted_bytes(options);
+        match self {
+            Self::Pe | Self::PeHosts => sample(dirs, bytes, usize::MAX, |path, _| is_pe(path)),
             Self::Linux | Self::LinuxHosts => {
                 let count = usize::try_from(LINUX_FILES * (options.sample_bytes / 1_000_000) / DEFAULT_SAMPLE_MB)?;
-                sample(options.files, scaled(MAX_LINUX_BYTES, options), count, |path, _| File::open(path).is_ok())
+                sample(dirs, bytes, count, |path, _| File::open(path).is_ok())
             }
-            Self::Programs => distinct_programs(programs, scaled(PROGRAM_BYTES, options)),
+            Self::Programs | Self::ManyPrograms => distinct_programs(dirs, bytes),
         }
+    }
+
+    /// Returns the reason to skip this corpus, or `None` if `selection` has enough files.
+    pub(super) fn skip_reason(self, selection: &Selection, wanted_bytes: u64) -> Option<String> {
+        if self == Self::ManyPrograms && selection.bytes < wanted_bytes {
+            return Some(format!(
+                "only {} of {} MB were found; add directories of programs with --extra-programs (see bench/README.md)",
+                selection.bytes / 1_000_000,
+                wanted_bytes / 1_000_000
+            ));
+        }
+        selection.paths.is_empty().then(|| "no files were found".to_owned())
+    }
+
+    /// Copies `originals` to each host under `root`, and appends the marker to some of them.
+    pub(super) fn copy(self, originals: &[PathBuf], root: &Path) -> Result<()> {
+        let hosts: Vec<_> = (0..self.hosts()).map(|host| format!("{PREFIX}/host-{host}")).collect();
+        for host in &hosts {
+            fs::create_dir_all(root.join(host)).with_context(|| format!("failed to create {host}"))?;
+        }
+        for (number, original) in originals.iter().enumerate() {
+            let mut content = fs::read(original).with_context(|| format!("failed to read {}", original.display()))?;
+            if number.is_multiple_of(MARKER_INTERVAL) {
+                content.extend_from_slice(MARKER.as_bytes());
+            }
+            // curl downloads the keys without escaping them.
+            let name = original.file_name().unwrap_or_default().to_string_lossy();
+            let name = name.replace(|character: char| !character.is_ascii_alphanumeric() && character != '.', "_");
+            for host in &hosts {
+                let key = format!("{host}/{number:05}-{name}");
+                fs::write(root.join(&key), &content).with_context(|| format!("failed to write {key}"))?;
+            }
+        }
+        Ok(())
     }
 
     fn hosts(self) -> usize {
         match self {
-            Self::Pe | Self::Linux | Self::Programs => 1,
+            Self::Pe | Self::Linux | Self::Programs | Self::ManyPrograms => 1,
             Self::PeHosts => 10,
             Self::LinuxHosts => 5,
         }
@@ -72,7 +137,7 @@ impl CorpusKind {
 }
 
 /// Selects programs that differ in size, and therefore in content.
-fn distinct_programs(dirs: &[PathBuf], bytes: u64) -> Result<Vec<PathBuf>> {
+fn distinct_programs(dirs: &[PathBuf], bytes: u64) -> Result<Selection> {
     let mut sizes = BTreeSet::new();
     sample(dirs, bytes, usize::MAX, |path, size| is_program(path) && sizes.insert(size))
 }
@@ -83,19 +148,20 @@ fn sample(
     bytes: u64,
     count: usize,
     mut is_wanted: impl FnMut(&Path, u64) -> bool,
-) -> Result<Vec<PathBuf>> {
+) -> Result<Selection> {
     let dirs: Vec<_> = dirs.iter().filter(|dir| dir.is_dir()).cloned().collect();
-    let (mut selected, mut total) = (Vec::new(), 0);
+    let max_file_bytes = MAX_FILE_BYTES.min(bytes / MAX_FILE_DIVISOR);
+    let mut selection = Selection::default();
     for (path, size) in shuffled(&dirs)? {
-        if total >= bytes || selected.len() >= count {
+        if selection.bytes >= bytes || selection.paths.len() >= count {
             break;
         }
-        if size <= bytes / MAX_FILE_DIVISOR && is_wanted(&path, size) {
-            selected.push(path);
-            total += size;
+        if size <= max_file_bytes && is_wanted(&path, size) {
+            selection.paths.push(path);
+            selection.bytes += size;
         }
     }
-    Ok(selected)
+    Ok(selection)
 }
 
 /// An S3 server behind a proxy with the delays of a cloud bucket.
@@ -113,7 +179,7 @@ impl Bucket {
     }
 }
 
-/// The files of all hosts. They are removed on drop.
+/// The files of all hosts.
 pub(super) struct Corpus {
     pub(super) label: String,
     pub(super) path: PathBuf,
@@ -122,42 +188,31 @@ pub(super) struct Corpus {
     pub(super) files: usize,
     /// Number of files that have the marker.
     pub(super) marked: usize,
-    _dir: TempDir,
+    _dir: CorpusDir,
 }
 
 impl Corpus {
-    /// Copies `originals` to each host, and appends the marker to some of them.
-    pub(super) fn create(kind: CorpusKind, originals: &[PathBuf], has_bucket: bool) -> Result<Self> {
-        let dir = tempfile::tempdir().context("failed to create a directory for files")?;
-        // Some programs resolve links in their arguments before they print paths.
-        let root = dir.path().canonicalize().context("failed to resolve the temporary directory")?;
+    /// Reads the files of a filled directory into the page cache, and uploads them if `has_bucket` is set.
+    pub(super) fn load(kind: CorpusKind, dir: CorpusDir, has_bucket: bool) -> Result<Self> {
+        let path = dir.path().join(PREFIX);
         let bucket = has_bucket.then(Bucket::start).transpose()?;
-        let hosts: Vec<_> = (0..kind.hosts()).map(|host| format!("{PREFIX}/host-{host}")).collect();
-        for host in &hosts {
-            fs::create_dir_all(root.join(host)).with_context(|| format!("failed to create {host}"))?;
-        }
-        let (mut bytes, mut marked) = (0_usize, 0);
-        for (number, original) in originals.iter().enumerate() {
-            let mut content = fs::read(original).with_context(|| format!("failed to read {}", original.display()))?;
-            if number.is_multiple_of(MARKER_INTERVAL) {
-                content.extend_from_slice(MARKER.as_bytes());
-                marked += hosts.len();
+        let mut files = shuffled(std::slice::from_ref(&path))?;
+        files.sort();
+        let mut bytes = 0_u64;
+        let mut marked = 0;
+        for (file, size) in &files {
+            let content = fs::read(file).with_context(|| format!("failed to read {}", file.display()))?;
+            bytes += size;
+            if content.ends_with(MARKER.as_bytes()) {
+                marked += 1;
             }
-            // curl downloads the keys without escaping them.
-            let name = original.file_name().unwrap_or_default().to_string_lossy();
-            let name = name.replace(|character: char| !character.is_ascii_alphanumeric() && character != '.', "_");
-            for host in &hosts {
-                let key = format!("{host}/{number:05}-{name}");
-                fs::write(root.join(&key), &content).with_context(|| format!("failed to write {key}"))?;
-                if let Some(bucket) = &bucket {
-                    bucket.server.put(&key, &content)?;
-                }
-                bytes += content.len();
+            if let Some(bucket) = &bucket {
+                let key = format!("{PREFIX}/{}", relative(&file.to_string_lossy()));
+                bucket.server.put(&key, &content)?;
             }
         }
-        flush(&root)?;
         let label = format!("{kind} ({} MB)", bytes.div_ceil(1_000_000));
-        Ok(Self { label, path: root.join(PREFIX), bucket, files: originals.len() * hosts.len(), marked, _dir: dir })
+        Ok(Self { label, path, bucket, files: files.len(), marked, _dir: dir })
     }
 }
 
@@ -174,6 +229,7 @@ impl fmt::Display for CorpusKind {
             Self::PeHosts => write!(f, "{} hosts with PE files", self.hosts()),
             Self::LinuxHosts => write!(f, "{} hosts with Linux files", self.hosts()),
             Self::Programs => f.write_str("distinct programs"),
+            Self::ManyPrograms => f.write_str("many distinct programs"),
         }
     }
 }
@@ -189,7 +245,9 @@ mod tests {
         for original in &originals {
             fs::write(original, "text").unwrap();
         }
-        let corpus = Corpus::create(CorpusKind::LinuxHosts, &originals, false).unwrap();
+        let copies = CorpusDir::new(None, "hosts", String::new()).unwrap();
+        copies.fill(|root| CorpusKind::LinuxHosts.copy(&originals, root)).unwrap();
+        let corpus = Corpus::load(CorpusKind::LinuxHosts, copies, false).unwrap();
         assert_eq!((corpus.files, corpus.marked), (10, 5));
         for host in ["host-0", "host-4"] {
             let read = |name: &str| fs::read_to_string(corpus.path.join(host).join(name)).unwrap();
@@ -205,8 +263,20 @@ mod tests {
             fs::write(dir.path().join(name), content).unwrap();
         }
         let programs = distinct_programs(&[dir.path().to_owned()], 1_000).unwrap();
-        let mut contents: Vec<_> = programs.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+        let mut contents: Vec<_> = programs.paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
         contents.sort();
         assert_eq!(contents, ["MZ1234", "\x7fELF1"]);
+    }
+
+    #[test]
+    fn many_programs_are_skipped_below_their_size() {
+        let selection = Selection { paths: vec![PathBuf::from("a")], bytes: 2_000_000 };
+        assert_eq!(
+            CorpusKind::ManyPrograms.skip_reason(&selection, 5_000_000).unwrap(),
+            "only 2 of 5 MB were found; add directories of programs with --extra-programs (see bench/README.md)"
+        );
+        assert_eq!(CorpusKind::ManyPrograms.skip_reason(&selection, 2_000_000), None);
+        assert_eq!(CorpusKind::Programs.skip_reason(&selection, 5_000_000), None);
+        assert_eq!(CorpusKind::Pe.skip_reason(&Selection::default(), 5_000_000).unwrap(), "no files were found");
     }
 }

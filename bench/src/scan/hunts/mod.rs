@@ -1,5 +1,6 @@
 //! Compares a first hunt and a rule update on `dragnet up` with one-shot scanners.
 
+mod directory;
 mod files;
 mod report;
 mod rounds;
@@ -13,6 +14,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use testcluster::Checkout;
 
+use self::directory::CorpusDir;
 use self::files::{Corpus, CorpusKind};
 use self::rounds::Bench;
 use self::sources::Sources;
@@ -37,9 +39,28 @@ pub(super) struct Args {
     /// Measure only these variants in `hunts` [default: all]
     #[arg(long, value_name = "VARIANT", value_delimiter = ',')]
     variants: Vec<Variant>,
-    /// Directories for the corpus `programs`; missing ones are skipped
+    /// Directories for the corpora `programs` and `many-programs`; missing ones are skipped
     #[arg(long, value_name = "FOLDER", num_args = 1.., default_values = PROGRAM_DIRS)]
     programs: Vec<PathBuf>,
+    /// Directories to add to those of `--programs`
+    #[arg(long, value_name = "FOLDER", num_args = 1..)]
+    extra_programs: Vec<PathBuf>,
+    /// Keep the corpora of `hunts` in this directory, and reuse those that it already has [default: remove them]
+    #[arg(long, value_name = "FOLDER")]
+    keep_files: Option<PathBuf>,
+    /// Compare `hunts` only with these peers [default: all]
+    #[arg(long, value_name = "PEER", value_delimiter = ',')]
+    peers: Vec<PeerName>,
+    /// Run `hunts` without peers
+    #[arg(long, conflicts_with = "peers")]
+    no_peers: bool,
+}
+
+/// A peer that `--peers` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum PeerName {
+    Yr,
+    Boreal,
 }
 
 /// The location and settings of a corpus.
@@ -74,7 +95,7 @@ pub(super) fn run(args: &Args, options: &Options, earlier: Option<&Path>, tmpfs:
         println!("{}: {}", program.display(), machine::version_of(program)?);
     }
     let mut rows = Vec::new();
-    let peers = installed_peers(&mut rows);
+    let peers = if args.no_peers { Vec::new() } else { installed_peers(or_all(&args.peers), &mut rows) };
     let variants = or_all(&args.variants);
     let has_bucket = variants.contains(&Variant::Bucket);
     if has_bucket {
@@ -86,13 +107,19 @@ pub(super) fn run(args: &Args, options: &Options, earlier: Option<&Path>, tmpfs:
     let sources = Sources::prepare(&dragnet, options.rules, dir.path(), compilers)?;
     let bench = Bench { options, dragnet: &dragnet, earlier, peers: &peers, variants, sources: &sources, tmpfs };
     let cores = machine::first_cores(options.cores)?;
+    let programs = [args.programs.as_slice(), args.extra_programs.as_slice()].concat();
     for &kind in or_all(&args.corpora) {
-        let originals = kind.select(options, &args.programs)?;
-        if originals.is_empty() {
-            rows.push(Row::skipped(&format!("hunts: skipped {kind}, because no files were found")));
-            continue;
+        let source_dirs = kind.source_dirs(options, &programs);
+        let corpus_dir = corpus_dir(kind, options, source_dirs, args.keep_files.as_deref())?;
+        if !corpus_dir.is_filled()? {
+            let selection = kind.select(options, source_dirs)?;
+            if let Some(reason) = kind.skip_reason(&selection, kind.wanted_bytes(options)) {
+                rows.push(Row::skipped(&format!("hunts: skipped {kind}, because {reason}")));
+                continue;
+            }
+            corpus_dir.fill(|root| kind.copy(&selection.paths, root))?;
         }
-        let corpus = Corpus::create(kind, &originals, has_bucket)?;
+        let corpus = Corpus::load(kind, corpus_dir, has_bucket)?;
         println!("\n{}: {} files", corpus.label, corpus.files);
         let results = machine::pinned_to(&cores, || bench.measure(&corpus))??;
         let table = Report(report::rows(&corpus.label, kind, variants, &results));
@@ -103,10 +130,22 @@ pub(super) fn run(args: &Args, options: &Options, earlier: Option<&Path>, tmpfs:
     Ok(rows)
 }
 
-/// Returns the peers that are installed, and adds a row for each other one.
-fn installed_peers(rows: &mut Vec<Row>) -> Vec<Side> {
+/// Returns the directory of a corpus. Its settings are `--sample` and `source_dirs`, one per line.
+fn corpus_dir(kind: CorpusKind, options: &Options, source_dirs: &[PathBuf], kept: Option<&Path>) -> Result<CorpusDir> {
+    let name = kind.to_possible_value().context("the corpus has no name")?;
+    let mut settings = vec![format!("--sample {}", options.sample_bytes / 1_000_000)];
+    settings.extend(source_dirs.iter().map(|dir| dir.display().to_string()));
+    CorpusDir::new(kept, name.get_name(), settings.join("\n"))
+}
+
+/// Returns the selected peers that are installed, and adds a row for each other one.
+fn installed_peers(selected: &[PeerName], rows: &mut Vec<Row>) -> Vec<Side> {
     let mut peers = Vec::new();
-    for peer in [Side::Yr, Side::Boreal] {
+    for name in selected {
+        let peer = match name {
+            PeerName::Yr => Side::Yr,
+            PeerName::Boreal => Side::Boreal,
+        };
         match machine::version_of(peer.to_string()) {
             Ok(version) => {
                 println!("{peer}: {version}");

@@ -59,14 +59,37 @@ pub(super) fn rows(label: &str, kind: CorpusKind, variants: &[Variant], results:
     rows
 }
 
-/// Returns the target speedup over `baseline`. Those over an earlier build refer to release 0.5.
-fn target(kind: CorpusKind, phase: Phase, baseline: Program) -> Option<f64> {
+/// Returns the target speedup over `baseline`.
+fn target(kind: CorpusKind, variant: Variant, phase: Phase, baseline: Program) -> Option<f64> {
+    match (variant, baseline) {
+        (Variant::Plain, _) => plain_target(kind, phase, baseline),
+        (Variant::Defaults, Program::Peer(_)) => defaults_target(kind, phase),
+        (Variant::Defaults, Program::Dragnet(_) | Program::Earlier(_)) | (Variant::Bucket, _) => None,
+    }
+}
+
+/// Returns the target speedup over a peer with default settings.
+fn defaults_target(kind: CorpusKind, phase: Phase) -> Option<f64> {
+    let (first, update) = match kind {
+        CorpusKind::Pe => (Some(1.0), None),
+        CorpusKind::Linux => (Some(1.5), None),
+        CorpusKind::PeHosts | CorpusKind::LinuxHosts => (None, None),
+        CorpusKind::Programs | CorpusKind::ManyPrograms => (Some(1.2), Some(1.0)),
+    };
+    match phase {
+        Phase::First => first,
+        Phase::Update => update,
+    }
+}
+
+/// Returns the target speedup of the variant `plain`. Those over an earlier build refer to release 0.5.
+fn plain_target(kind: CorpusKind, phase: Phase, baseline: Program) -> Option<f64> {
     let (first, update, update_over_earlier) = match kind {
         CorpusKind::Pe => (1.0, None, Some(3.0)),
         CorpusKind::Linux => (2.0, None, Some(2.0)),
         CorpusKind::PeHosts => (2.0, Some(2.0), None),
         CorpusKind::LinuxHosts => (3.0, Some(1.5), None),
-        CorpusKind::Programs => (1.25, Some(1.0), None),
+        CorpusKind::Programs | CorpusKind::ManyPrograms => (1.25, Some(1.0), None),
     };
     match (baseline, phase) {
         (Program::Peer(_), Phase::First) => Some(first),
@@ -106,7 +129,7 @@ impl Results {
         for (baseline, theirs) in self.fastest_peer(variant, phase).into_iter().chain(earlier) {
             let label = format!("{label}: against {baseline}");
             let time = Row::against_peer(&label, "s", ours.seconds, theirs.seconds, Better::Lower);
-            let target = target(kind, phase, baseline).filter(|_| variant == Variant::Plain);
+            let target = target(kind, variant, phase, baseline);
             rows.push(target.into_iter().fold(time, Row::with_ratio_at_least));
             rows.push(Row::against_peer(&label, "CPU s", ours.cpu_seconds, theirs.cpu_seconds, Better::Lower));
         }
@@ -199,6 +222,13 @@ mod tests {
         assert_eq!(rows[0].what, "hosts, plain, first hunt: against boreal");
         assert_eq!(verdicts(&rows, "s"), [(Some(2.0), Some(true)), (Some(1.5), Some(false))]);
         assert_eq!(verdicts(&rows, "pairs"), [(None, Some(true)); 4]);
+    }
+
+    #[test]
+    fn default_settings_have_their_own_targets() {
+        let rows = rows("programs", CorpusKind::ManyPrograms, &[Variant::Defaults], &results(Variant::Defaults));
+        let targets: Vec<_> = rows.iter().filter(|row| row.unit == "s").map(|row| row.target.as_deref()).collect();
+        assert_eq!(targets, [Some("ratio >= 1.2"), Some("ratio >= 1")]);
     }
 
     #[test]

@@ -111,6 +111,7 @@ pub(super) const CONCURRENT_TARGETS: usize = 16;
 pub(super) struct TargetInputs {
     /// See [`Inputs::prior`].
     pub(super) prior: Result<(Prior, bool), Error>,
+    /// See [`Inputs::delta_parts`].
     pub(super) parts: Result<TargetRules, Error>,
 }
 
@@ -222,7 +223,8 @@ impl Inputs {
         if target.key.tenant != job.corpus.key.tenant {
             return None;
         }
-        let (prior, parts) = tokio::join!(Box::pin(self.prior(job, target)), Box::pin(self.parts(target)));
+        // Only the earlier results and the segment show whether any file needs all rules.
+        let (prior, parts) = tokio::join!(Box::pin(self.prior(job, target)), Box::pin(self.delta_parts(target)));
         Some(TargetInputs { prior, parts })
     }
 
@@ -232,13 +234,19 @@ impl Inputs {
     /// take longer than scanning many segments. A full analysis that is already cached is always included, so that the
     /// caller sees its compile errors and prefilter false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetRules, Error> {
+        let mut parts = self.delta_parts(target).await?;
+        if parts.full.is_none() && !target.excepted.is_empty() {
+            parts.full = Some(self.part(target, true).await?);
+        }
+        Ok(parts)
+    }
+
+    /// Like [`Self::parts`], but analyzes only the new rules, even if some files have no earlier result.
+    pub(super) async fn delta_parts(&self, target: &Target) -> Result<TargetRules, Error> {
         let delta = self.part(target, false).await?;
         let full = match target.from {
             None => Some(Arc::clone(&delta)),
-            Some(_) if target.excepted.is_empty() => {
-                self.cache.parts.get(&(target.key.tenant.clone(), None, delta.to), user(target))
-            }
-            Some(_) => Some(self.part(target, true).await?),
+            Some(_) => self.cache.parts.get(&(target.key.tenant.clone(), None, delta.to), user(target)),
         };
         self.release_superseded(target).await?;
         Ok(TargetRules { delta, full, is_query: target.is_query })
@@ -534,6 +542,7 @@ mod tests {
         };
         assert_eq!(unit_counts(&target).await, [1]);
         target.excepted.insert(FileOrdinal(0));
+        assert!(inputs.delta_parts(&target).await.unwrap().full.is_none());
         assert_eq!(unit_counts(&target).await, [1, 2]);
     }
 }

@@ -94,7 +94,7 @@ impl Runner {
             Some(_) | None => input_failure(job, "failed to load the ruleset", &error),
         };
         let (prior, is_intact) = prior.map_err(failure)?;
-        let planned = (target.from, target.excepted.is_empty());
+        let planned_from = target.from;
         // If the hashes are missing, run a full scan. Recomputing only the hashes would be wrong, because they must
         // identify the content that was scanned.
         if !is_intact || (segment.files.hashes.is_none() && has_marker) {
@@ -106,8 +106,9 @@ impl Runner {
         if !target.repeat_hindered_files(&prior, segment) {
             scan_in_full(target);
         }
+        let lacks_full = !target.excepted.is_empty() && parts.as_ref().is_ok_and(|parts| parts.full.is_none());
         let mut parts = match adjusted {
-            Ok(()) if planned == (target.from, target.excepted.is_empty()) => parts,
+            Ok(()) if target.from == planned_from && !lacks_full => parts,
             Ok(()) => self.inputs.parts(target).await,
             Err(error) => Err(error),
         };

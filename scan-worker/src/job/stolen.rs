@@ -124,7 +124,7 @@ impl Runner {
             });
             let mut target = target.ok_or("the stolen work refers to rules that are not part of the job")?.clone();
             target.from = target.from.filter(|_| from.is_some());
-            let parts = self.inputs.parts(&target).await.map_err(|error| chain(&error))?;
+            let parts = self.inputs.delta_parts(&target).await.map_err(|error| chain(&error))?;
             prepared.push(PreparedTarget { index: prepared.len(), target, parts, prior: Prior::default() });
         }
         Ok(prepared)

@@ -21,6 +21,7 @@ mod disabled;
 mod disk_cache;
 mod enrich;
 mod estimate;
+mod exceptions;
 pub mod false_negatives;
 mod identities;
 pub(crate) mod index;

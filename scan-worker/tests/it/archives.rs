@@ -8,7 +8,7 @@ use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveTotals, Digest, Segme
 
 use crate::{
     buckets::{MARKER_RULE, listed},
-    fixture::{Fixture, Results, Segment, target},
+    fixture::{Fixture, Results, Segment, delta, target},
     work_stealing::{LAST, Stalled, numbered},
 };
 
@@ -56,6 +56,42 @@ async fn object_with_gzip_content_encoding_has_findings_for_its_text() {
     let [row] = &fixture.rows(1, 1, lease).await[..] else { panic!("{results:?}") };
     assert_eq!((row.size, row.sha256), (stored.len() as u64, Digest::of(&stored)));
     assert_eq!(row.member.as_ref().unwrap().sha256, Digest::of(text().as_bytes()));
+}
+
+#[tokio::test]
+async fn update_analyzes_all_rules_only_if_an_incomplete_file_can_gain_from_them() {
+    let cache = tempfile::tempdir().unwrap();
+    let fixture = Fixture::new(&["--cache-dir", cache.path().to_str().unwrap()]).await;
+    let script = "zip -q part.zip text; echo hidden > other; zip -q -P secret part.zip other; cat part.zip";
+    fixture.write("part.zip", pack(fixture.dir.path(), script));
+    fixture.write("large", "hay ".repeat(4 << 10));
+    let segment = fixture.segment(0).await;
+    let scan = async |target: v1::ScanTarget, limits: ArchiveLimits| {
+        let mut job = job(&fixture, &segment, vec![target]);
+        let corpus = job.corpus.as_mut().unwrap();
+        corpus.max_file_bytes = 4 << 10;
+        corpus.archives = Some(limits.into());
+        run(&fixture, job).await
+    };
+    let first = fixture.rules(1, MARKER_RULE).await;
+    let (lease, before) = scan(target(1, &first), ArchiveLimits::DEFAULT).await;
+    assert_eq!(totals(&before).incomplete, 1);
+
+    let added = r#"rule added { strings: $a = "var a;" condition: $a }"#;
+    let second = fixture.rules(2, &format!("{MARKER_RULE}\n{added}")).await;
+    let archives = before.done(1).archives.clone();
+    let update = v1::ScanTarget { excepted: vec![0, 1], archives, ..delta(1, &first, &second, Some(lease)) };
+    // The worker stores each analysis of the newest version.
+    for (limits, analyses) in
+        [(ArchiveLimits::DEFAULT, 1), (ArchiveLimits { max_depth: 9, ..ArchiveLimits::DEFAULT }, 2)]
+    {
+        let (_, after) = scan(update.clone(), limits).await;
+        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), analyses);
+        assert_eq!(after.done(1).findings, before.done(1).findings + 1);
+        assert_eq!(after.excepted(1, &segment), [("large".to_owned(), FileException::TooLarge)].into());
+        assert_eq!(after.done(1).partly_scanned, before.done(1).partly_scanned);
+        assert_eq!(totals(&after), totals(&before));
+    }
 }
 
 #[tokio::test]

@@ -142,8 +142,9 @@ fn largest_part(files: &SegmentFiles, identities: &Identities, file: FileOrdinal
     identity.into_iter().flat_map(|it| it.contents.members()).map(|it| it.size).fold(files.size(file), u64::max)
 }
 
+/// Returns whether the file has no complete earlier result, so that only reading it gives its outcome.
 fn lacks_result(target: &Target, file: FileOrdinal) -> bool {
-    target.excepted.contains(&file) || target.kept.contains_key(&file)
+    target.excepted.contains(&file) || target.kept.contains_key(&file) || target.lacks_members(file)
 }
 
 impl IndexPlan {

@@ -146,7 +146,13 @@ pub fn merge(
                 if *packed_programs > 0 {
                     packed.insert(*file, *packed_programs);
                 }
-                completed.insert(*file, archive.as_ref().map(|archive| archive.report_for(part)));
+                let report = archive.as_ref().map(|archive| archive.report_for(part));
+                if !pass_target.full && target.has_new_members(*file, report.as_ref()) {
+                    // This outcome is retried automatically, with all rules.
+                    excepted.insert(*file, Exception::Unreadable);
+                } else {
+                    completed.insert(*file, report);
+                }
                 let program = parts.part(pass_target);
                 let target_hits: Vec<_> = hits
                     .extract_if(.., |hit| hit.part == part)

@@ -128,6 +128,24 @@ fn new_rule_reuses_member_findings_and_counts_each_archive_once() {
 }
 
 #[test]
+fn archive_that_opens_further_for_only_the_new_rules_is_not_clean() {
+    let damaged = [ArchiveProblem::Damaged];
+    for (outcome, expected_totals) in [
+        (archive(2, &[], &damaged), (1, 2, 1)),
+        (archive(3, &[], &damaged), (0, 0, 0)),
+        (archive(2, &[], &[]), (0, 0, 0)),
+        (hits(&[]), (0, 0, 0)),
+    ] {
+        let before = first_scan(vec![archive(2, &[], &damaged)]);
+        let target = Target { archives: archives_of(&before), ..target(&[]) };
+        let parts = update(&["kept"], &["kept", "added"]);
+        let merged = run(&parts, 1, &target, Prior::default(), vec![file_result(0, false, outcome)]);
+        assert_eq!(exceptions(&merged), [(0, Exception::Unreadable)]);
+        assert_eq!(totals(&merged), expected_totals);
+    }
+}
+
+#[test]
 fn incomplete_archive_that_loses_its_last_finding_is_not_clean() {
     let merged = next_scan(mixed_segment(), &update(&["kept", "other"], &["other"]), &[], Vec::new());
     assert_eq!((merged.done.matched, totals(&merged)), (0, (4, 9, 3)));

@@ -74,7 +74,7 @@ impl<'c> Analyzer<'c> {
 }
 
 /// Returns a collision-resistant hash of `bytes` for use in cache keys. It is not their SHA-256.
-pub(crate) fn content_key(bytes: &[u8]) -> Digest {
+pub fn content_key(bytes: &[u8]) -> Digest {
     Digest::from_bytes(blake3::hash(bytes).into())
 }
 

@@ -73,7 +73,7 @@ mod unknown_names;
 mod variables;
 mod yara_x;
 
-pub use analyzer::{Analyzer, Cache};
+pub use analyzer::{Analyzer, Cache, content_key};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use compare::{ChangeKind, RuleChange, compare};
 pub use conventions::{InternalVariable, list_names, rules_needing_thor, thor_problem, thor_warning, with_conventions};

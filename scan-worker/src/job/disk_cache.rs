@@ -9,7 +9,7 @@ use std::{
     time::SystemTime,
 };
 
-use rules::{ANALYZER_VERSION, Program};
+use rules::{ANALYZER_VERSION, Program, content_key};
 use tracing::{debug, info};
 use types::{Digest, Tenant};
 
@@ -72,7 +72,7 @@ impl RulesetDiskCache {
 fn read(file: &Path) -> Option<Program> {
     let bytes = fs::read(file).ok()?;
     let (digest, body) = bytes.split_at_checked(DIGEST_BYTES)?;
-    if Digest::of(body).as_bytes() != digest {
+    if content_key(body).as_bytes() != digest {
         return None;
     }
     let (analyzer, mut program): (String, Program) = rmp_serde::from_slice(body).ok()?;
@@ -87,7 +87,7 @@ fn write(dir: &Path, file: &Path, program: &Program) -> io::Result<()> {
     content.extend_from_slice(&[0; DIGEST_BYTES]);
     rmp_serde::encode::write(&mut content, &(ANALYZER_VERSION, program)).map_err(io::Error::other)?;
     let (digest, body) = content.split_at_mut(DIGEST_BYTES);
-    digest.copy_from_slice(Digest::of(body).as_bytes());
+    digest.copy_from_slice(content_key(body).as_bytes());
     let unfinished = file.with_extension(format!("{}.unfinished", std::process::id()));
     service::fs::write_atomic_unsynced(&unfinished, file, &content)?;
     evict_oldest(dir)
@@ -154,7 +154,7 @@ mod tests {
         let file = cache.file(&dir.path().join("kept"), None, to);
         let intact = fs::read(&file).unwrap();
         let other_analyzer = rmp_serde::to_vec(&("another", &expected_program)).unwrap();
-        let other_analyzer = [Digest::of(&other_analyzer).as_bytes(), &other_analyzer[..]].concat();
+        let other_analyzer = [content_key(&other_analyzer).as_bytes(), &other_analyzer[..]].concat();
         let mut flipped = intact.clone();
         *flipped.last_mut().unwrap() ^= 1;
         for (corrupt, expected) in [(&flipped[..], 3), (&intact[..40], 4), (&b""[..], 5), (&other_analyzer[..], 6)] {

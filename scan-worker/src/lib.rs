@@ -33,6 +33,7 @@ pub mod origin;
 mod profiles;
 mod sandbox_check;
 mod stall;
+mod stopwatch;
 mod watch;
 mod work_stealing;
 

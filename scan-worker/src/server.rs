@@ -36,6 +36,7 @@ use crate::{
     pool::{self, Costs, Meter, Pool},
     profiles::{self, CurrentProfiles},
     stall::{Activity, Stop, Watchdog},
+    stopwatch::Stopwatch,
     watch::{self, Watches},
     work_stealing,
 };
@@ -620,7 +621,10 @@ async fn scan(
         return JobEnd::Dropped;
     }
     log_summary(&job, &results, started.elapsed());
-    match session.settle(lease, results, meter.cost(started.elapsed())).await {
+    let mut stopwatch = Stopwatch::start();
+    let outcome = session.settle(lease, results, meter.cost(started.elapsed())).await;
+    stopwatch.finish("commit result");
+    match outcome {
         RequestOutcome::Accepted => JobEnd::Settled,
         RequestOutcome::Rejected(rejection) => {
             info!(reason = rejection, "result rejected; it was already applied or the lease is lost");

@@ -26,6 +26,7 @@ use crate::{
     heap,
     origin::Origin,
     pool::{AnalyzedRules, TargetRules},
+    stopwatch::Stopwatch,
 };
 
 /// A failure to load an input.
@@ -261,9 +262,11 @@ impl Inputs {
         }
         let disk_cache = self.cache.disk_cache.clone();
         let release = move || {
+            let mut stopwatch = Stopwatch::start();
             parts.into_iter().for_each(|((tenant, from, to), _)| disk_cache.of(&tenant).remove(from, to));
             drop(artifacts);
             heap::trim();
+            stopwatch.finish("release earlier versions");
         };
         Ok(spawn_blocking(release).await?)
     }
@@ -361,8 +364,13 @@ impl Inputs {
                 let (disk_cache, disabled) = (self.cache.disk_cache.of(&target.key.tenant), target.disabled.clone());
                 let (cache, ruleset) = (Arc::clone(&self.cache), target.key.clone());
                 let build = move || {
+                    let mut stopwatch = Stopwatch::start();
                     let program = analysis::program(Some((&cache.splits, &ruleset)), &new, old.as_deref(), &disabled);
-                    program.inspect(|program| disk_cache.insert(from, to, program))
+                    stopwatch.finish(if from.is_some() { "analyze new rules" } else { "analyze all rules" });
+                    program.inspect(|program| {
+                        disk_cache.insert(from, to, program);
+                        stopwatch.finish("store analysis");
+                    })
                 };
                 spawn_blocking(build).await?.map_err(|source| Error::Analysis { digest, source })?
             }
@@ -381,15 +389,20 @@ impl Inputs {
         if let Some(artifact) = self.cache.artifacts.get(&key, user(target)) {
             return Ok(artifact);
         }
+        let mut stopwatch = Stopwatch::start();
         let bytes = self.store.get_optional(&keys::ruleset(&digest)).await?.ok_or(Error::RulesetMissing { digest })?;
+        stopwatch.finish("read ruleset");
         let weight = bytes.len();
         let (cache, ruleset) = (Arc::clone(&self.cache), target.key.clone());
         let read = move || {
             let recompute = analysis::start_recompute(&cache.splits, &ruleset, bytes.len());
             let artifact = read_artifact(digest, &bytes)?;
             drop(bytes);
+            stopwatch.finish("decode and verify ruleset");
             // The digest covers only the sources, so the units supplied by the client cannot be trusted.
-            recompute(artifact).map_err(|source| Error::Analysis { digest, source })
+            let artifact = recompute(artifact);
+            stopwatch.finish("split ruleset");
+            artifact.map_err(|source| Error::Analysis { digest, source })
         };
         let artifact = spawn_blocking(read).await??;
         Ok(self.cache.artifacts.insert(key, user(target), weight, artifact))

@@ -69,6 +69,7 @@ use crate::{
     origin::Buckets,
     passwords::CurrentPasswords,
     pool::{self, MemoryPermit, Meter, TaskOwner, plan::Pass},
+    stopwatch::Stopwatch,
 };
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
@@ -94,6 +95,7 @@ impl Runner {
     /// Returns one result per ruleset, or no results if the job was cancelled. Failures are reported within those
     /// results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
+        let mut stopwatch = Stopwatch::start();
         let store = self.inputs.store();
         let refresh_marker = async {
             // Most scans of an indexed segment write nothing, and so need no marker.
@@ -107,12 +109,14 @@ impl Runner {
             Box::pin(self.inputs.targets(job)),
             Box::pin(self.false_negatives.load(store, &job.results_epoch)),
         );
+        stopwatch.finish("load inputs");
         let segment = match segment {
             Ok(segment) => segment,
             Err(Verdict::Done(all_gone)) => return Box::pin(self.keep_all_findings(job, all_gone)).await,
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
         let (prepared, mut results) = Box::pin(self.prepare_targets(job, loaded, &segment)).await;
+        stopwatch.finish("prepare rulesets");
         let known = known.as_deref();
         let mut unwritten = match Box::pin(self.scan_segment(job, segment, &prepared, known, meter, cancel)).await {
             Ok(Some(unwritten)) => unwritten,
@@ -125,7 +129,9 @@ impl Runner {
         let source = unwritten.scanned.files.source.clone();
         let manifest = Arc::clone(&unwritten.scanned.files.manifest);
         let _memory = std::mem::take(&mut unwritten.scanned.memory); // held until the output is written
+        let mut stopwatch = Stopwatch::start();
         let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
+        stopwatch.finish("write output");
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
         bucket_reads::charge(&source, &mut results);
         reasons::report_hung_files(&manifest, &mut results);
@@ -145,6 +151,7 @@ impl Runner {
         meter: &Meter,
         cancel: &CancellationToken,
     ) -> Result<Option<Unwritten>, Verdict> {
+        let mut stopwatch = Stopwatch::start();
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
         self.apply_false_negatives(known, prepared).await.map_err(sync_failed)?;
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
@@ -165,6 +172,7 @@ impl Runner {
             self.skip_unmatchable(&files, prepared, &mut passes).await;
         }
         files.reuse = self.plan_reuse(job, &files, &identities.known, prepared, &passes);
+        stopwatch.finish("plan scan");
 
         // Omit the lease to disable work stealing while building an index. Relaying signatures through the leader pays
         // only for a large segment.
@@ -179,6 +187,7 @@ impl Runner {
             Err(ScanError::Cancelled) => return Ok(None),
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
         };
+        stopwatch.finish("scan files");
         // With few findings, the next job can scan while this one writes.
         scanned.memory.extend(budget.filter(|_| !scanned.result.is_small()));
 
@@ -209,6 +218,7 @@ impl Runner {
         let identities = Box::pin(identities).await?;
         let hashes = (stored_hashes.as_ref() != Some(&hashes)).then_some(hashes);
         self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
+        stopwatch.finish("check results");
         Ok(Some(Unwritten { scanned, index, hashes, identities }))
     }
 

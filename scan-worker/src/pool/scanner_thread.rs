@@ -31,6 +31,7 @@ use super::{
 use crate::{
     metrics::{Metrics, RestartReason},
     origin::{Copied, OpenError, watch},
+    stopwatch::Stopwatch,
 };
 
 /// Maximum number of batches in flight. Pipelining keeps the scanner from waiting for its next batch.
@@ -69,6 +70,8 @@ pub(super) struct ScannerThread {
     /// Maximum estimated work in the next batch: the bytes to scan, plus an overhead per file.
     batch_weight: u64,
     billing: BillingInterval,
+    /// Times the loading of the latest program.
+    loading: Stopwatch,
     /// The time since which the active scanner has been busy with cancelled tasks.
     cancelled_since: Option<Instant>,
     /// Set while the thread has files of a directory open.
@@ -89,6 +92,7 @@ impl ScannerThread {
             waiting: None,
             batch_weight: FIRST_BATCH_WEIGHT,
             billing: BillingInterval::default(),
+            loading: Stopwatch::start(),
             cancelled_since: None,
             directory: None,
         }
@@ -252,6 +256,7 @@ impl ScannerThread {
     }
 
     fn send_rules(&mut self, program: &Program) {
+        self.loading = Stopwatch::start();
         let (id, evicted) = self.scanner.loaded.insert(program);
         for program in evicted {
             log_send_error(self.scanner.driver.unload(program));
@@ -414,6 +419,7 @@ impl ScannerThread {
     }
 
     fn on_loaded(&mut self, program: ProgramId, failures: &[wire::CompileFailure]) {
+        self.loading.finish("load rules into a scanner");
         if failures.is_empty() {
             return;
         }

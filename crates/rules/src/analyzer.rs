@@ -9,7 +9,7 @@ use std::{
 use serde::{Serialize, de::DeserializeOwned};
 use types::{Conventions, Digest, Engine, RulesetSource};
 
-use crate::{ANALYZER_VERSION, index::SourceIndex};
+use crate::{ANALYZER_VERSION, index::SourceIndex, parallel};
 
 /// Storage for the results of analysing rules.
 ///
@@ -78,6 +78,17 @@ pub fn content_key(bytes: &[u8]) -> Digest {
     Digest::from_bytes(blake3::hash(bytes).into())
 }
 
+/// Like [`content_key`], for a sequence of parts. Each is prefixed with its length, so that different sequences cannot
+/// collide. On a CPU without SHA instructions, this is several times as fast as [`Digest::of_parts`].
+pub(crate) fn key_of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(&(part.len() as u64).to_le_bytes());
+        hasher.update(part);
+    }
+    Digest::from_bytes(hasher.finalize().into())
+}
+
 /// The text of a source, and its [`content_key`].
 #[derive(Clone, Copy)]
 pub(crate) struct Text<'a> {
@@ -87,7 +98,8 @@ pub(crate) struct Text<'a> {
 
 impl<'a> Text<'a> {
     pub(crate) fn all(texts: impl Iterator<Item = &'a str>) -> Vec<Self> {
-        texts.map(|text| Self { text, digest: content_key(text.as_bytes()) }).collect()
+        let texts: Vec<&'a str> = texts.collect();
+        parallel::map(&texts, |&text| Self { text, digest: content_key(text.as_bytes()) })
     }
 
     /// Returns the texts of `sources`, and a digest of those texts and their namespaces.
@@ -95,7 +107,7 @@ impl<'a> Text<'a> {
         let texts = Self::all(sources.iter().map(|source| source.text.as_str()));
         let parts =
             sources.iter().zip(&texts).flat_map(|(source, text)| [source.namespace.as_bytes(), text.digest.as_bytes()]);
-        let digest = Digest::of_parts(parts);
+        let digest = key_of_parts(parts);
         (texts, digest)
     }
 }
@@ -145,6 +157,18 @@ impl<'c> Memo<'c> {
     }
 
     fn key(self, kind: &[u8], input: &Digest) -> Digest {
-        Digest::of_parts([ANALYZER_VERSION.as_bytes(), self.engine.name().as_bytes(), kind, input.as_bytes()])
+        key_of_parts([ANALYZER_VERSION.as_bytes(), self.engine.name().as_bytes(), kind, input.as_bytes()])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_depends_on_where_its_parts_end() {
+        let key = |parts: &[&str]| key_of_parts(parts.iter().map(|part| part.as_bytes()));
+        assert_ne!(key(&["ab", "c"]), key(&["a", "bc"]));
+        assert_ne!(key(&["a"]), key(&["a", ""]));
     }
 }

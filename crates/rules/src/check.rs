@@ -13,7 +13,7 @@ use types::Digest;
 
 use crate::{
     Analyzer, MAX_SET_MEMBERS, SyntaxProblem,
-    analyzer::Text,
+    analyzer::{Text, content_key, key_of_parts},
     index::{IndexedRule, SourceIndex},
 };
 
@@ -68,7 +68,7 @@ impl Analyzer<'_> {
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<(Checked, Vec<SyntaxProblem>)> {
         let texts = Text::all(texts.iter().copied());
-        let key = Digest::of_parts(texts.iter().map(|text| &text.digest.as_bytes()[..]));
+        let key = key_of_parts(texts.iter().map(|text| &text.digest.as_bytes()[..]));
         let cached = self.memo.get::<Vec<Vec<SyntaxProblem>>>(ALL_LINTS, &key);
         let lints = cached.filter(|all| all.len() == texts.len()).unwrap_or_else(|| {
             let lints = self.lints(&texts);
@@ -85,9 +85,8 @@ impl Analyzer<'_> {
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<Checked> {
         let variables = settings.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
-        let digests =
-            [Digest::of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|it| it.digest));
-        let key = Digest::of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
+        let digests = [key_of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|it| it.digest));
+        let key = key_of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
         self.memo.get(ALL_WARNINGS, &key).filter(|all: &Vec<_>| all.len() == texts.len()).unwrap_or_else(|| {
             let checked = self.check_rules(texts, settings, compile);
             // Cache only successes, because a compiler failure may be transient.
@@ -185,12 +184,12 @@ impl<'a> Source<'a> {
         let key_of = |rule: &IndexedRule| {
             let used = rule.summary.mentions.iter().filter_map(|name| settings.variables.get_key_value(name.as_str()));
             let used = used.flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
-            Digest::of_parts(used.chain([&rule.key.as_bytes()[..]]))
+            key_of_parts(used.chain([&rule.key.as_bytes()[..]]))
         };
         let mut rules = index.rules.iter().enumerate().peekable();
         let statement = |(number, range): (usize, &std::ops::Range<usize>)| {
             let rule = rules.next_if(|(_, rule)| rule.statement == number);
-            let key = rule.map_or_else(|| Digest::of(text[range.clone()].as_bytes()), |(_, rule)| key_of(rule));
+            let key = rule.map_or_else(|| content_key(text[range.clone()].as_bytes()), |(_, rule)| key_of(rule));
             Statement { rule: rule.map(|(position, _)| position), key, warnings: None }
         };
         Self { text, index, statements: index.statements.iter().enumerate().map(statement).collect() }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, Engine, FileTypeConstraint};
 
 use crate::{
-    analyzer::{Memo, content_key},
+    analyzer::{Memo, content_key, key_of_parts},
     file_type, parallel,
     split::MAX_STEPS,
     syntax::{self, Item, Rule},
@@ -149,7 +149,7 @@ impl SourceIndex {
         let modules = rule.mentions.iter().filter(|name| self.modules.contains_key(*name)).map(String::as_bytes);
         let keys = dependencies.iter().map(|position| &self.rules[*position].key.as_bytes()[..]);
         // The empty part separates the two lists.
-        Digest::of_parts([&text.as_bytes()[..]].into_iter().chain(modules).chain([&[][..]]).chain(keys))
+        key_of_parts([&text.as_bytes()[..]].into_iter().chain(modules).chain([&[][..]]).chain(keys))
     }
 
     fn imports_file_type_modules(&self, rule: &Summary) -> bool {

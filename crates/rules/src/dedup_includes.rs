@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Digest, Engine, RulesetArtifact, UnitSource};
+use types::{Digest, Engine, RulesetArtifact, RulesetSource, UnitSource};
 
 use crate::{
     Analyzer, Definition, LoadedSource, Origin,
@@ -43,7 +43,10 @@ impl Analyzer<'_> {
         } else {
             sources.iter().flat_map(|source| rule_origins(source, &shared)).collect()
         };
-        let mut texts: Vec<_> = sources.iter().cloned().map(LoadedSource::into_source).collect();
+        // A source's line map is about half as large as its text, and is not needed.
+        let copy =
+            |source: &LoadedSource| RulesetSource { namespace: source.namespace.clone(), text: source.text.clone() };
+        let mut texts: Vec<_> = sources.iter().map(copy).collect();
         let unused = substitute_variables(&mut texts, definitions);
         let mut artifact = self.split_for(engine, texts);
         for source in sources {

@@ -3,7 +3,7 @@
 mod json;
 
 use rules::{Disabled, Program, Units};
-use scanner::analysis::{Memo, Split, unparsable};
+use scanner::analysis::{Memo, Split, SplitParts, unparsable};
 use types::{Engine, RulesetArtifact, RulesetSource, UnitSource};
 
 use self::json::JsonArtifact;
@@ -12,8 +12,9 @@ use self::json::JsonArtifact;
 /// Splitting yields at most 500,000 units of single rules, so only a huge number of sources can exceed it.
 const MAX_UNITS: usize = 600_000;
 
-pub(crate) fn serve_split((JsonArtifact(artifact), memo): (JsonArtifact, Memo)) -> Split<RulesetArtifact> {
-    recompute(artifact.map_err(|error| unparsable(&error))?, &memo)
+pub(crate) fn serve_split((JsonArtifact(artifact), memo): (JsonArtifact, Memo)) -> Split<SplitParts> {
+    let (artifact, memo) = recompute(artifact.map_err(|error| unparsable(&error))?, &memo)?;
+    Ok(((artifact.units, artifact.extensions), memo))
 }
 
 pub(crate) fn serve_recompute((artifact, memo): (RulesetArtifact, Memo)) -> Split<Vec<UnitSource>> {

@@ -177,7 +177,16 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     let cache = analysis::SplitCache::default();
     let key = types::RulesetKey { tenant: types::Tenant::default(), name: "rules".parse().unwrap() };
     assert_eq!(cache.start_recompute(&key, limits).finish(old.clone()).unwrap(), Ok(old));
-    assert_eq!(cache.split(&key, &json, limits).unwrap(), Ok(new.clone()));
+    assert_eq!(cache.split(&key, &json, limits).unwrap(), Ok((new.clone(), new.digest())));
+    // The caller and the process each decode a part of the artifact, and both sort the sources.
+    let source = |namespace: &str| RulesetSource { namespace: namespace.to_owned(), text: first.to_owned() };
+    let mut sorted = rules::split_for(Engine::YaraX, vec![source("a"), source("b")]);
+    sorted = rules::with_conventions(sorted, types::Conventions::Thor);
+    sorted.set_extension("b", "b.yara");
+    let mut reversed = sorted.clone();
+    reversed.sources.reverse();
+    let split = cache.split(&key, &serde_json::to_vec(&reversed).unwrap(), limits);
+    assert_eq!(split.unwrap(), Ok((sorted.clone(), sorted.digest())));
     assert_eq!(cache.start_recompute(&key, limits).finish(forged.clone()).unwrap(), Ok(new));
     assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
 

@@ -5,10 +5,11 @@
 
 mod memo;
 
-use std::{ops::Range, thread, time::Duration};
+use std::{collections::BTreeMap, ops::Range, panic::resume_unwind, thread, time::Duration};
 
 use rules::{Disabled, Program, Units};
-use types::{Engine, RulesetArtifact, RulesetKey, UnitSource};
+use serde::Deserialize;
+use types::{Conventions, Digest, Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
 
 use crate::{
     compiler::{self, Error, Limits, Process},
@@ -27,30 +28,79 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Returns the valid artifact, or the reason why it cannot be used.
 pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, String>, Error> {
-    Ok(split_with(Process::start(SPLIT, Some(limits))?, json, &Memo::default())?.map(|(artifact, _)| artifact))
+    let split = split_with(Process::start(SPLIT, Some(limits))?, json, &Memo::default(), |_| ())?;
+    Ok(split.map(|((artifact, ()), _)| artifact))
 }
 
 /// A result with the memo for the next version, or the reason why the artifact cannot be used.
 pub type Split<T> = Result<(T, Memo), String>;
 
-fn split_with(process: Process, json: &[u8], memo: &Memo) -> Result<Split<RulesetArtifact>, Error> {
-    match str::from_utf8(json) {
-        Ok(json) => process.call(&(json, memo)),
-        Err(error) => Ok(Err(unparsable(&error))),
+/// The parts of an artifact that the process of a split returns: the recomputed units, and the file extensions.
+pub type SplitParts = (Vec<UnitSource>, BTreeMap<String, String>);
+
+/// The parts of an artifact that its digest covers. The others can take many times more memory than their JSON, so only
+/// the sandboxed process decodes them.
+#[derive(Deserialize)]
+struct Content {
+    #[serde(default)]
+    engine: Engine,
+    #[serde(default)]
+    conventions: Conventions,
+    sources: Vec<RulesetSource>,
+}
+
+impl Content {
+    /// Returns an artifact without units, whose sources have the order that recomputed units refer to.
+    fn into_artifact(self) -> RulesetArtifact {
+        let Self { engine, conventions, mut sources } = self;
+        sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
+        let format = RulesetArtifact::format_for(engine, conventions);
+        RulesetArtifact { format, conventions, ..RulesetArtifact::new(engine, sources, Vec::new()) }
     }
 }
 
+/// Has `process` split `json`. Meanwhile, another thread decodes the sources and passes them to `inspect`.
+fn split_with<T: Send>(
+    process: Process,
+    json: &[u8],
+    memo: &Memo,
+    inspect: impl FnOnce(&RulesetArtifact) -> T + Send,
+) -> Result<Split<(RulesetArtifact, T)>, Error> {
+    let json = match str::from_utf8(json) {
+        Ok(json) => json,
+        Err(error) => return Ok(Err(unparsable(&error))),
+    };
+    let decode = move || {
+        let artifact = serde_json::from_str::<Content>(json)?.into_artifact();
+        let inspected = inspect(&artifact);
+        Ok::<_, serde_json::Error>((artifact, inspected))
+    };
+    thread::scope(|scope| {
+        let decoding = scope.spawn(decode);
+        let split: Split<SplitParts> = process.call(&(json, memo))?;
+        Ok(split.and_then(|((units, extensions), memo)| {
+            let decoded = decoding.join().unwrap_or_else(|panic| resume_unwind(panic));
+            let (artifact, inspected) = decoded.map_err(|error| unparsable(&error))?;
+            let artifact = RulesetArtifact { units, extensions, ..artifact };
+            artifact.validate().map_err(|error| error.to_string())?;
+            Ok(((artifact, inspected), memo))
+        }))
+    })
+}
+
 impl SplitCache {
-    /// Like [`split`], but parses only the rules that the last split of `ruleset` did not have.
+    /// Like [`split`], but parses only the rules that the last split of `ruleset` did not have. Also returns the
+    /// artifact's digest, which this process computes during the split.
     pub fn split(
         &self,
         ruleset: &RulesetKey,
         json: &[u8],
         limits: Limits,
-    ) -> Result<Result<RulesetArtifact, String>, Error> {
-        Ok(split_with(self.spare.start(SPLIT, limits)?, json, &self.get(ruleset))?.map(|(artifact, memo)| {
+    ) -> Result<Result<(RulesetArtifact, Digest), String>, Error> {
+        let process = self.spare.start(SPLIT, limits)?;
+        Ok(split_with(process, json, &self.get(ruleset), RulesetArtifact::digest)?.map(|(hashed, memo)| {
             self.insert(ruleset, memo);
-            artifact
+            hashed
         }))
     }
 

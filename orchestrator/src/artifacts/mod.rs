@@ -12,7 +12,10 @@ use bytes::Bytes;
 use protocol::{client, v1};
 use scheduling::{RECOVERY_FORMAT, RescanScope, State};
 use store::{Store, keys};
-use tokio::sync::{Mutex, RwLock};
+use tokio::{
+    sync::{Mutex, RwLock},
+    time::Instant,
+};
 use tonic::Status;
 use types::{
     CorpusId, Digest, FileTypeConstraint, RulesetArtifact, RulesetId, RulesetKey, SkippedSource, Tenant, Timestamp,
@@ -70,12 +73,17 @@ impl Artifacts {
 
     /// Parses an artifact that `tenant` sent, and recomputes its units from the sources.
     pub(crate) async fn parse_and_recompute(&self, tenant: &Tenant, json: Bytes) -> Result<RulesetArtifact, Status> {
-        self.splitter.split(tenant, None, json).await
+        self.splitter.split(tenant, json).await
     }
 
-    /// Like [`Self::parse_and_recompute`], but reuses this member's work on the ruleset's previous version.
-    pub(crate) async fn parse_version(&self, key: &RulesetKey, json: Bytes) -> Result<RulesetArtifact, Status> {
-        self.splitter.split(&key.tenant, Some(&key.name), json).await
+    /// Like [`Self::parse_and_recompute`], but reuses this member's work on the ruleset's previous version. Also
+    /// returns the artifact's digest.
+    pub(crate) async fn parse_version(
+        &self,
+        key: &RulesetKey,
+        json: Bytes,
+    ) -> Result<(RulesetArtifact, Digest), Status> {
+        self.splitter.split_version(key, json).await
     }
 
     /// Stores the next version of a ruleset, records the hashes that it adds, and returns it as it is stored.
@@ -90,7 +98,9 @@ impl Artifacts {
         digest: Digest,
         sent: RulesetArtifact,
     ) -> Result<RulesetArtifact, Status> {
+        let started = Instant::now();
         let stored = Box::pin(self.write(&key.tenant, digest, sent)).await?;
+        tracing::debug!(ruleset = %key, %digest, elapsed = ?started.elapsed(), "ruleset stored");
         let (_, state) = self.replica.view.clone_state();
         run_blocking(|| self.look_ups.record(&state, key, digest, &stored));
         Ok(stored)
@@ -134,7 +144,7 @@ impl Artifacts {
             match decoding(json.len(), move || read(&json).map(|received| (received.digest(), received))).await? {
                 Ok((stored_digest, received)) if stored_digest == digest => {
                     let recomputed =
-                        if received == sent { sent.clone() } else { self.splitter.split(tenant, None, stored).await? };
+                        if received == sent { sent.clone() } else { self.splitter.split(tenant, stored).await? };
                     let recomputed = RulesetArtifact { extensions: sent.extensions.clone(), ..recomputed };
                     // An unreferenced object is rewritten, because garbage collection may be about to delete it.
                     if received == recomputed && self.replica.view.read(|state| is_referenced(state, digest)) {
@@ -155,10 +165,12 @@ impl Artifacts {
         // Other tenants may be using this version, so its new copy must not derive from this tenant's parse cache.
         if self.replica.view.read(|state| is_referenced(state, digest)) {
             let (bytes, _) = encode(sent).await?;
-            sent = self.splitter.split(tenant, None, bytes.into()).await?;
+            sent = self.splitter.split(tenant, bytes.into()).await?;
         }
         let (bytes, sent) = encode(sent).await?;
+        let started = Instant::now();
         self.storage.store.put(&object, bytes.into()).await.map_err(failed)?;
+        tracing::debug!(object, elapsed = ?started.elapsed(), "ruleset object written");
         Ok(sent)
     }
 

@@ -10,9 +10,12 @@ use scanner::{
     analysis::{self, SplitCache},
     compiler::{Error, Limits},
 };
-use tokio::sync::{Mutex, Semaphore};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::Instant,
+};
 use tonic::Status;
-use types::{Name, RulesetArtifact, RulesetKey, Tenant};
+use types::{Digest, RulesetArtifact, RulesetKey, Tenant};
 
 /// Maximum number of concurrent processes. A tenant runs one at a time, so it cannot occupy them all.
 const MAX_PROCESSES: usize = 2;
@@ -34,27 +37,43 @@ impl Default for Splitter {
 
 impl Splitter {
     /// Decodes an artifact and recomputes its units from the sources. Fails with `INVALID_ARGUMENT` if the artifact is
-    /// invalid, or if splitting it exceeds a limit. With the name of a `ruleset`, its unchanged rules are not parsed.
-    pub(crate) async fn split(
+    /// invalid, or if splitting it exceeds a limit.
+    pub(crate) async fn split(&self, tenant: &Tenant, json: Bytes) -> Result<RulesetArtifact, Status> {
+        self.run(tenant, json, analysis::split).await
+    }
+
+    /// Like [`Self::split`], but does not parse the ruleset's unchanged rules. Also returns the artifact's digest.
+    pub(crate) async fn split_version(
+        &self,
+        key: &RulesetKey,
+        json: Bytes,
+    ) -> Result<(RulesetArtifact, Digest), Status> {
+        let cache = Arc::clone(&self.cache);
+        let ruleset = key.clone();
+        self.run(&key.tenant, json, move |json, limits| cache.split(&ruleset, json, limits)).await
+    }
+
+    /// Calls `split` on a blocking thread, once it is the tenant's turn and a process may start.
+    async fn run<T: Send + 'static>(
         &self,
         tenant: &Tenant,
-        ruleset: Option<&Name>,
         json: Bytes,
-    ) -> Result<RulesetArtifact, Status> {
+        split: impl FnOnce(&[u8], Limits) -> Result<Result<T, String>, Error> + Send + 'static,
+    ) -> Result<T, Status> {
+        let queued = Instant::now();
         let turn = self.turn(tenant).lock_owned().await;
         let process = Arc::clone(&self.processes).acquire_owned().await;
-        let key = ruleset.map(|name| RulesetKey { tenant: tenant.clone(), name: name.clone() });
-        let cache = Arc::clone(&self.cache);
-        let split = tokio::task::spawn_blocking(move || {
+        let waited = queued.elapsed();
+        let started = Instant::now();
+        let bytes = json.len();
+        let task = tokio::task::spawn_blocking(move || {
             let _held = (turn, process); // the process continues even if the client disconnects
-            let limits = limits(json.len(), service::memory::limit());
-            let split = match key {
-                Some(key) => cache.split(&key, &json, limits),
-                None => analysis::split(&json, limits),
-            };
-            split.map_err(|error| status(&error, limits))?.map_err(Status::invalid_argument)
+            let limits = limits(bytes, service::memory::limit());
+            split(&json, limits).map_err(|error| status(&error, limits))?.map_err(Status::invalid_argument)
         });
-        split.await.map_err(|error| Status::internal(error.to_string()))?
+        let result = task.await.map_err(|error| Status::internal(error.to_string()))?;
+        tracing::debug!(%tenant, bytes, ?waited, elapsed = ?started.elapsed(), "ruleset split");
+        result
     }
 
     fn turn(&self, tenant: &Tenant) -> Arc<Mutex<()>> {

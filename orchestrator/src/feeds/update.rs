@@ -107,7 +107,7 @@ impl<'a> Poll<'a> {
                 (compiled_feed::Result::Artifact(json), report, lost) => (Bytes::from(json), report, lost),
                 (compiled_feed::Result::Error(reason), ..) => return self.reject(revision, &mask(reason)).await,
             };
-        let artifact = self.feeds.artifacts.parse_version(self.key, json.clone()).await?;
+        let (artifact, _) = self.feeds.artifacts.parse_version(self.key, json.clone()).await?;
         if artifact.engine != self.feed.spec.engine {
             let (actual, expected) = (artifact.engine, self.feed.spec.engine);
             return Err(Status::internal(format!("the worker compiled the rules for {actual}, not {expected}")));

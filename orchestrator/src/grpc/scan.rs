@@ -12,9 +12,9 @@ use protocol::{
 };
 use scheduling::{AUTHORS_FORMAT, Command, Event, Priority, RescanScope, RulesetState, location};
 use service::budget::{self, UNMETERED_BYTES};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
-use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusKey, CorpusPatch, CorpusSelection, Name, RulesetArtifact, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{
     author, catch_up::Behind, corpora::Change, earlier, findings, findings_list, footprint, gate, redact::Redactor,
@@ -409,8 +409,8 @@ impl Service {
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
         self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
-        let sent = self.0.artifacts.parse_version(&key, Bytes::from(artifact)).await?;
-        let (digest, engine, conventions) = (sent.digest(), sent.engine, sent.conventions);
+        let (sent, digest) = self.0.artifacts.parse_version(&key, Bytes::from(artifact)).await?;
+        let RulesetArtifact { engine, conventions, .. } = sent;
         if !allow_conventions_change {
             self.0.replica.view.read(|state| ruleset::check_conventions(state, &key, conventions))?;
         }
@@ -439,7 +439,9 @@ impl Service {
         let tenant = key.tenant.clone();
         let command =
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority, engine, conventions, by };
+        let proposed = Instant::now();
         let events = self.0.proposer.propose(command, Some(action)).await?;
+        tracing::debug!(%tenant, %digest, elapsed = ?proposed.elapsed(), "ruleset version committed");
         let put = events.iter().find_map(|event| match event {
             Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
             _ => None,

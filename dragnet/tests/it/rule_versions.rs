@@ -134,6 +134,23 @@ fn push_names_changed_and_removed_rules_and_counts_their_findings() {
     assert_eq!(pushed["changes"]["removed"], json!({ "rules": 2, "names": ["needle", "other"], "findings": 1 }));
 }
 
+/// A version of this size is downloaded while the new rules are checked.
+#[test]
+fn push_compares_a_large_ruleset_with_its_current_version() {
+    let cluster = Cluster::start();
+    let large = format!("{OTHER}{}", "// This comment only takes up room.\n".repeat(8_000));
+    let files = |text: &'static str| [("a.yar", text), ("large.yar", large.as_str())];
+    push(&cluster, &files(NEEDLE), &[]);
+
+    let output = push(&cluster, &files(NEEDLE), &[]);
+    assert!(output.contains("nothing changed") && !output.contains("removes"), "{output}");
+    let invalid = write_rules(&cluster, &files("rule broken { condition: missing }"));
+    assert!(failure(&cluster, &["rules", "push", &invalid]).contains("undefined identifier"));
+    let output = push(&cluster, &files(HAY), &[]);
+    assert!(output.contains("removes 1 of 2 rules, with 0 findings: needle"), "{output}");
+    assert_eq!(versions(&cluster).len(), 2);
+}
+
 #[test]
 fn push_asks_only_a_user_at_a_terminal_before_removing_most_rules() {
     let cluster = Cluster::start();

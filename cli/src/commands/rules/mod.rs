@@ -14,6 +14,7 @@ mod find;
 pub(super) mod overrides;
 mod push;
 mod query;
+mod read_ahead;
 pub(super) mod reads;
 mod rollback;
 mod selective;

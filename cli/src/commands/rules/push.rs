@@ -20,7 +20,9 @@ use super::{
     Context, Options,
     changes::{self, Report},
     check::{describe_skipped, warn_unused},
-    compile, reads, selective,
+    compile,
+    read_ahead::ReadAhead,
+    reads, selective,
     show::{format_corpora, priority_name, state_name},
     stopped, unrouted, weak,
 };
@@ -110,6 +112,10 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     let has_engine = options.engine.is_some();
     let allow_changes = has_engine || options.conventions.is_some();
     let lookup = keep_settings(&mut options, &ctx.cluster, &name).await;
+    let read_ahead = match &lookup {
+        Ok(Some(ruleset)) => ReadAhead::start(&ctx.cluster, &name, ruleset),
+        Ok(None) | Err(_) => None,
+    };
     let compiled = compile::compile_for_push(&path, &options, ctx.out.is_json());
     let (Compiled { artifact, skipped, unused, .. }, deferred) = compiled.inspect_err(|error| {
         if lookup.is_err() && !has_engine && error.is::<AlreadyReported>() && !ctx.out.is_json() {
@@ -123,7 +129,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     let conventions_before = before.map(|before| protocol::conventions(&before.conventions)).transpose()?;
     let engine_before = before.map(|before| protocol::engine(&before.engine)).transpose()?;
-    let (report, stopped) = Box::pin(review(&ctx.cluster, &name, before, &artifact, &skipped)).await;
+    let (report, stopped) = Box::pin(review(&ctx.cluster, &name, before, read_ahead, &artifact, &skipped)).await;
     if let Some(report) = report.as_ref().filter(|_| !yes && before.is_some_and(is_in_use)) {
         confirm_removal(&name, report, &mut ctx.out)?;
     }
@@ -216,17 +222,37 @@ async fn review(
     cluster: &Cluster,
     name: &Name,
     before: Option<&v1::Ruleset>,
+    read_ahead: Option<ReadAhead>,
     pushed: &RulesetArtifact,
     skipped: &[SkippedSource],
 ) -> (Option<Report>, Vec<String>) {
     let Some(before) = before else {
         return (Some(Report::new(cluster, name, None, pushed).await), Vec::new());
     };
-    let digest = before.versions.last().and_then(|current| current.version.as_ref()?.digest().ok());
-    if digest == Some(pushed.digest()) {
+    let mut read_ahead = read_ahead.filter(|download| download.is_current(before));
+    let mut current = read_ahead.as_mut().and_then(ReadAhead::try_take);
+    let digest = before.versions.last().and_then(|latest| latest.version.as_ref()?.digest().ok());
+    let is_unchanged = match &current {
+        // Comparing the sources is much faster than hashing them.
+        Some(current) => {
+            current.engine == pushed.engine
+                && current.conventions == pushed.conventions
+                && current.sources == pushed.sources
+        }
+        None => digest == Some(pushed.digest()),
+    };
+    if is_unchanged {
         return (Some(Report::new(cluster, name, Some(pushed), pushed).await), Vec::new());
     }
-    let Some(current) = changes::read_replaced(cluster, name).await else { return (None, Vec::new()) };
+    if current.is_none()
+        && let Some(download) = read_ahead
+    {
+        current = download.finish().await;
+    }
+    if current.is_none() {
+        current = changes::read_replaced(cluster, name).await;
+    }
+    let Some(current) = current else { return (None, Vec::new()) };
     let stopped = if is_in_use(before) { stopped::find(&current, pushed, skipped) } else { Vec::new() };
     (Some(Report::new(cluster, name, Some(&current), pushed).await), stopped)
 }
@@ -247,14 +273,16 @@ fn confirm_removal(name: &Name, report: &Report, out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-/// Gives `options` the engine and the conventions of an existing ruleset, unless the user has chosen them.
-async fn keep_settings(options: &mut Options, cluster: &Cluster, name: &Name) -> Result<()> {
+/// Gives `options` the engine and the conventions of an existing ruleset, unless the user has chosen them. Returns that
+/// ruleset.
+async fn keep_settings(options: &mut Options, cluster: &Cluster, name: &Name) -> Result<Option<v1::Ruleset>> {
     let rulesets = cluster.rulesets().await?;
-    if let Some(ruleset) = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())) {
+    let existing = rulesets.into_iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    if let Some(ruleset) = &existing {
         options.engine.get_or_insert(protocol::engine(&ruleset.engine)?);
         options.conventions.get_or_insert(protocol::conventions(&ruleset.conventions)?);
     }
-    Ok(())
+    Ok(existing)
 }
 
 /// Returns the engine of a ruleset's latest version, or `None` if there is no such ruleset.

@@ -22,7 +22,7 @@ pub use ports::{free_address, free_port, free_ports};
 pub use process::{Process, workspace_program};
 pub use rng::Rng;
 pub use rustix::process::Signal;
-pub use skip::{can_mount_or_skip, must_not_skip, skip};
+pub use skip::{can_mount_or_skip, must_not_skip, skip, skip_for_cpu};
 pub use tinyproxy::Tinyproxy;
 #[cfg(feature = "tokio")]
 pub use wait::asynchronous;

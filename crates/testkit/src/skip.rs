@@ -16,9 +16,22 @@ use std::{env, thread};
 /// In CI, where no test may be skipped.
 #[track_caller]
 pub fn skip(reason: impl Display) {
-    let test = thread::current().name().unwrap_or("unnamed test").to_owned();
     let reason = format!("{reason:#}").split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(!must_not_skip(), "{test} cannot run: {reason}");
+    assert!(!must_not_skip(), "{} cannot run: {reason}", test_name());
+    record(&reason);
+}
+
+/// Like [`skip`], for a test that needs `instructions` which this CPU lacks. CI allows it, because no setup helps.
+pub fn skip_for_cpu(instructions: &str) {
+    record(&format!("the CPU lacks {instructions}"));
+}
+
+fn test_name() -> String {
+    thread::current().name().unwrap_or("unnamed test").to_owned()
+}
+
+fn record(reason: &str) {
+    let test = test_name();
     let recorded = target_dir().and_then(|dir| append(&dir, &format!("{test}\t{reason}\n")));
     if env::var_os("DRAGNET_TEST_RUNNER").is_some() {
         recorded.expect("failed to record the skipped test in target/skipped.txt");

@@ -1,0 +1,140 @@
+//! Hashes several messages at once, each in one lane of the CPU's vectors.
+
+mod rounds;
+#[cfg(target_arch = "x86_64")]
+mod x86;
+
+use std::{hint::black_box, sync::LazyLock, time::Instant};
+
+use crate::{BLOCK_BYTES, Block, CompressOne, Hashes, INITIAL, State, Stitched};
+
+/// Number of messages that are hashed at once.
+pub const LANES: usize = 8;
+/// Lanes are used only if this many messages make them faster. The rest of the gain pays for gathering the messages.
+const MAX_BREAK_EVEN: usize = 5;
+
+/// Adds blocks to the states of 1 to [`LANES`] messages. All get the same number of blocks.
+type CompressAll = fn(&mut [State], &[&[Block]]);
+
+/// Computes the three hashes of several messages, piece by piece.
+#[derive(Clone, Copy, Debug)]
+pub struct Lanes {
+    all: CompressAll,
+    one: CompressOne,
+    /// The number of messages from which `all` is faster than calling `one` for each.
+    break_even: usize,
+}
+
+/// The hashes of the blocks that a message starts with.
+#[derive(Clone, Copy, Debug)]
+pub struct Partial {
+    state: State,
+    length: u64,
+}
+
+impl Default for Partial {
+    fn default() -> Self {
+        Self { state: INITIAL, length: 0 }
+    }
+}
+
+impl Lanes {
+    /// Returns the fastest implementation, or `None` if hashing one message at a time is about as fast on this CPU.
+    ///
+    /// The first call times both ways for about 1 ms, because the speed of the SHA instructions varies widely.
+    pub fn detect() -> Option<Self> {
+        static DETECTED: LazyLock<Option<Lanes>> = LazyLock::new(|| {
+            let all = vector_code()?;
+            let one = single_code();
+            let break_even = measure_break_even(all, one);
+            (break_even <= MAX_BREAK_EVEN).then_some(Lanes { all, one, break_even })
+        });
+        *DETECTED
+    }
+
+    /// Returns an implementation even if it is not faster. Without vector code, it hashes one message at a time.
+    pub fn forced() -> Self {
+        Self::detect().unwrap_or_else(|| Self {
+            all: vector_code().unwrap_or(compress_each),
+            one: single_code(),
+            break_even: MAX_BREAK_EVEN,
+        })
+    }
+
+    /// Adds the same number of bytes to each message: the whole blocks of the shortest piece. Returns that number.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there are more than [`LANES`] messages.
+    pub fn update(self, messages: &mut [(&mut Partial, &[u8])]) -> usize {
+        assert!(messages.len() <= LANES, "each message needs a lane");
+        let count = messages.iter().map(|(_, piece)| piece.len() / BLOCK_BYTES).min().unwrap_or(0);
+        let bytes = count * BLOCK_BYTES;
+        if messages.len() < self.break_even {
+            for (partial, piece) in messages.iter_mut() {
+                let blocks = piece[..bytes].as_chunks().0;
+                (self.one)(&mut partial.state, blocks, blocks);
+            }
+        } else {
+            let mut states = [INITIAL; LANES];
+            let mut blocks: [&[Block]; LANES] = [&[]; LANES];
+            for (lane, (partial, piece)) in messages.iter().enumerate() {
+                states[lane] = partial.state;
+                blocks[lane] = piece[..bytes].as_chunks().0;
+            }
+            (self.all)(&mut states[..messages.len()], &blocks[..messages.len()]);
+            for ((partial, _), state) in messages.iter_mut().zip(states) {
+                partial.state = state;
+            }
+        }
+        for (partial, _) in messages {
+            partial.length += bytes as u64;
+        }
+        bytes
+    }
+
+    /// Returns the hashes of the message that ends with `rest`.
+    pub fn finish(self, partial: Partial, rest: &[u8]) -> Hashes {
+        let Partial { mut state, length } = partial;
+        let (blocks, tail) = rest.as_chunks();
+        (self.one)(&mut state, blocks, blocks);
+        state.finish(self.one, tail, length + rest.len() as u64)
+    }
+}
+
+fn vector_code() -> Option<CompressAll> {
+    #[cfg(target_arch = "x86_64")]
+    return x86::avx512().or_else(x86::avx2);
+    #[cfg(not(target_arch = "x86_64"))]
+    None
+}
+
+fn single_code() -> CompressOne {
+    Stitched::detect().map_or(rounds::compress_one, |stitched| stitched.compress)
+}
+
+fn compress_each(states: &mut [State], blocks: &[&[Block]]) {
+    for (state, blocks) in states.iter_mut().zip(blocks) {
+        rounds::compress_one(state, blocks, blocks);
+    }
+}
+
+/// Returns the smallest number of messages for which `all` takes less time than `one`.
+fn measure_break_even(all: CompressAll, one: CompressOne) -> usize {
+    let blocks = [[0; BLOCK_BYTES]; 32];
+    // The shortest of several runs is one without an interruption, and with the vector units powered up.
+    let shortest = |run: &dyn Fn()| {
+        let timed = |_| {
+            let start = Instant::now();
+            run();
+            start.elapsed()
+        };
+        (0..16).map(timed).min().expect("there are runs")
+    };
+    let of_all = shortest(&|| all(black_box(&mut [INITIAL; LANES]), &[&blocks[..]; LANES]));
+    let of_one = shortest(&|| one(black_box(&mut { INITIAL }), &blocks, &blocks));
+    usize::try_from(of_all.as_nanos() / of_one.as_nanos().max(1) + 1).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests;

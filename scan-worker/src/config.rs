@@ -13,6 +13,7 @@ use std::{
 use auth::{accounts::Accounts, credentials::Credentials};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use enrichment::Source;
+use hashing::Lanes;
 use protocol::dialer::Dialer;
 use scanner::{Passwords, Sandbox};
 use service::MetricsAuth;
@@ -87,6 +88,10 @@ pub struct Args {
     #[arg(long, alias = "no-sieve", env = "DRAGNET_NO_PREFILTER")]
     pub no_prefilter: bool,
 
+    /// When to compute the hashes of several files at once, in the vector lanes of the CPU
+    #[arg(long, env = "DRAGNET_HASH_LANES", value_name = "WHEN", default_value = "auto")]
+    pub hash_lanes: HashLanes,
+
     /// Disable work stealing, in which idle workers scan parts of busy workers' jobs
     #[arg(long, alias = "no-pieces", env = "DRAGNET_NO_WORK_STEALING")]
     pub no_work_stealing: bool,
@@ -157,6 +162,27 @@ pub struct Args {
 
     #[command(flatten)]
     pub telemetry: telemetry::Args,
+}
+
+/// The values of `--hash-lanes`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum HashLanes {
+    /// If that is faster on this CPU
+    Auto,
+    /// Even if that is slower
+    Always,
+    /// Hash each file by itself
+    Never,
+}
+
+impl HashLanes {
+    fn resolve(self) -> Option<Lanes> {
+        match self {
+            Self::Auto => Lanes::detect(),
+            Self::Always => Some(Lanes::forced()),
+            Self::Never => None,
+        }
+    }
 }
 
 /// Renamed environment variables, as `(current name, old name)`. The old name is used if the current name is not set.
@@ -233,6 +259,8 @@ pub struct Config {
     /// The content of `profile_file` at start-up.
     pub profiles: Profiles,
     pub prefilter: bool,
+    /// `None` if each file is hashed by itself.
+    pub hash_lanes: Option<Lanes>,
     /// Whether work stealing is enabled.
     pub work_stealing: bool,
     pub excluded_dirs: Vec<PathBuf>,
@@ -267,6 +295,7 @@ impl Config {
             archive_passwords,
             storage_profiles,
             no_prefilter,
+            hash_lanes,
             no_work_stealing,
             exclude_dir,
             cache_dir,
@@ -315,6 +344,7 @@ impl Config {
             profiles: storage_profiles.as_deref().map(Profiles::read).transpose()?.unwrap_or_default(),
             profile_file: storage_profiles,
             prefilter: !no_prefilter,
+            hash_lanes: hash_lanes.resolve(),
             work_stealing: !no_work_stealing,
             excluded_dirs: exclude_dir.into_iter().flat_map(split_dirs).chain(cache_dir.clone()).collect(),
             cache_dir,

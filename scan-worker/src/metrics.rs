@@ -82,6 +82,7 @@ pub struct Metrics {
     stolen_files: Counter,
     findings: Counter,
     engine_seconds: Counter<f64, AtomicU64>,
+    hashed_in_lanes: Counter,
     data_wait_seconds: Counter<f64, AtomicU64>,
     bucket_requests: Counter,
     bucket_bytes: Counter,
@@ -113,6 +114,7 @@ impl Metrics {
             stolen_files,
             findings,
             engine_seconds,
+            hashed_in_lanes,
             data_wait_seconds,
             bucket_requests,
             bucket_bytes,
@@ -152,6 +154,8 @@ impl Metrics {
         registry.register("findings", "Findings written to object storage", findings.clone());
         let help = "Time spent scanning files, summed over all scanners";
         registry.register_with_unit("engine", help, Unit::Seconds, engine_seconds.clone());
+        let help = "Bytes of scanned files that were hashed several files at a time, in the vector lanes of the CPU";
+        registry.register_with_unit("hashed_in_lanes", help, Unit::Bytes, hashed_in_lanes.clone());
         let help = "Time that idle scanners waited for downloads from buckets, summed over all scanners";
         registry.register_with_unit("data_wait", help, Unit::Seconds, data_wait_seconds.clone());
         let help = "Requests for objects to scan, including ranges, retries and repeated slow requests";
@@ -231,6 +235,10 @@ impl Metrics {
 
     pub(crate) fn record_engine_time(&self, time: Duration) {
         self.engine_seconds.inc_by(time.as_secs_f64());
+    }
+
+    pub(crate) fn record_hashed_in_lanes(&self, bytes: u64) {
+        self.hashed_in_lanes.inc_by(bytes);
     }
 
     pub(crate) fn record_data_wait(&self, time: Duration) {

@@ -81,6 +81,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         profile_file,
         profiles,
         prefilter,
+        hash_lanes,
         work_stealing,
         excluded_dirs,
         cache_dir,
@@ -123,9 +124,9 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let limits = Limits::for_file_timeout(file_timeout);
     let buffer = Buffer::new(Buffer::default_bytes(scanners));
     let temp_space = TempSpace::new(min_free_temp, scanners as usize);
-    let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs, &buffer)?;
+    let pool = Pool::start(scanners, &launcher, limits, &metrics, &costs, &buffer, hash_lanes)?;
     // The scanner for on-demand scans starts with its first file, then stays running.
-    let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs, &buffer)?;
+    let mut reserved = Pool::start(1, &launcher, limits, &metrics, &costs, &buffer, None)?;
     let rulesets = Arc::new(RulesetCache::new(RulesetDiskCache::new(cache_dir)));
     let client = Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone()));
     let connected_to = tokio::sync::watch::Sender::new(String::new());

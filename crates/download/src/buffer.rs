@@ -64,6 +64,11 @@ impl Buffer {
         Share { budget: Arc::clone(&self.0), used: Arc::default() }
     }
 
+    /// Returns whether objects that were admitted without room have made the buffer exceed its size.
+    pub fn is_overdrawn(&self) -> bool {
+        self.used() > self.0.capacity
+    }
+
     /// Returns the number of bytes that are reserved.
     pub fn used(&self) -> u64 {
         self.0.used.load(Relaxed)

@@ -9,6 +9,8 @@
 //!
 //! The objects of all queued tasks are downloaded in the background, within one buffer, and scanned as they arrive.
 //!
+//! While its scanner is idle, a thread also hashes scanned files, several at a time.
+//!
 //! All threads work on the oldest task that has files ready, so segments finish as early as possible and a few large
 //! segments keep all cores busy. Small scans of new files overtake the others, and corpora take turns.
 //! Threads use blocking I/O: opening a
@@ -21,6 +23,7 @@ mod directory_use;
 mod draft_costs;
 mod files;
 mod findings_budget;
+mod hashing;
 mod memory;
 mod meter;
 pub mod plan;
@@ -52,6 +55,7 @@ use std::{
     time::Duration,
 };
 
+use ::hashing::Lanes;
 use download::Buffer;
 use scanner::{Launcher, driver::Limits};
 use tokio::{
@@ -102,8 +106,10 @@ impl Pool {
         metrics: &Metrics,
         costs: &Arc<Costs>,
         buffer: &Buffer,
+        lanes: Option<Lanes>,
     ) -> Result<Self, Error> {
         let queue = Arc::new(Queue::new(buffer.clone()));
+        queue.lock().unhashed.lanes = lanes;
         let (exit_sender, exited) = mpsc::channel(1);
         let metrics = metrics.clone();
         let costs = Arc::clone(costs);
@@ -235,6 +241,7 @@ struct QueueState {
     last_steal_id: u64,
     priorities: priority::Priorities,
     turns: turns::Turns,
+    unhashed: hashing::Backlog,
     /// Number of regular threads that are not scanning a container.
     unoccupied: u32,
     stopping: bool,
@@ -250,6 +257,8 @@ impl QueueState {
 /// The result of a scanner thread's request for work.
 enum Next {
     Batch(Batch),
+    /// Files to hash. Only a thread whose scanner is idle gets them.
+    Hash(hashing::Turn),
     /// The thread has waited this long for downloads, which the oldest of the downloading tasks pays for.
     Waited(Arc<Task>, Duration),
     Nothing,
@@ -269,13 +278,16 @@ impl Queue {
 
     /// Takes the next batch of files. `weight` limits the batch's estimated work, in bytes to scan. If `wait` is true,
     /// blocks until a batch is available or a download has ended.
+    ///
+    /// Hashing that is due goes before all batches but those of live scans. A thread gets it only with `wait`.
     fn next(self: &Arc<Self>, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {
             if state.stopping {
                 return Next::Stop;
             }
-            let batch = state.take_batch(wait, weight);
+            let due = state.due_hashes(&self.buffer);
+            let batch = if due.is_some() { state.take_live_batch(weight) } else { state.take_batch(wait, weight) };
             // Since the last call, this thread may have released part of the buffer or requeued files.
             state.tasks.iter().for_each(|task| task.start_downloads(self));
             if let Some(batch) = batch {
@@ -284,8 +296,15 @@ impl Queue {
             if !wait {
                 return Next::Nothing;
             }
-            let (downloading, since) =
-                (state.tasks.iter().find(|task| task.has_queued_files() && task.may_start()).cloned(), Instant::now());
+            if let Some(due) = due {
+                state.priorities.end_streak();
+                match state.unhashed.take_turn(due) {
+                    Some(turn) => return Next::Hash(turn),
+                    None => continue,
+                }
+            }
+            let downloading = state.tasks.iter().find(|task| task.awaits_downloads() && task.may_start()).cloned();
+            let since = Instant::now();
             state = self.ready.wait(state).unwrap_or_else(PoisonError::into_inner);
             if let Some(task) = downloading {
                 return Next::Waited(task, since.elapsed());
@@ -299,9 +318,14 @@ impl Queue {
         if task.is_done() {
             self.remove_done();
         } else {
-            drop(self.lock()); // ensures that a thread that just found no work is already waiting
-            self.ready.notify_all();
+            self.wake();
         }
+    }
+
+    /// Wakes the scanner threads.
+    fn wake(&self) {
+        drop(self.lock()); // ensures that a thread that just found no work is already waiting
+        self.ready.notify_all();
     }
 
     /// Like [`Queue::task_changed`], but wakes only one thread if any thread can take the file.
@@ -319,9 +343,12 @@ impl Queue {
         }
     }
 
-    /// Wakes the threads if files of a directory are queued, because its storage may answer again.
+    /// Wakes the threads if files of a directory are queued, because its storage may answer again. Also wakes them if
+    /// files wait for their hashes, which may have become overdue.
     fn wake_if_queued(&self) {
-        if self.lock().tasks.iter().any(|task| task.directory_activity().is_some() && task.has_queued_files()) {
+        let state = self.lock();
+        let is_queued = state.tasks.iter().any(|task| task.directory_activity().is_some() && task.has_queued_files());
+        if is_queued || !state.unhashed.is_empty() {
             self.ready.notify_all();
         }
     }
@@ -338,6 +365,7 @@ impl Queue {
     fn remove_done(&self) {
         self.lock().tasks.retain(|task| !task.is_done());
         self.lock().parked.retain(|task| !task.is_done());
+        self.lock().unhashed.discard(Task::is_done);
         self.ready.notify_all(); // threads may be waiting for the downloads of a removed task
     }
 
@@ -347,6 +375,7 @@ impl Queue {
 
     fn stop(&self) {
         self.lock().stopping = true;
+        self.lock().unhashed.discard(|_| true);
         self.occupied.notify_all();
         self.ready.notify_all();
     }

@@ -47,17 +47,35 @@ impl QueueState {
     pub(super) fn take_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
         let ordered = self.turns.order(&self.tasks);
         let tasks = ordered.as_deref().unwrap_or(&self.tasks);
-        if self.priorities.streak < MAX_OVERTAKING_BATCHES
-            && let Some(batch) = next_batch(&self.priorities.select(tasks), false, weight)
-        {
-            self.priorities.streak += 1;
+        if let Some(batch) = self.priorities.overtake(tasks, weight) {
             return Some(batch);
         }
-        next_batch(tasks, is_idle, weight).inspect(|_| self.priorities.streak = 0)
+        next_batch(tasks, is_idle, weight).inspect(|_| self.priorities.end_streak())
+    }
+
+    /// Takes a batch only if its task has priority.
+    pub(super) fn take_live_batch(&mut self, weight: u64) -> Option<Batch> {
+        let ordered = self.turns.order(&self.tasks);
+        self.priorities.overtake(ordered.as_deref().unwrap_or(&self.tasks), weight)
     }
 }
 
 impl Priorities {
+    /// Takes a batch of those `tasks` that have priority, unless too many have been taken in a row.
+    fn overtake(&mut self, tasks: &[Arc<Task>], weight: u64) -> Option<Batch> {
+        if self.streak >= MAX_OVERTAKING_BATCHES {
+            return None;
+        }
+        let batch = next_batch(&self.select(tasks), false, weight)?;
+        self.streak += 1;
+        Some(batch)
+    }
+
+    /// Records that work without priority has had its turn.
+    pub(super) fn end_streak(&mut self) {
+        self.streak = 0;
+    }
+
     pub(super) fn includes(&self, task: &Task) -> bool {
         task.owner.job.is_some_and(|lease| self.leases.contains(&lease))
     }

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use download::Usage;
+use download::{Reservation, Usage};
 use scanner::{
     Launcher,
     driver::{Event, Exit, ExitCause, Limits, RetryDecision, ScanInput, ScannedFile, WatchedFile},
@@ -19,13 +19,14 @@ use super::{
     Next, Queue,
     costs::Costs,
     directory_use::{DirectoryUse, may_be_caused_by_storage},
+    hashing::{Changed, Turn, Unhashed},
     meter::BillingInterval,
     plan::PassTarget,
     program::{AnalyzedRules, Program},
     reuse::{Mismatch, Reuse, ReusedFile},
     scanners::{IdleScanners, InFlight, LoadedPrograms, Scanner},
     spare::Role,
-    task::{Batch, FileOutcome, FileResult, Task},
+    task::{Batch, FileOutcome, FileResult, FileSpace, Task},
     threads::{Seat, Settings, Status},
 };
 use crate::{
@@ -49,6 +50,9 @@ const TARGET_BATCH_US: u64 = 50_000;
 
 /// Maximum number of bytes to scan in the first batch of files. Applies until the scan speed has been measured.
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
+
+/// Size from which hashing a file in a lane saves more time than reading it again takes.
+const MIN_DEFERRED_BYTES: u64 = 1 << 10;
 
 /// Time that a scanner may spend on the files of a cancelled job. Killing it sooner would usually cost more, because
 /// its successor compiles the rules again.
@@ -166,6 +170,10 @@ impl ScannerThread {
                 match next {
                     Next::Batch(batch) if self.may_pipeline(&batch) => self.waiting = Some(batch),
                     Next::Batch(batch) => return self.seat.park(batch),
+                    Next::Hash(turn) => {
+                        self.hash(turn);
+                        continue;
+                    }
                     Next::Waited(task, time) => {
                         self.metrics.record_data_wait(time);
                         task.owner.meter.add_scanner_time(time);
@@ -180,6 +188,36 @@ impl ScannerThread {
                 return;
             }
         }
+    }
+
+    /// Hashes scanned files, and records the results of those that it finishes.
+    fn hash(&self, turn: Turn) {
+        let meter = turn.task().owner.meter.clone();
+        let started = Instant::now();
+        let mut charged_until = started;
+        let mut charge = || {
+            let now = Instant::now();
+            meter.add_scanner_time(now - mem::replace(&mut charged_until, now));
+        };
+        let bytes = turn.run(&self.seat, |context, outcome| {
+            // The result may finish its task, which makes the task's cost final.
+            charge();
+            match outcome {
+                Ok(outcome) => {
+                    let (task, pass, result) = self.complete(context, outcome);
+                    task.record_results(pass, vec![result]);
+                    if task.is_done() {
+                        self.queue.task_changed(&task);
+                    }
+                }
+                Err(Changed) => self.on_changed(context),
+            }
+        });
+        charge();
+        self.metrics.record_engine_time(started.elapsed());
+        self.metrics.record_hashed_in_lanes(bytes);
+        // Finished files may have been delaying their copies, or have been requeued.
+        self.queue.wake();
     }
 
     /// Returns whether `batch` may follow the files in flight. Those of a directory never mix with another task's.
@@ -276,10 +314,21 @@ impl ScannerThread {
         let mut transient_failure = None;
         let (mut changed, files) = task.split_unstable(files);
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
+        let defers_hashes = self.seat.role == Role::Regular && self.queue.defers_hashes(task);
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
-            match downloads.remove(&file).map_or_else(|| open(file), |downloaded| downloaded.file.and_then(watch)) {
-                Ok(open) => inputs.push(scan_input(&batch, file, open, None, reuse)),
+            let (opened, reservation) = match downloads.remove(&file) {
+                Some(downloaded) => (downloaded.file.and_then(watch), Some(downloaded.reservation)),
+                None => (open(file), None),
+            };
+            match opened {
+                Ok(open) => {
+                    let mut input = scan_input(&batch, file, open, None, reuse);
+                    if defers_hashes {
+                        defer_hashes(&mut input, reservation);
+                    }
+                    inputs.push(input);
+                }
                 Err(OpenError::Outcome(Exception::Gone)) if task.files.may_copy(file) => changed.push(file),
                 Err(OpenError::Outcome(exception)) => results.push(excepted(file, pass_targets, exception)),
                 Err(OpenError::Transient(reason)) => {
@@ -449,6 +498,7 @@ impl ScannerThread {
 
     fn record_results(&self, files: Vec<ScannedFile<InFlight>>) {
         let mut grouped: Vec<(Arc<Task>, usize, Vec<FileResult>)> = Vec::new();
+        let mut unhashed = Vec::new();
         for ScannedFile { mut context, outcome, false_negatives } in files {
             if may_be_caused_by_storage(&outcome) && self.retry_if_delayed(&context) {
                 continue;
@@ -470,11 +520,12 @@ impl ScannerThread {
                 self.queue.task_changed(&task);
                 continue;
             }
-            let reused = self.consult_cache(&mut context, &outcome);
-            let InFlight { task, pass, pass_targets, file, open, copied, .. } = context;
-            task.files.close(file, open);
-            let outcome = reused.map_or_else(|| file_outcome(&task, file, copied, outcome), |it| task.reuse(it));
-            let result = FileResult { file, pass_targets, outcome };
+            if Unhashed::is_deferred(&context, &outcome) {
+                context.space = FileSpace::default();
+                unhashed.push(Unhashed::new(context, outcome));
+                continue;
+            }
+            let (task, pass, result) = self.complete(context, outcome);
             match grouped.last_mut() {
                 Some((last_task, last_pass, results)) if *last_pass == pass && Arc::ptr_eq(last_task, &task) => {
                     results.push(result);
@@ -486,6 +537,16 @@ impl ScannerThread {
             task.record_results(pass, results);
             self.queue.task_changed(&task);
         }
+        self.queue.add_unhashed(unhashed);
+    }
+
+    /// Closes a file whose outcome is final. Returns its task, its pass and its result.
+    fn complete(&self, mut context: InFlight, outcome: ScanOutcome) -> (Arc<Task>, usize, FileResult) {
+        let reused = self.consult_cache(&mut context, &outcome);
+        let InFlight { task, pass, pass_targets, file, open, copied, .. } = context;
+        task.files.close(file, open);
+        let outcome = reused.map_or_else(|| file_outcome(&task, file, copied, outcome), |reused| task.reuse(reused));
+        (task, pass, FileResult { file, pass_targets, outcome })
     }
 
     /// Returns the cached result for a file that the scanner skipped. Offers any other outcome to the cache.
@@ -640,6 +701,8 @@ fn scan_input(
         copied,
         probe,
         space,
+        defers_hashes: false,
+        reservation: None,
     };
     ScanInput {
         context,
@@ -654,6 +717,18 @@ fn scan_input(
         index_percent: files.signature_percent(file),
         known_contents,
         hashed_content,
+    }
+}
+
+/// Lets the scanner leave a file's three hashes to the pool, which confirms the content by the cache's fingerprint.
+fn defer_hashes(input: &mut ScanInput<InFlight>, reservation: Option<Reservation>) {
+    if let Some(known) = &mut input.known_contents
+        && input.all_hashes == HashPolicy::Always
+        && input.size >= MIN_DEFERRED_BYTES
+    {
+        known.defers_hashes = true;
+        input.context.defers_hashes = true;
+        input.context.reservation = reservation;
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use download::Reservation;
 use scanner::{
     driver::{Driver, Limits, WatchedFile},
     wire::ProgramId,
@@ -62,6 +63,10 @@ pub(super) struct InFlight {
     pub(super) probe: Option<Probe>,
     /// The temporary space for nested containers, and for `open` if it is an oversized download.
     pub(super) space: FileSpace,
+    /// Whether the scanner may leave the file's hashes to the pool.
+    pub(super) defers_hashes: bool,
+    /// The room in the buffer for an object that may wait for its hashes.
+    pub(super) reservation: Option<Reservation>,
 }
 
 /// A thread's idle scanners, least recently used first.

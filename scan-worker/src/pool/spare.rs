@@ -42,6 +42,13 @@ impl Queue {
             if batch.is_some() || !wait {
                 return batch.map_or(Next::Nothing, Next::Batch);
             }
+            if role == Role::Spare
+                && is_needed
+                && let Some(due) = state.unhashed.overdue()
+                && let Some(turn) = state.unhashed.take_turn(due)
+            {
+                return Next::Hash(turn);
+            }
             // A finished download wakes only one thread, which must be able to take the file.
             let changed = if is_needed { &self.ready } else { &self.occupied };
             state = changed.wait(state).unwrap_or_else(PoisonError::into_inner);

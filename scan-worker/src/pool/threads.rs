@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tracing::{debug, warn};
 use types::Lock as _;
 
-use super::{Batch, Costs, Queue, scanner_thread::ScannerThread, spare::Role};
+use super::{Batch, Costs, Queue, hashing::Unhashed, scanner_thread::ScannerThread, spare::Role};
 use crate::{
     metrics::Metrics,
     stall::{Call, Phase},
@@ -52,6 +52,8 @@ pub(super) struct Seat {
     pub(super) role: Role,
     queue: Arc<Queue>,
     state: Mutex<SeatState>,
+    /// The files that the thread is hashing, except the one that it is accessing.
+    pub(super) hashing: Mutex<Vec<Unhashed>>,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +82,7 @@ impl Threads {
     }
 
     pub(super) fn start(&mut self, role: Role) -> io::Result<()> {
-        let seat = Arc::new(Seat { role, queue: Arc::clone(&self.settings.queue), state: Mutex::default() });
+        let seat = Arc::new(Seat::new(role, Arc::clone(&self.settings.queue)));
         let settings = self.settings.clone();
         let shared = Arc::clone(&seat);
         let exited = self.exited.clone();
@@ -103,6 +105,7 @@ impl Threads {
                 continue;
             }
             seat.return_parked();
+            seat.return_unhashed();
             if seat.status() == Status::Active && (phase == Phase::Stuck || replaced < self.max_replaced) {
                 if let Err(error) = self.start(seat.role) {
                     warn!(%error, "failed to replace a blocked scanner thread");
@@ -132,6 +135,10 @@ impl Threads {
 }
 
 impl Seat {
+    pub(super) fn new(role: Role, queue: Arc<Queue>) -> Self {
+        Self { role, queue, state: Mutex::default(), hashing: Mutex::default() }
+    }
+
     pub(super) fn status(&self) -> Status {
         self.state.locked().status
     }
@@ -171,6 +178,11 @@ impl Seat {
         if let Some(batch) = self.take_parked() {
             self.queue.give_back(batch);
         }
+    }
+
+    pub(super) fn return_unhashed(&self) {
+        let files = std::mem::take(&mut *self.hashing.locked());
+        self.queue.add_unhashed(files);
     }
 
     fn mark_replaced(&self) {

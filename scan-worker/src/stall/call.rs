@@ -78,6 +78,16 @@ impl Call {
         Entered { _attached: self.0.heartbeat.attach() }
     }
 
+    /// Runs `access` as a part of this call. The time until the next access does not count as silence.
+    pub(crate) fn run_then_pause<T>(&self, access: impl FnOnce() -> T) -> T {
+        let _entered = self.enter();
+        self.0.is_excused.store(false, Relaxed);
+        let output = access();
+        self.heartbeat().beat();
+        self.0.is_excused.store(true, Relaxed);
+        output
+    }
+
     pub(crate) fn heartbeat(&self) -> &Heartbeat {
         &self.0.heartbeat
     }

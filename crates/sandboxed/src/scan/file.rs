@@ -15,6 +15,7 @@ use types::{ContentHashes, Digest, FileHash};
 
 use super::{
     clock::Clock,
+    estimated_results_size,
     hashes::{Hasher, sha256_of_file},
     known_content::Fingerprinted,
     large,
@@ -27,6 +28,9 @@ const MAX_READ_BYTES: u64 = 64 << 10;
 /// Maximum size of a buffer that is reused for the next file. Larger buffers are freed. It fits every file that
 /// [`engine::with_contents`] reads instead of mapping.
 const MAX_RETAINED_BUFFER_BYTES: usize = 4 << 20;
+/// Maximum size of the hits and members of a result that waits for its hashes. The supervisor's budget for findings
+/// applies only afterwards.
+const MAX_DEFERRED_RESULT_BYTES: usize = 256 << 10;
 /// The per-copy units of a known content get 1/10 of the timeout, because a scan with all units may have to follow.
 const PER_COPY_TIME_RATIO: u32 = 10;
 
@@ -140,6 +144,14 @@ impl FileScan<'_> {
         let is_archive = self.request.unpack.is_some().then_some(unpacked.as_deref().is_some_and(Unpacked::is_archive));
         let (indexed_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes, &known, is_archive)).unzip();
         known.extend(indexed_hash.map(FileHash::Sha256));
+        let result_bytes = estimated_results_size(&results.hits, unpacked.as_deref());
+        if let Some(fingerprint) = content.as_ref().and_then(Fingerprinted::deferred)
+            && results.candidates.is_some()
+            && bytes.len() as u64 == self.request.size
+            && result_bytes <= MAX_DEFERRED_RESULT_BYTES
+        {
+            return Ok(scanned(size, None, results, unpacked, signature, Some(fingerprint)));
+        }
         let hashes = self.hashes(hasher, bytes, &known, !results.hits.is_empty());
         Ok(scanned(size, hashes, results, unpacked, signature, content.and_then(Fingerprinted::confirm)))
     }

@@ -24,6 +24,11 @@ impl<'a> Fingerprinted<'a> {
         (hashed.fingerprint == self.fingerprint).then_some(hashed.sha256)
     }
 
+    /// Returns the unconfirmed fingerprint if the supervisor offers to confirm it, and to hash the content.
+    pub(super) fn deferred(&self) -> Option<Fingerprint> {
+        self.known.defers_hashes.then_some(self.fingerprint)
+    }
+
     /// Returns the fingerprint, unless the content has changed since.
     ///
     /// The supervisor compares the file's times, but a write through a shared mapping need not move them. The result
@@ -47,7 +52,7 @@ mod tests {
         let key = FingerprintKey::of(CorpusId(1));
         let fingerprint = key.fingerprint(content);
         let with_results = vec![KnownContent { fingerprint, per_copy_units: Vec::new() }];
-        KnownContents { key, with_results }
+        KnownContents { key, with_results, defers_hashes: false }
     }
 
     #[test]

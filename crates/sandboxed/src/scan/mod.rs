@@ -318,10 +318,12 @@ fn estimated_size(outcome: &ScanOutcome) -> usize {
     let ScanOutcome::Scanned { hits, output, unpacked, signature, cacheable, .. } = outcome else {
         return ENTRY_BYTES;
     };
-    let members = unpacked.as_deref().map_or(0, estimated_members_size);
-    let hits: usize = hits.iter().map(estimated_hit_size).sum();
     let candidates = cacheable.as_ref().map_or(0, |it| it.candidates.len() * size_of::<usize>());
-    output.len() + signature.len() + members + hits + candidates
+    output.len() + signature.len() + estimated_results_size(hits, unpacked.as_deref()) + candidates
+}
+
+fn estimated_results_size(hits: &[wire::Hit], unpacked: Option<&wire::Unpacked>) -> usize {
+    hits.iter().map(estimated_hit_size).sum::<usize>() + unpacked.map_or(0, estimated_members_size)
 }
 
 fn estimated_members_size(unpacked: &wire::Unpacked) -> usize {

@@ -16,7 +16,10 @@ mod socket;
 mod trace;
 mod unpack;
 
-pub use content_cache::{Cacheable, Fingerprint, FingerprintKey, HashedContent, KnownContent, KnownContents};
+pub use content_cache::{
+    Cacheable, FINGERPRINT_CHUNK_BYTES, Fingerprint, FingerprintKey, Fingerprinter, HashedContent, KnownContent,
+    KnownContents,
+};
 pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use position::Position;
 pub use progress::Progress;
@@ -268,7 +271,7 @@ pub enum ScanOutcome {
         /// Bytes that were scanned. Differs from [`FileToScan::size`] if the file reports a wrong size.
         size: u64,
         /// The hashes that [`FileToScan::hash`] and [`FileToScan::all_hashes`] requested. MD5 and SHA-1 are missing if
-        /// the time ran out.
+        /// the time ran out. All may be missing if [`KnownContents::defers_hashes`] is set.
         hashes: Option<ContentHashes>,
         /// The hits in the file itself, followed by those in its members.
         hits: Vec<Hit>,

@@ -10,6 +10,7 @@ use std::{
 };
 
 use scanner::wire::Fingerprint;
+use tokio::time::Instant;
 use types::{CorpusId, Digest};
 
 use super::{result::CachedResult, round::Claim};
@@ -47,6 +48,8 @@ pub(in crate::pool) struct ResultCache {
     draws: u64,
     /// Number of files that could have reused a result.
     hits: u64,
+    /// The time at which each [`super::SizeClaim`] expires.
+    pub(super) claimed_sizes: BTreeMap<(CorpusId, u64), Instant>,
 }
 
 #[derive(Debug)]
@@ -130,6 +133,16 @@ impl ResultCache {
         }
     }
 
+    /// Returns whether any known content has this size.
+    pub(super) fn has_size(&self, corpus: CorpusId, size: u64) -> bool {
+        self.with_size(corpus, size).next().is_some()
+    }
+
+    fn with_size(&self, corpus: CorpusId, size: u64) -> impl Iterator<Item = (&Key, &Entry)> {
+        let key = |byte| Key { corpus, size, sha256: Digest::from_bytes([byte; 32]) };
+        self.entries.range(key(0)..=key(u8::MAX))
+    }
+
     /// Returns the results of the contents that a file with this size and path most likely has.
     ///
     /// Each costs a comparison, so their number is proportional to the work that a hit saves.
@@ -137,7 +150,7 @@ impl ResultCache {
         let key = |sha256| Key { corpus, size, sha256 };
         let limit = usize::try_from(size >> 10).unwrap_or(usize::MAX).clamp(4, 256);
         let named = self.by_name.get(&name_hash(corpus, size, path)).copied();
-        let of_size = self.entries.range(key(Digest::from_bytes([0; 32]))..=key(Digest::from_bytes([u8::MAX; 32])));
+        let of_size = self.with_size(corpus, size);
         let others = of_size.filter(|(other, _)| Some(other.sha256) != named).map(|(_, entry)| entry).take(limit);
         let entries = named.and_then(|sha256| self.entries.get(&key(sha256))).into_iter().chain(others);
         entries.flat_map(|entry| entry.results_in(scope)).collect()

@@ -12,10 +12,12 @@ mod cache;
 mod dependencies;
 mod result;
 mod round;
+mod sizes;
 
 pub(super) use cache::ResultCache;
 pub(super) use dependencies::Dependencies;
 pub use round::{ReusedFile, Round};
+pub(super) use sizes::SizeClaim;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,8 +39,8 @@ use result::{CachedResult, FileContext, Matcher, Outputs, estimated_bytes};
 #[derive(Debug)]
 pub struct Reuse {
     cache: Arc<Mutex<ResultCache>>,
-    corpus: CorpusId,
-    key: FingerprintKey,
+    pub(super) corpus: CorpusId,
+    pub(super) key: FingerprintKey,
     /// Identifies the corpus, the rules and the settings. A version's digest covers its engine and its defines.
     scope: Digest,
     pub(super) pass_targets: Arc<[PassTarget]>,
@@ -138,7 +140,7 @@ impl Reuse {
             fingerprint: it.fingerprint,
             per_copy_units: it.per_copy_units.clone(),
         };
-        KnownContents { key: self.key, with_results: probe.guesses.iter().map(known).collect() }
+        KnownContents { key: self.key, with_results: probe.guesses.iter().map(known).collect(), defers_hashes: false }
     }
 
     /// Returns the content with the file's stored SHA-256, if the cache has its fingerprint.

@@ -73,7 +73,7 @@ pub(super) struct Arrival {
 #[derive(Debug)]
 pub(in crate::pool) struct Downloaded {
     pub(in crate::pool) file: Result<File, OpenError>,
-    _reservation: Reservation,
+    pub(in crate::pool) reservation: Reservation,
 }
 
 impl Downloads {
@@ -218,7 +218,7 @@ impl Task {
             if let Err(OpenError::Transient(reason)) = &opened {
                 self.fail_transient(format!("failed to read the corpus: {reason}"));
             }
-            downloaded = Some(Downloaded { file: opened, _reservation: reservation });
+            downloaded = Some(Downloaded { file: opened, reservation });
         }
         if let Some(all_space) = all_space {
             claim.hold(all_space);

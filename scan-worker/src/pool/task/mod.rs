@@ -220,12 +220,12 @@ impl Task {
         }
         let mut state = self.lock();
         let State { queue, downloads, .. } = &mut *state;
-        let index = queue.iter().position(|work| downloads.ready(work.files()).next().is_some())?;
+        let index = queue.iter().position(|work| self.is_ready(work, downloads))?;
         // With several entries, a file may be queued again, and must then be downloaded again.
         let started_prefix = if queue.len() == 1 { downloads.started_prefix } else { 0 };
         let (pass, files, isolated) = match &mut queue[index] {
             Work::Isolated { pass, file } => (*pass, vec![*file], true),
-            Work::Files { pass, files } => (*pass, self.take_files(files, downloads, weight), false),
+            Work::Files { pass, files } => (*pass, self.take_files(files, downloads, weight, true), false),
         };
         if !matches!(&queue[index], Work::Files { files, .. } if !files.is_empty()) {
             queue.remove(index);
@@ -238,6 +238,30 @@ impl Task {
     /// Returns whether any files are neither in flight nor stolen.
     pub(super) fn has_queued_files(&self) -> bool {
         !self.lock().queue.is_empty()
+    }
+
+    /// Returns whether [`Self::take_batch`] would return a batch.
+    pub(super) fn has_ready_files(&self) -> bool {
+        if !self.may_start() {
+            return false;
+        }
+        let state = self.lock();
+        state.queue.iter().any(|work| self.is_ready(work, &state.downloads))
+    }
+
+    /// Returns whether queued files may be waiting for a download or for temporary space.
+    pub(super) fn awaits_downloads(&self) -> bool {
+        let state = self.lock();
+        !state.queue.is_empty() && state.downloads.is_used()
+    }
+
+    fn is_ready(&self, work: &Work, downloads: &Downloads) -> bool {
+        downloads.ready(work.files()).any(|(_, file)| !self.awaits_copy(file))
+    }
+
+    /// Returns whether a file of the same size is being hashed, whose result `file` can probably reuse.
+    fn awaits_copy(&self, file: FileOrdinal) -> bool {
+        self.files.reuse.as_ref().is_some_and(|reuse| reuse.is_size_claimed(self.files.size(file)))
     }
 
     pub(super) fn has_files_in_flight(&self) -> bool {
@@ -265,10 +289,13 @@ impl Task {
         files: &mut VecDeque<FileOrdinal>,
         downloads: &Downloads,
         max_weight: u64,
+        skips_copies: bool,
     ) -> Vec<FileOrdinal> {
         let (mut bytes, mut weight) = (0_u64, 0_u64);
         let mut positions = Vec::new();
-        for (position, file) in downloads.ready(files.iter().copied()).take(MAX_FILES_PER_BATCH) {
+        let ready =
+            downloads.ready(files.iter().copied()).filter(|(_, file)| !(skips_copies && self.awaits_copy(*file)));
+        for (position, file) in ready.take(MAX_FILES_PER_BATCH) {
             bytes = bytes.saturating_add(self.files.size(file));
             weight = weight.saturating_add(self.files.weight(file));
             if !positions.is_empty() && (bytes > MAX_BYTES_PER_BATCH || weight > max_weight) {

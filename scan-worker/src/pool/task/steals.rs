@@ -178,7 +178,8 @@ impl Task {
         }
         let State { steals, downloads, .. } = &mut *state;
         let steal = steals.get_mut(index)?;
-        let (pass, files) = (steal.pass, self.take_files(&mut steal.files, downloads, weight));
+        let pass = steal.pass;
+        let files = self.take_files(&mut steal.files, downloads, weight, false);
         if steal.files.is_empty() {
             state.steals.remove(index);
         }

@@ -17,11 +17,12 @@ impl Target {
         if self.from.is_none_or(|from| from == self.to) {
             return;
         }
+        let failed = self.files_with_failed_rules(prior);
         for (file, archive) in self.archives.incomplete() {
             if archive.has_all_members()
                 && Some(archive.settings) == files.unpack_settings()
                 && !files.gone.contains(&file)
-                && prior.rule_failures.iter().all(|failure| failure.file != file.0)
+                && !failed.contains(&file)
             {
                 self.excepted.remove(&file);
             }

@@ -11,6 +11,17 @@ use super::{Target, merge::Prior};
 use crate::pool::SegmentFiles;
 
 impl Target {
+    /// Returns the files on which an earlier rule may have failed.
+    ///
+    /// The list of failures is stored next to the findings, so a job cannot locate it in a segment that has none. Every
+    /// incomplete archive is then returned. The segment's other failed files keep an outcome that shows the failure.
+    pub(super) fn files_with_failed_rules(&self, prior: &Prior) -> BTreeSet<FileOrdinal> {
+        if self.prior.is_none() && self.prior_has_rule_failures {
+            return self.archives.incomplete().map(|(file, _)| file).collect();
+        }
+        prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)).collect()
+    }
+
     /// Removes the files from [`Self::excepted`] in which the earlier rules can find nothing new: those that are not
     /// opened, and archives that will stop at the same members.
     ///
@@ -19,10 +30,10 @@ impl Target {
         if self.from.is_none() || self.excepted.is_empty() {
             return;
         }
-        let failed: BTreeSet<u32> = prior.rule_failures.iter().map(|failure| failure.file).collect();
+        let failed = self.files_with_failed_rules(prior);
         let matched: BTreeSet<u32> = prior.rows.iter().map(|row| row.file).collect();
         let needs_all_rules = |file: &FileOrdinal| {
-            if failed.contains(&file.0) || file.0 as usize >= files.manifest.files.len() {
+            if failed.contains(file) || file.0 as usize >= files.manifest.files.len() {
                 return true;
             }
             if !files.is_opened(*file) {

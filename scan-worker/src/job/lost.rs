@@ -133,7 +133,8 @@ impl Runner {
         } else if target.from == Some(target.to) {
             // This is a rescan with the same version. The leader lists only the files with no result, so add the files
             // on which some rules failed.
-            target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
+            let failed = target.files_with_failed_rules(prior);
+            target.excepted.extend(failed);
         }
         Ok(())
     }

@@ -58,12 +58,15 @@ async fn object_with_gzip_content_encoding_has_findings_for_its_text() {
     assert_eq!(row.member.as_ref().unwrap().sha256, Digest::of(text().as_bytes()));
 }
 
+/// A script that writes an archive with the member `text` and an encrypted one.
+const PARTLY_ENCRYPTED: &str =
+    "zip -q part.zip text; echo hidden > other; zip -q -P secret part.zip other; cat part.zip";
+
 #[tokio::test]
 async fn update_analyzes_all_rules_only_if_an_incomplete_file_can_gain_from_them() {
     let cache = tempfile::tempdir().unwrap();
     let fixture = Fixture::new(&["--cache-dir", cache.path().to_str().unwrap()]).await;
-    let script = "zip -q part.zip text; echo hidden > other; zip -q -P secret part.zip other; cat part.zip";
-    fixture.write("part.zip", pack(fixture.dir.path(), script));
+    fixture.write("part.zip", pack(fixture.dir.path(), PARTLY_ENCRYPTED));
     fixture.write("large", "hay ".repeat(4 << 10));
     let segment = fixture.segment(0).await;
     let scan = async |target: v1::ScanTarget, limits: ArchiveLimits| {
@@ -91,6 +94,39 @@ async fn update_analyzes_all_rules_only_if_an_incomplete_file_can_gain_from_them
         assert_eq!(after.excepted(1, &segment), [("large".to_owned(), FileException::TooLarge)].into());
         assert_eq!(after.done(1).partly_scanned, before.done(1).partly_scanned);
         assert_eq!(totals(&after), totals(&before));
+    }
+}
+
+#[tokio::test]
+async fn failed_rule_is_retried_on_an_incomplete_archive_in_a_segment_without_findings() {
+    let container = "head -c 3000 /dev/zero > other; zip -q -0 part.zip text other; cat part.zip";
+    for script in [PARTLY_ENCRYPTED, container] {
+        let fixture = Fixture::new(&[]).await;
+        fixture.write("part.zip", pack(fixture.dir.path(), script));
+        fixture.write("plain", "hay");
+        let segment = fixture.segment(0).await;
+        let scan = async |target: v1::ScanTarget| {
+            let mut job = job(&fixture, &segment, vec![target]);
+            let corpus = job.corpus.as_mut().unwrap();
+            corpus.max_file_bytes = 4 << 10;
+            corpus.archives = Some(ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT }.into());
+            run(&fixture, job).await.1
+        };
+        // This result stands for one in which the marker's rule failed on the archive.
+        let never = "rule never { condition: false }";
+        let before = scan(target(1, &fixture.rules(1, never).await)).await;
+        assert_eq!((before.done(1).findings, before.done(1).excepted.len()), (0, 1), "{before:?}");
+
+        let first = fixture.rules(1, MARKER_RULE).await;
+        let second = fixture.rules(2, &format!("{MARKER_RULE}\n{never}")).await;
+        // A retry of other files keeps the archive's outcome, and must not forget the failure.
+        let retry = v1::ScanTarget { kept: before.done(1).excepted.clone(), ..delta(1, &first, &first, None) };
+        let update = v1::ScanTarget { excepted: vec![0], ..delta(1, &first, &second, None) };
+        for next in [retry, update] {
+            let archives = before.done(1).archives.clone();
+            let after = scan(v1::ScanTarget { prior_has_gaps: true, archives, ..next }).await;
+            assert_eq!(after.done(1).findings, 1, "{script}: {after:?}");
+        }
     }
 }
 

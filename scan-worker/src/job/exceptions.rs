@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{ArchiveProblem, ArchiveReport, FileOrdinal, ListedArchive};
+use types::{ArchiveProblem, ArchiveReport, Digest, FileOrdinal, ListedArchive};
 
 use super::{Target, merge::Prior};
 use crate::pool::SegmentFiles;
@@ -23,26 +23,34 @@ impl Target {
     }
 
     /// Removes the files from [`Self::excepted`] in which the earlier rules can find nothing new: those that are not
-    /// opened, and archives that will stop at the same members.
+    /// opened, and archives that will stop at the same members. `reused` holds the sorted units that the version keeps.
     ///
     /// Call this only if the version adds units. The scan then still visits these files, and reports their outcome.
-    pub(super) fn narrow_exceptions(&mut self, prior: &Prior, files: &SegmentFiles) {
-        if self.from.is_none() || self.excepted.is_empty() {
+    pub(super) fn narrow_exceptions(&mut self, prior: &Prior, reused: &[Digest], files: &SegmentFiles) {
+        if self.from.is_none_or(|from| from == self.to) || self.excepted.is_empty() {
             return;
         }
         let failed = self.files_with_failed_rules(prior);
-        let matched: BTreeSet<u32> = prior.rows.iter().map(|row| row.file).collect();
-        let needs_all_rules = |file: &FileOrdinal| {
-            if failed.contains(file) || file.0 as usize >= files.manifest.files.len() {
-                return true;
+        // Only all rules show whether such a finding's rule was removed, or is now part of another unit.
+        let outdated_rows = prior.rows.iter().filter(|row| reused.binary_search(&row.unit).is_err());
+        let outdated: BTreeSet<_> = outdated_rows.map(|row| FileOrdinal(row.file)).collect();
+        for file in files.ordinals() {
+            // A gone file keeps all of its findings.
+            let needs_all_rules = failed.contains(&file) || (outdated.contains(&file) && !files.gone.contains(&file));
+            if needs_all_rules || !self.excepted.contains(&file) {
+                continue;
             }
-            if !files.is_opened(*file) {
-                // A file that has become too large keeps the findings of the rules that still exist.
-                return matched.contains(&file.0) && !files.gone.contains(file);
+            if !files.is_opened(file) {
+                self.excepted.remove(&file);
+            } else if let Some(archive) = self.archives.listed.get(&file)
+                && let Some(problem) = archive.problems.first()
+                && has_lasting_problems(archive, files)
+            {
+                self.excepted.remove(&file);
+                // No shortcut skips a file with a kept outcome, which would make it clean.
+                self.kept.insert(file, problem.exception());
             }
-            !self.archives.listed.get(file).is_some_and(|archive| has_lasting_problems(archive, files))
-        };
-        self.excepted.retain(needs_all_rules);
+        }
     }
 
     /// Returns whether the earlier scan could not open all members of `file`.
@@ -61,9 +69,7 @@ impl Target {
 
 /// Returns whether an incomplete archive will have the same members and problems when it is unpacked again.
 fn has_lasting_problems(archive: &ListedArchive, files: &SegmentFiles) -> bool {
-    !archive.problems.is_empty()
-        && Some(archive.settings) == files.unpack_settings()
-        && archive.problems.iter().copied().all(is_lasting)
+    Some(archive.settings) == files.unpack_settings() && archive.problems.iter().copied().all(is_lasting)
 }
 
 /// Returns whether a problem depends only on the file and on the settings for unpacking.

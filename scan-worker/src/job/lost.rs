@@ -104,7 +104,7 @@ impl Runner {
         let reused = parts.as_ref().map(|parts| parts.delta.reused_units.as_slice()).unwrap_or_default();
         let adjusted = self.adjust_to_prior(target, &prior, reused).await;
         if parts.as_ref().is_ok_and(|parts| parts.delta.adds_units()) {
-            target.narrow_exceptions(&prior, &segment.files);
+            target.narrow_exceptions(&prior, reused, &segment.files);
         }
         if !target.repeat_hindered_files(&prior, segment) {
             scan_in_full(target);

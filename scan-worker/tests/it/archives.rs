@@ -131,6 +131,25 @@ async fn failed_rule_is_retried_on_an_incomplete_archive_in_a_segment_without_fi
 }
 
 #[tokio::test]
+async fn update_runs_all_rules_on_an_incomplete_archive_with_a_finding_of_an_unknown_unit() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("part.zip", pack(fixture.dir.path(), PARTLY_ENCRYPTED));
+    let segment = fixture.segment(0).await;
+    // An earlier release may have given the same rule another unit.
+    let rule = |condition: &str| format!(r#"rule marker {{ strings: $a = "find me" condition: {condition} }}"#);
+    let earlier = fixture.rules(1, &rule("any of them")).await;
+    let (lease, before) = run(&fixture, job(&fixture, &segment, vec![target(1, &earlier)])).await;
+    assert_eq!(before.done(1).findings, 1);
+
+    let first = fixture.rules(1, &rule("$a")).await;
+    let second = fixture.rules(2, &format!("{}\nrule never {{ condition: false }}", rule("$a"))).await;
+    let archives = before.done(1).archives.clone();
+    let update = v1::ScanTarget { excepted: vec![0], archives, ..delta(1, &first, &second, Some(lease)) };
+    let (_, after) = run(&fixture, job(&fixture, &segment, vec![update])).await;
+    assert_eq!(after.done(1).findings, 1, "{after:?}");
+}
+
+#[tokio::test]
 async fn thief_returns_archives_unless_it_lacks_the_owners_passwords() {
     let passwords = tempfile::NamedTempFile::new().unwrap();
     fs::write(&passwords, "secret").unwrap();

@@ -60,10 +60,19 @@ impl Target {
 
     /// Returns whether `report` shows that a scan got further in `file` than the earlier one. The earlier rules have
     /// not run on the additional members.
+    ///
+    /// Returns `false` if `report` has a problem that does not last, because the next scan then runs all rules anyway.
     pub(super) fn has_new_members(&self, file: FileOrdinal, report: Option<&ArchiveReport>) -> bool {
         let Some(earlier) = self.archives.listed.get(&file) else { return false };
-        self.lacks_members(file)
-            && report.is_none_or(|report| report.has_all_members() || report.members > earlier.members)
+        if !self.lacks_members(file) {
+            return false;
+        }
+        let Some(report) = report else { return true };
+        let problems: BTreeSet<_> = report.problems.iter().map(|unopened| unopened.problem).collect();
+        let is_further = !earlier.problems.is_subset(&problems)
+            || report.members > earlier.members
+            || report.expanded_bytes > earlier.expanded_bytes;
+        is_further && problems.into_iter().all(is_lasting)
     }
 }
 

@@ -134,6 +134,7 @@ fn archive_that_opens_further_for_only_the_new_rules_is_not_clean() {
         (archive(2, &[], &damaged), (1, 2, 1)),
         (archive(3, &[], &damaged), (0, 0, 0)),
         (archive(2, &[], &[]), (0, 0, 0)),
+        (archive(2, &[], &[ArchiveProblem::Encrypted]), (0, 0, 0)),
         (hits(&[]), (0, 0, 0)),
     ] {
         let before = first_scan(vec![archive(2, &[], &damaged)]);

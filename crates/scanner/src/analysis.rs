@@ -3,14 +3,15 @@
 //! The calls block, and start this executable as a [`compiler`] process. Its `main` must call
 //! [`run_if_child`](crate::run_if_child).
 
+mod content;
 mod memo;
 
 use std::{collections::BTreeMap, ops::Range, panic::resume_unwind, thread, time::Duration};
 
 use rules::{Disabled, Program, Units};
-use serde::Deserialize;
-use types::{Conventions, Digest, Engine, RulesetArtifact, RulesetKey, RulesetSource, UnitSource};
+use types::{Digest, Engine, RulesetArtifact, RulesetKey, UnitSource};
 
+use self::content::Content;
 use crate::{
     compiler::{self, Error, Limits, Process},
     wire::operation::{CHECK_UNITS, PROGRAM, RECOMPUTE, SPLIT, UNITS},
@@ -37,27 +38,6 @@ pub type Split<T> = Result<(T, Memo), String>;
 
 /// The parts of an artifact that the process of a split returns: the recomputed units, and the file extensions.
 pub type SplitParts = (Vec<UnitSource>, BTreeMap<String, String>);
-
-/// The parts of an artifact that its digest covers. The others can take many times more memory than their JSON, so only
-/// the sandboxed process decodes them.
-#[derive(Deserialize)]
-struct Content {
-    #[serde(default)]
-    engine: Engine,
-    #[serde(default)]
-    conventions: Conventions,
-    sources: Vec<RulesetSource>,
-}
-
-impl Content {
-    /// Returns an artifact without units, whose sources have the order that recomputed units refer to.
-    fn into_artifact(self) -> RulesetArtifact {
-        let Self { engine, conventions, mut sources } = self;
-        sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
-        let format = RulesetArtifact::format_for(engine, conventions);
-        RulesetArtifact { format, conventions, ..RulesetArtifact::new(engine, sources, Vec::new()) }
-    }
-}
 
 /// Has `process` split `json`. Meanwhile, another thread decodes the sources and passes them to `inspect`.
 fn split_with<T: Send>(

@@ -8,9 +8,10 @@ use futures::future::join_all;
 use protocol::v1;
 use rules::{Comparison, Operator, Precondition, Test, TextVariable, Value};
 use scan_worker::job::RulesetDiskCache;
+use scanner::one_pass::OnePass;
 use store::keys;
 use testbucket::s3::S3;
-use testkit::Rng;
+use testkit::{Rng, asynchronous::eventually, free_address, http};
 use types::{
     ArchiveLimits, ContentHashes, CorpusKey, Engine, RulesetKey, RulesetSource, RulesetVersion, SegmentOrdinal, Tenant,
 };
@@ -132,6 +133,43 @@ fn rewrite(fixture: &Fixture, name: &str) {
     let before = fs::metadata(fixture.path(name)).unwrap();
     fixture.write(name, "x".repeat(usize::try_from(before.len()).unwrap()));
     fs::File::open(fixture.path(name)).unwrap().set_modified(before.modified().unwrap()).unwrap();
+}
+
+/// Returns the bytes that the worker with metrics at `address` has hashed in lanes. They may be counted after a job ends.
+fn hashed_in_lanes(address: &str) -> usize {
+    let (_, metrics) = http::get(address, "/metrics").unwrap();
+    let value = metrics.lines().find_map(|line| line.strip_prefix("dragnet_worker_hashed_in_lanes_bytes_total "));
+    value.unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn first_scan_of_a_bucket_in_lanes_stores_the_three_hashes() {
+    let s3 = S3::start();
+    let mut rng = Rng::new(1);
+    let sizes = [7, 1023, 1024, 1025, 2000, 3000, 4000, 5000, 65_535, 65_536, 65_537, 140_000, 140_000];
+    let mut expected = Vec::new();
+    for (number, size) in sizes.into_iter().enumerate() {
+        let mut content = b"find me".to_vec();
+        content.resize_with(size, || rng.byte());
+        s3.put(&format!("f{number:02}"), &content);
+        expected.push(OnePass::hash(&content, true, &|| ()));
+    }
+    let metrics = free_address();
+    let mut environment = s3.environment();
+    environment.push(("DRAGNET_HASH_LANES", "always".to_owned()));
+    environment.push(("DRAGNET_METRICS_LISTEN", metrics.clone()));
+    let fixture = Fixture::with_bucket(environment, "s3://files").await;
+    fixture.list().await;
+    let mut hunt = Hunt::new(&fixture, "default", listed(&fixture, 0).await);
+
+    let done = hunt.scan(&fixture, &fixture.rules(1, MARKER_RULE).await).await;
+
+    assert_eq!(done.matched as usize, sizes.len());
+    let stored: Vec<_> = hunt.identities(&fixture).await.into_iter().map(|(hashes, _)| hashes).collect();
+    assert_eq!(stored, expected);
+    // Lanes take the whole blocks of the files with at least 1 KiB.
+    let bytes: usize = sizes.into_iter().filter(|size| *size >= 1024).map(|size| size - size % 64).sum();
+    eventually("the hashed bytes are counted", async || hashed_in_lanes(&metrics) == bytes).await;
 }
 
 #[tokio::test]
@@ -275,10 +313,25 @@ const CONDITIONS: [&str; 12] = [
 ];
 
 #[tokio::test]
-async fn reuse_changes_no_result() {
+async fn reuse_changes_no_result_with_lanes() {
+    let metrics = free_address();
+    let _fixture = Box::pin(assert_reuse_changes_no_result("always", &metrics)).await;
+    eventually("files are hashed in lanes", async || hashed_in_lanes(&metrics) > 0).await;
+}
+
+#[tokio::test]
+async fn reuse_changes_no_result_without_lanes() {
+    let metrics = free_address();
+    let _fixture = Box::pin(assert_reuse_changes_no_result("never", &metrics)).await;
+    assert_eq!(hashed_in_lanes(&metrics), 0);
+}
+
+/// Compares seeded hunts that reuse results with hunts that do not, and that therefore never hash in lanes. Returns the
+/// fixture, whose worker serves its metrics at `metrics`.
+async fn assert_reuse_changes_no_result(lanes: &str, metrics: &str) -> Fixture {
     let seed = testkit::seed();
     let (mut rng, kv) = (Rng::new(seed), Kv::start().await);
-    let fixture = Fixture::new(&["--kv", &kv.flag()]).await;
+    let fixture = Fixture::new(&["--kv", &kv.flag(), "--hash-lanes", lanes, "--metrics-listen", metrics]).await;
     let scripts = ["cat text", "printf 'find me'", "printf 'var a;;'", "gzip < text", "brotli < text"];
     let contents = scripts.map(|script| pack(fixture.dir.path(), script));
     kv.set(&contents[0], r#"{"known_good":true,"prevalence":7}"#);
@@ -291,6 +344,12 @@ async fn reuse_changes_no_result() {
             fixture.write(&path, if rng.one_in(4) { rng.pick(&contents) } else { usual.clone() });
             unchanged.push(path);
         }
+    }
+    // Files of this size wait for the first one's hashes. Only two of them are copies.
+    for (host, padding) in HOSTS.into_iter().zip([" ", " ", "."]) {
+        let path = format!("{host}/large");
+        fixture.write(&path, format!("{}find me", padding.repeat(140_000)));
+        unchanged.push(path);
     }
 
     // Only one tenant has the dataset, and only the other has an archive limit that some files exceed.
@@ -333,4 +392,5 @@ async fn reuse_changes_no_result() {
         }
     }
     assert!(reused >= 10, "seed {seed}: only {reused} files were reused");
+    fixture
 }

@@ -16,7 +16,7 @@ use scanner::{
     wire::{
         FingerprintKey,
         HashPolicy::{self, Always, IfMatched, Never},
-        HashedContent, LoadPart, ScanOutcome, Settings, Unpack,
+        HashedContent, KnownContents, LoadPart, ScanOutcome, Settings, Unpack,
     },
 };
 use sha1::Sha1;
@@ -106,6 +106,7 @@ pub(super) fn assert_scanner_hashes_and_lists_only_on_request() {
         assert_eq!(hashes(&clean, (Always, IfMatched)), Some(sha256_of(&clean)));
         assert_eq!(hashes(&clean, (Never, Always)), Some(hashes_of(&clean)));
         assert_earlier_hash_is_used_only_for_equal_content(&mut driver, &matched);
+        assert_hashes_are_left_out_only_if_deferred(&mut driver, &matched);
     }
 
     let member = |text| format!("{:<16}{:<12}{:<6}{:<6}{:<8}{:<10}`\n{text}", "name/", 0, 0, 0, 644, 4);
@@ -133,6 +134,21 @@ fn assert_earlier_hash_is_used_only_for_equal_content(driver: &mut Driver<()>, m
             let request = ScanInput { hashed_content, ..input(content, (IfMatched, Never), unpack.clone()) };
             assert_eq!(scan_input(driver, request).0, Some(expected));
         }
+    }
+}
+
+fn assert_hashes_are_left_out_only_if_deferred(driver: &mut Driver<()>, matched: &[u8]) {
+    let key = FingerprintKey::of(CorpusId(1));
+    for (defers_hashes, expected) in [(false, Some(hashes_of(matched))), (true, None)] {
+        let known_contents = Some(KnownContents { key, with_results: Vec::new(), defers_hashes });
+        let request = ScanInput { known_contents, ..input(matched, (Always, Always), None) };
+        driver.scan(PROGRAM, vec![request], false).unwrap();
+        let Event::Scanned { mut files, .. } = next_event(driver) else { panic!("expected a result") };
+        let outcome = files.remove(0).outcome;
+        let ScanOutcome::Scanned { hashes, hits, cacheable, .. } = outcome else { panic!("the scan failed") };
+        assert_eq!(hashes, expected);
+        assert_eq!(hits.len(), 1);
+        assert_eq!(cacheable.unwrap().fingerprint, key.fingerprint(matched));
     }
 }
 

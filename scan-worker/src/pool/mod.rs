@@ -177,6 +177,9 @@ impl Handle {
 
     /// Appends a task to the queue, which holds at most one task per job in flight.
     pub fn submit(&self, task: Arc<Task>) {
+        if self.queue.lock().priorities.includes(&task) {
+            task.set_live();
+        }
         self.queue.lock().tasks.push(Arc::clone(&task));
         self.queue.lock().parked.retain(|parked| !Arc::ptr_eq(parked, &task));
         task.start_downloads(&self.queue);

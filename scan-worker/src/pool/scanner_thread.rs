@@ -203,6 +203,11 @@ impl ScannerThread {
             // The result may finish its task, which makes the task's cost final.
             charge();
             match outcome {
+                // The second read has failed, which must not cost the scan's findings if the storage recovers.
+                Ok(ScanOutcome::Unreadable) if context.task.retry_after_hang(context.pass, context.file) => {
+                    context.task.files.close(context.file, context.open);
+                    self.queue.task_changed(&context.task);
+                }
                 Ok(outcome) => {
                     let (task, pass, result) = self.complete(context, outcome);
                     task.record_results(pass, vec![result]);
@@ -314,7 +319,7 @@ impl ScannerThread {
         let mut transient_failure = None;
         let (mut changed, files) = task.split_unstable(files);
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
-        let defers_hashes = self.seat.role == Role::Regular && self.queue.defers_hashes(task);
+        let defers_hashes = self.seat.role == Role::Regular && self.queue.has_lanes();
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
             let (opened, reservation) = match downloads.remove(&file) {
@@ -725,6 +730,7 @@ fn defer_hashes(input: &mut ScanInput<InFlight>, reservation: Option<Reservation
     if let Some(known) = &mut input.known_contents
         && input.all_hashes == HashPolicy::Always
         && input.size >= MIN_DEFERRED_BYTES
+        && input.context.task.may_defer_hashes(input.context.file, &input.file)
     {
         known.defers_hashes = true;
         input.context.defers_hashes = true;

@@ -33,7 +33,10 @@ impl Queue {
         let mut state = self.lock();
         while !state.stopping {
             let is_needed = state.unoccupied == 0;
+            // Regular threads hash only between their files, so containers would delay that for hours.
+            let overdue = if is_needed && role == Role::Spare { state.unhashed.overdue() } else { None };
             let batch = match role {
+                Role::Spare if overdue.is_some() => state.take_spare_live_batch(weight),
                 Role::Spare if is_needed => state.take_spare_batch(wait, weight),
                 Role::ContainerSpare if is_needed => state.take_container_batch(weight),
                 Role::Regular | Role::Spare | Role::ContainerSpare => None,
@@ -42,12 +45,11 @@ impl Queue {
             if batch.is_some() || !wait {
                 return batch.map_or(Next::Nothing, Next::Batch);
             }
-            if role == Role::Spare
-                && is_needed
-                && let Some(due) = state.unhashed.overdue()
-                && let Some(turn) = state.unhashed.take_turn(due)
-            {
-                return Next::Hash(turn);
+            if let Some(due) = overdue {
+                match state.unhashed.take_turn(due) {
+                    Some(turn) => return Next::Hash(turn),
+                    None => continue,
+                }
             }
             // A finished download wakes only one thread, which must be able to take the file.
             let changed = if is_needed { &self.ready } else { &self.occupied };
@@ -61,6 +63,17 @@ impl QueueState {
     /// Like [`next_batch`], for the spare scanner. Live scans go first, and then the corpora that do not occupy the other
     /// scanners. It takes an oversized container only from a live scan, and only as the corpus's first one.
     pub(super) fn take_spare_batch(&mut self, is_idle: bool, weight: u64) -> Option<Batch> {
+        next_batch(&self.spare_tasks(), is_idle, weight)
+    }
+
+    /// Like [`Self::take_spare_batch`], but only for live scans.
+    fn take_spare_live_batch(&mut self, weight: u64) -> Option<Batch> {
+        let mut tasks = self.spare_tasks();
+        tasks.retain(|task| self.priorities.includes(task));
+        next_batch(&tasks, false, weight)
+    }
+
+    fn spare_tasks(&mut self) -> Vec<Arc<Task>> {
         let mut tasks = self.turns.order(&self.tasks).unwrap_or_else(|| self.tasks.clone());
         let mut occupying = BTreeSet::new();
         tasks.retain(|task| {
@@ -74,7 +87,7 @@ impl QueueState {
         occupying.extend(self.tasks.first().map(|task| self.turns.group_of(task)));
         tasks.retain(|task| self.priorities.includes(task) || !occupying.contains(&self.turns.group_of(task)));
         tasks.sort_by_key(|task| !self.priorities.includes(task));
-        next_batch(&tasks, is_idle, weight)
+        tasks
     }
 
     /// Takes a batch of the oldest scan job that has an oversized container, and whose corpus occupies no scanner.

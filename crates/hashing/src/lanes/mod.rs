@@ -4,7 +4,7 @@ mod rounds;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
-use std::{hint::black_box, sync::LazyLock, time::Instant};
+use std::{hint::black_box, sync::LazyLock};
 
 use crate::{BLOCK_BYTES, Block, CompressOne, Hashes, INITIAL, State, Stitched};
 
@@ -59,6 +59,11 @@ impl Lanes {
             one: single_code(),
             break_even: MAX_BREAK_EVEN,
         })
+    }
+
+    /// Returns the number of messages from which hashing them together is faster than one after another.
+    pub fn break_even(self) -> usize {
+        self.break_even
     }
 
     /// Adds the same number of bytes to each message: the whole blocks of the shortest piece. Returns that number.
@@ -120,12 +125,13 @@ fn compress_each(states: &mut [State], blocks: &[&[Block]]) {
 }
 
 /// Returns the smallest number of messages for which `all` takes less time than `one`.
+#[expect(clippy::disallowed_types, reason = "it measures the CPU, which a paused clock cannot")]
 fn measure_break_even(all: CompressAll, one: CompressOne) -> usize {
     let blocks = [[0; BLOCK_BYTES]; 32];
     // The shortest of several runs is one without an interruption, and with the vector units powered up.
     let shortest = |run: &dyn Fn()| {
         let timed = |_| {
-            let start = Instant::now();
+            let start = std::time::Instant::now();
             run();
             start.elapsed()
         };

@@ -28,8 +28,8 @@ use crate::stall::Call;
 
 /// Maximum number of bytes that a turn hashes in one lane. That takes about 40 ms, like a batch of scans.
 const TURN_BYTES: u64 = 4 << 20;
-/// Time after which the spare thread takes over a file, because containers occupy all the other threads.
-const SPARE_DELAY: Duration = Duration::from_secs(2);
+/// Time after which a file no longer waits for others to fill the lanes. Later scans may add none.
+const MAX_WAIT: Duration = Duration::from_secs(2);
 
 /// The scanned files that wait for their hashes.
 ///
@@ -60,24 +60,26 @@ impl Backlog {
         let lanes = self.lanes?;
         let is_wanted = |file: &mut Unhashed| file.corpus() == due.corpus && file.task().may_start();
         let mut files: Vec<_> = self.files.extract_if(.., is_wanted).collect();
+        if files.is_empty() {
+            return None;
+        }
         files.sort_by_key(|file| Reverse(file.remaining_bytes()));
         let mut work = 0;
         let is_full = |file: &Unhashed| {
             work += file.remaining_bytes().min(TURN_BYTES);
             work >= LANES as u64 * TURN_BYTES
         };
-        if let Some(last) = files.iter().position(is_full) {
+        // Too few files for the lanes are hashed one by one, so other threads may as well take the rest.
+        let last = if files.len() < lanes.break_even() { Some(0) } else { files.iter().position(is_full) };
+        if let Some(last) = last {
             self.files.extend(files.drain(last + 1..));
-        }
-        if files.is_empty() {
-            return None;
         }
         Some(Turn::new(lanes, files, due.min_files))
     }
 
-    /// Returns the work for the spare thread: the corpus of a file that no other thread has had time for.
+    /// Returns the corpus of a file that has waited too long.
     pub(super) fn overdue(&self) -> Option<Due> {
-        let file = self.files.iter().find(|file| file.age() >= SPARE_DELAY && file.task().may_start())?;
+        let file = self.files.iter().find(|file| file.age() >= MAX_WAIT && file.task().may_start())?;
         Some(Due { corpus: file.corpus(), min_files: 1 })
     }
 
@@ -106,7 +108,8 @@ impl Backlog {
 impl QueueState {
     /// Returns the corpus whose files are to be hashed now, if any.
     ///
-    /// Fewer files than lanes wait for more, unless the corpus has none ready to scan or they overfill the `buffer`.
+    /// Fewer files than lanes wait for more, unless the corpus has none ready to scan, they overfill the `buffer`, or
+    /// they are overdue.
     pub(super) fn due_hashes(&self, buffer: &Buffer) -> Option<Due> {
         let startable = || self.unhashed.files.iter().filter(|file| file.task().may_start());
         let mut counts = BTreeMap::<CorpusId, usize>::new();
@@ -126,15 +129,13 @@ impl QueueState {
                 return Some(Due { corpus, min_files: LANES });
             }
         }
-        None
+        self.unhashed.overdue()
     }
 }
 
 impl Queue {
-    /// Returns whether scanners leave the hashes of a task's files to the backlog. Live scans do not wait for it.
-    pub(super) fn defers_hashes(&self, task: &Task) -> bool {
-        let state = self.lock();
-        state.unhashed.lanes.is_some() && !state.priorities.includes(task) && task.files.manifest.files.len() > 1
+    pub(super) fn has_lanes(&self) -> bool {
+        self.lock().unhashed.lanes.is_some()
     }
 
     /// Adds files to the backlog. They still count as in flight in their tasks.

@@ -1,5 +1,6 @@
 //! Tracks the scan of one segment: batches, retries and results.
 
+mod deferral;
 mod downloads;
 mod hangs;
 mod results;
@@ -32,6 +33,7 @@ use super::{
 };
 use crate::origin::Origin;
 use crate::stall::Activity;
+use deferral::Deferral;
 use downloads::{Arrival, Downloaded, Downloads};
 use steals::Steal;
 use temp_space::{BatchSpace, HeldSpace};
@@ -48,6 +50,7 @@ pub struct Task {
     parts: Vec<TargetRules>,
     /// The job that created the task.
     pub(super) activity: Option<Activity>,
+    deferral: Deferral,
     state: Mutex<State>,
 }
 
@@ -206,7 +209,14 @@ impl Task {
         for (target, message) in state.result.failed.clone() {
             state.fail_target(target, &message, &parts);
         }
-        let task = Arc::new(Self { owner, files, parts, activity: Activity::current(), state: Mutex::new(state) });
+        let task = Arc::new(Self {
+            owner,
+            files,
+            parts,
+            activity: Activity::current(),
+            deferral: Deferral::default(),
+            state: Mutex::new(state),
+        });
         task.store_reused(reused);
         task.finish_if_done(&mut task.lock());
         (task, result)
@@ -257,11 +267,6 @@ impl Task {
 
     fn is_ready(&self, work: &Work, downloads: &Downloads) -> bool {
         downloads.ready(work.files()).any(|(_, file)| !self.awaits_copy(file))
-    }
-
-    /// Returns whether a file of the same size is being hashed, whose result `file` can probably reuse.
-    fn awaits_copy(&self, file: FileOrdinal) -> bool {
-        self.files.reuse.as_ref().is_some_and(|reuse| reuse.is_size_claimed(self.files.size(file)))
     }
 
     pub(super) fn has_files_in_flight(&self) -> bool {

@@ -111,14 +111,18 @@ impl Scanner<'_> {
         let host_and_port = authority.rsplit('@').next().unwrap_or(authority);
         let (scheme, user) = (&url[..host_start], &authority[..authority.len() - host_and_port.len()]);
         let path = &url[host_start + authority.len()..];
+        let address = host_and_port.split(['[', ']']).nth(1).and_then(|text| text.parse::<Ipv6Addr>().ok());
         // The scheme is not searched for, so only a word would remain of `http://domain/`.
-        if !authority.contains(['.', '[']) && path.trim_matches('/').is_empty() {
+        let is_word = !authority.contains('.') && path.trim_matches('/').is_empty();
+        // Ordinary files contain placeholders such as `[url]` and `{host}/api` too.
+        let is_placeholder = host_and_port.starts_with(['[', '{']);
+        if address.is_none() && (is_word || is_placeholder) {
             return self.skip(url);
         }
         let value = [scheme.to_lowercase().as_str(), user, host_and_port.to_lowercase().as_str(), path].concat();
         let role = if target.is_some() { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
         self.push(url, IndicatorKind::Url, value, role);
-        if let Some(address) = host_and_port.split(['[', ']']).nth(1).and_then(|it| it.parse::<Ipv6Addr>().ok()) {
+        if let Some(address) = address {
             return self.push(url, IndicatorKind::Ipv6, address.to_string(), IndicatorRole::Embedded);
         }
         let host = host_and_port.split(':').next().unwrap_or_default();

@@ -162,6 +162,18 @@ fn url_needs_a_whole_host() {
 }
 
 #[test]
+fn url_with_a_placeholder_for_its_host_is_skipped() {
+    assert_finds(&[
+        ("http://[url]", "1 unsupported"),
+        ("http://[url", "1 unsupported"),
+        ("hxxp://[ip]:8080/gate", "1 unsupported"),
+        ("http://[host.name]/", "1 unsupported"),
+        ("https://{host}/api", "1 unsupported"),
+        ("http://[2001:db8::1]", "url http://[2001:db8::1], ipv6 2001:db8::1 (Embedded)"),
+    ]);
+}
+
+#[test]
 fn detection_name_is_only_mentioned() {
     assert_finds(&[
         ("- PHP/Agent.JS", "file_name Agent.JS (Mentioned)"),

@@ -22,6 +22,7 @@ mod health;
 mod hung_storage;
 mod identities;
 mod indexed_archives;
+mod large_files;
 mod lifecycle;
 mod listings;
 mod look_up;

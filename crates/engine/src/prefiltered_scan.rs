@@ -2,7 +2,7 @@
 
 use std::{fs::File, time::Duration};
 
-use prefilter::{Locator, Prefilter, Search};
+use prefilter::{HashTriggers, Locator, Prefilter, Search};
 use types::FileHash;
 
 use crate::{
@@ -121,6 +121,34 @@ impl<'p> ProgramScanner<'p> {
         // Without a prefilter, the engines start at once.
         progress(if self.search.is_some() { 0 } else { bytes.len() });
         self.scan_candidates(bytes, vars, limit, Some(&poll))
+    }
+
+    /// Returns the index of the units that test only the hashes of a whole file, even if the prefilter is off.
+    pub fn hash_triggers(&self) -> &'p HashTriggers {
+        self.program.hash_triggers()
+    }
+
+    /// Like [`Self::scan_mem_within`], with `units` as the only candidates. They must be sorted.
+    pub fn scan_units(
+        &mut self,
+        units: &[usize],
+        bytes: &[u8],
+        vars: &FileVars,
+        limit: &TimeLimit,
+    ) -> Result<Vec<Hit>, ScanError> {
+        self.take_hashes();
+        self.rule_failures.clear();
+        self.costs.next_file();
+        self.candidates.clear();
+        if self.search.is_some() {
+            self.candidates.extend_from_slice(units);
+        }
+        let (program, reporting) = (self.program, self.reporting);
+        let Self { locator, full, rule_failures, costs, .. } = self;
+        let hits = Hits::new(reporting);
+        let confirmation =
+            Confirmation { program, reporting, costs, locator, full, rule_failures, bytes, vars, limit, hits };
+        Ok(confirmation.scan(units)?.into_sorted())
     }
 
     /// Returns whether all of `units`, which must be sorted, complete without a hit. It bypasses the prefilter, and

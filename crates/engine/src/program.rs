@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use prefilter::Prefilter;
+use prefilter::{HashTriggers, Prefilter};
 use rules::{SearchMethod, Unit, Units};
 use types::{Digest, Engine, RulesetSource};
 
@@ -100,6 +100,8 @@ pub struct Program {
     /// file needs only those with its own hashes.
     candidates_compile_time: Duration,
     pub(crate) prefilter: Option<Prefilter>,
+    /// Empty if there is a prefilter, which has its own.
+    hash_triggers: HashTriggers,
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
@@ -138,6 +140,11 @@ impl Program {
             }
             PrefilterMode::Off => None,
         };
+        let hash_triggers = if prefilter.is_some() {
+            HashTriggers::default()
+        } else {
+            HashTriggers::of_parts(parts.iter().map(|part| &*part.units))
+        };
         let full = FullProgram::new(estimate_compile_time(&parts, Units::bytes));
         let candidates_compile_time = estimate_compile_time(&parts, Units::bytes_without_hash_rules);
         // Free the preconditions, because the prefilter has copied them. If the units are still shared, for example
@@ -159,6 +166,7 @@ impl Program {
             is_short_of_time,
             candidates_compile_time,
             prefilter,
+            hash_triggers,
             full,
             cache,
             groups,
@@ -193,6 +201,10 @@ impl Program {
     /// [`crate::Compiled::scanner`].
     pub fn scanner(&self) -> ProgramScanner<'_> {
         ProgramScanner::new(self)
+    }
+
+    pub(crate) fn hash_triggers(&self) -> &HashTriggers {
+        self.prefilter.as_ref().map_or(&self.hash_triggers, Prefilter::hash_triggers)
     }
 
     pub(crate) fn units(&self) -> usize {

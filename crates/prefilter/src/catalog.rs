@@ -87,7 +87,7 @@ impl Catalog {
     }
 }
 
-fn precondition_of(unit: &rules::Unit) -> &Precondition {
+pub(crate) fn precondition_of(unit: &rules::Unit) -> &Precondition {
     // A private unit reports nothing, so it never needs to run on its own.
     if unit.is_private { &Precondition::Never } else { &unit.precondition }
 }

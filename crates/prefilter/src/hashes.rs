@@ -5,8 +5,10 @@ use std::cell::OnceCell;
 use aws_lc_rs::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use hashing::{Hashes, Stitched};
 use md5::{Digest as _, Md5};
-use rules::Precondition;
-use types::{Digest, FileHash, HashKind};
+use rules::{Precondition, Units};
+use types::{ContentHashes, Digest, FileHash, HashKind};
+
+use crate::catalog::precondition_of;
 
 /// The hashes of one file. Each kind is computed on first use.
 pub(crate) struct FileHashes<'f> {
@@ -55,8 +57,8 @@ impl<'f> FileHashes<'f> {
 ///
 /// Every file is hashed for these units. A unit with other tests, such as `filesize < 9KB`, is evaluated like any
 /// other, so that only the files that pass those tests are hashed.
-#[derive(Debug)]
-pub(crate) struct HashTriggers {
+#[derive(Debug, Default)]
+pub struct HashTriggers {
     /// Sorted pairs of a hash and a unit.
     units: Vec<(FileHash, usize)>,
     /// The distinct kinds of those hashes.
@@ -76,17 +78,44 @@ impl HashTriggers {
         Self { units, kinds }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Creates the index without a prefilter. Units are numbered consecutively across `parts`.
+    pub fn of_parts<'u>(parts: impl Iterator<Item = &'u Units>) -> Self {
+        let preconditions = parts.flat_map(Units::iter).map(precondition_of).enumerate();
+        Self::new(preconditions.filter(|(_, precondition)| precondition.tests_only_hashes()))
+    }
+
+    /// Returns whether a unit lists an MD5 or a SHA-1.
+    pub fn needs_all_hashes(&self) -> bool {
+        self.kinds.iter().any(|kind| *kind != HashKind::Sha256)
+    }
+
+    /// Returns the units that list one of `hashes`, in ascending order.
+    pub fn units_listing(&self, hashes: ContentHashes) -> Vec<usize> {
+        let mut units = Vec::new();
+        for hash in hashes.known() {
+            self.append_listing(hash, &mut units);
+        }
+        units.sort_unstable();
+        units.dedup();
+        units
+    }
+
+    /// Returns whether no unit tests only hashes.
+    pub fn is_empty(&self) -> bool {
         self.units.is_empty()
     }
 
     /// Appends each unit once for every hash of `file` that it lists.
     pub(crate) fn append_units(&self, file: &FileHashes<'_>, units: &mut Vec<usize>) {
         file.prepare(&self.kinds);
-        for wanted in self.kinds.iter().map(|kind| file.get(*kind)) {
-            let first = self.units.partition_point(|(hash, _)| *hash < wanted);
-            units.extend(self.units[first..].iter().take_while(|(hash, _)| *hash == wanted).map(|(_, unit)| *unit));
+        for kind in &self.kinds {
+            self.append_listing(file.get(*kind), units);
         }
+    }
+
+    fn append_listing(&self, wanted: FileHash, units: &mut Vec<usize>) {
+        let first = self.units.partition_point(|(hash, _)| *hash < wanted);
+        units.extend(self.units[first..].iter().take_while(|(hash, _)| *hash == wanted).map(|(_, unit)| *unit));
     }
 }
 

@@ -58,6 +58,7 @@ use evaluate::{Evaluation, PeFacts};
 use filter::Scratch;
 use find::Finder;
 use hashes::FileHashes;
+pub use hashes::HashTriggers;
 use kind::FileClass;
 pub use locate::{Locator, Observer};
 pub use metadata::metadata_may_match;
@@ -128,6 +129,11 @@ impl Prefilter {
     pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
         let catalog = Catalog::new(&parts.collect::<Vec<_>>());
         Self { catalog, classes: Default::default(), small_sets: Default::default(), unplanned_files: Cell::new(0) }
+    }
+
+    /// Returns the index of the units that test only hashes.
+    pub fn hash_triggers(&self) -> &HashTriggers {
+        &self.catalog.by_hash
     }
 
     /// Returns whether a small file of this kind should be searched without building a plan.

@@ -159,6 +159,50 @@ async fn later_versions_keep_a_containers_findings_and_its_problem() {
     assert_eq!((off.done(1).findings, off.excepted(1, &segment)["container"]), (1, FileException::TooLarge));
 }
 
+/// Checks that lists of each kind of hash find a stored and a nested container, in a first scan and in an update.
+async fn assert_containers_are_found_by_hash(flags: &[&str]) {
+    for kind in ["sha256", "sha1", "md5"] {
+        let fixture = Fixture::new(flags).await;
+        container(&fixture);
+        fixture.write("container", pack(fixture.dir.path(), "tar cf outer.tar c.zip; cat outer.tar"));
+        let sums = pack(fixture.dir.path(), &format!("{kind}sum outer.tar c.zip | cut -d ' ' -f 1"));
+        let list = rules::HashList::parse(&sums).unwrap().unwrap().to_rules();
+        let listed = fixture.rules(2, &format!("{list} rule any_file {{ condition: filesize > 4KB }}")).await;
+        let segment = fixture.segment(0).await;
+        let matched = async |lease: v1::LeaseId| {
+            let rows = fixture.rows(1, 2, lease).await;
+            assert!(rows.iter().all(|row| row.rule.starts_with(kind)), "other rules must not run: {rows:?}");
+            let member = |row: &findings::Finding| row.member.as_ref().map(|member| member.path.join("/"));
+            let mut members: Vec<_> = rows.iter().map(member).collect();
+            members.sort();
+            members
+        };
+        let expected = [None, Some("c.zip".to_owned())];
+
+        let (lease, results) = run(&fixture, job(&fixture, &segment, target(1, &listed))).await;
+        assert_eq!(matched(lease).await, expected, "first scan by {kind}");
+        assert_eq!(totals(&results).problems, [(ArchiveProblem::ContainerBytes, 1)].into());
+
+        // With only hashes in the update, the stored ones decide whether the container is read.
+        let first = fixture.rules(1, "rule none { condition: filesize == 1 }").await;
+        let archives = results.done(1).archives.clone();
+        let only_list = fixture.rules(2, &list).await;
+        let update = v1::ScanTarget { excepted: vec![0], archives, ..delta(1, &first, &only_list, None) };
+        let (lease, _) = run(&fixture, job(&fixture, &segment, update)).await;
+        assert_eq!(matched(lease).await, expected, "update by {kind}");
+    }
+}
+
+#[tokio::test]
+async fn hash_list_finds_the_containers_themselves() {
+    assert_containers_are_found_by_hash(&["--min-free-temp", "1KiB"]).await;
+}
+
+#[tokio::test]
+async fn hash_list_finds_the_containers_themselves_without_the_prefilter() {
+    assert_containers_are_found_by_hash(&["--min-free-temp", "1KiB", "--no-prefilter"]).await;
+}
+
 #[tokio::test]
 async fn new_file_is_scanned_while_containers_occupy_every_scanner() {
     let fixture = Fixture::new(&["--scanners", "1", "--file-timeout", "1h"]).await;

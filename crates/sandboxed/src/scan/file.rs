@@ -8,6 +8,7 @@ use content_index::Builder;
 use engine::{FileVars, ProgramScanner, ScanError, TimeLimit};
 use scanner::{
     Passwords, content,
+    one_pass::OnePass,
     wire::{Cacheable, FileToScan, Fingerprint, Hit, RuleFailure, ScanOutcome, Unpacked},
 };
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use super::{
     estimated_results_size,
     hashes::{Hasher, sha256_of_file},
     known_content::Fingerprinted,
-    large,
+    large::{self, Scope},
     members::{Container, Results},
     signature::Indexer,
 };
@@ -166,9 +167,12 @@ impl FileScan<'_> {
     ) -> Result<ScanOutcome, ScanError> {
         (self.send_position)(0);
         let mut results = Results { hits: Vec::new(), rule_failures: Vec::new(), candidates: None, packed_programs: 0 };
-        if self.container(hasher).is_some_and(|container| container.is_scanned_whole(bytes)) {
+        let is_whole = self.container(hasher).is_some_and(|container| container.is_scanned_whole(bytes));
+        let listing = if is_whole { Vec::new() } else { self.units_listing(scanner, bytes) };
+        if is_whole || !listing.is_empty() {
+            let scope = if is_whole { Scope::All } else { Scope::Units(&listing) };
             let vars = self.vars(size);
-            let hits = large::scan(scanner, bytes, &vars, self.limit, |offset| offset, self.send_position)?;
+            let hits = large::scan(scanner, scope, bytes, &vars, self.limit, |offset| offset, self.send_position)?;
             results = Results { candidates: None, ..self.results(scanner, hits) };
         }
         results.packed_programs = u32::from(upx::is_packed(bytes));
@@ -178,6 +182,17 @@ impl FileScan<'_> {
         let is_hashed = self.request.unpack.as_ref().is_some_and(|unpack| unpack.is_oversized(self.request.size));
         let hashes = if is_hashed { None } else { self.hashes(hasher, bytes, &[], !results.hits.is_empty()) };
         Ok(scanned(size, hashes, results, unpacked, None, None))
+    }
+
+    /// Returns the units that list a hash of the container in `bytes`. Hashes it only if the rules list any hashes.
+    fn units_listing(&self, scanner: &ProgramScanner<'_>, bytes: &[u8]) -> Vec<usize> {
+        let triggers = scanner.hash_triggers();
+        if triggers.is_empty() {
+            return Vec::new();
+        }
+        let hashes = OnePass::hash(bytes, triggers.needs_all_hashes(), &|| (self.send_position)(0));
+        self.limit.restart();
+        triggers.units_listing(hashes)
     }
 
     fn vars(&self, size: u64) -> FileVars {

@@ -25,7 +25,7 @@ use super::{
     clock::Clock,
     estimated_hit_size,
     hashes::{self, Hasher, MemberList},
-    large,
+    large::{self, Scope},
     signature::Indexer,
 };
 use crate::spill::SpillFile;
@@ -121,12 +121,11 @@ impl Container<'_> {
                 // The index lacks this member, so it must not rule the archive out.
                 members = None;
                 if !self.is_scanned_whole(member.content) {
-                    scan.visit_oversized(member);
-                    return Continue(());
+                    return scan.visit_oversized(scanner, member);
                 }
             }
             members.iter_mut().for_each(|members| members.add(member.content));
-            scan.visit(scanner, member)
+            scan.visit(scanner, member, Scope::All)
         };
         let walked = if self.unpack.is_known_plain {
             None
@@ -173,7 +172,13 @@ struct MemberScan<'a> {
 }
 
 impl MemberScan<'_> {
-    fn visit(&mut self, scanner: &mut ProgramScanner<'_>, member: Visited<'_>) -> ControlFlow<ArchiveProblem> {
+    /// Scans and lists a member. `scope` applies only if the member is oversized.
+    fn visit(
+        &mut self,
+        scanner: &mut ProgramScanner<'_>,
+        member: Visited<'_>,
+        scope: Scope<'_>,
+    ) -> ControlFlow<ArchiveProblem> {
         let Container { owner, unpack, hasher, limit, clock, .. } = self.container;
         let Visited { path, content, .. } = member;
         clock.start_member();
@@ -188,7 +193,7 @@ impl MemberScan<'_> {
             vars = vars.with_enrichment(enrichment.into());
         }
         let scanned = if member.is_oversized {
-            large::scan(scanner, content, &vars, limit, |_| clock.position.get(), clock.send_position)
+            large::scan(scanner, scope, content, &vars, limit, |_| clock.position.get(), clock.send_position)
         } else {
             scanner.scan_mem_within(content, &vars, limit)
         };
@@ -230,12 +235,23 @@ impl MemberScan<'_> {
         Continue(())
     }
 
-    /// Hashes and lists a container that is too large for the engines.
-    fn visit_oversized(&mut self, member: Visited<'_>) {
+    /// Hashes and lists an oversized container, and scans it with the units that list one of its hashes.
+    fn visit_oversized(
+        &mut self,
+        scanner: &mut ProgramScanner<'_>,
+        member: Visited<'_>,
+    ) -> ControlFlow<ArchiveProblem> {
         let Container { unpack, hasher, clock, .. } = self.container;
-        let all = unpack.list_members.applies(false) && hasher.policy.applies(false);
-        let known: Vec<_> = OnePass::hash(member.content, all, &|| clock.report()).known().collect();
+        let triggers = scanner.hash_triggers();
+        let all = triggers.needs_all_hashes() || (unpack.list_members.applies(false) && hasher.policy.applies(false));
+        let hashes = OnePass::hash(member.content, all, &|| clock.report());
+        let listing = triggers.units_listing(hashes);
+        if !listing.is_empty() {
+            return self.visit(scanner, member, Scope::Units(&listing));
+        }
+        let known: Vec<_> = hashes.known().collect();
         self.identify(member, hasher.without_deadline(), &known, false);
+        Continue(())
     }
 
     /// Records a member in the requested lists, and hashes it at most once. `known` has the hashes that the scan

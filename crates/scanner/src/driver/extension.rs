@@ -30,12 +30,9 @@ impl Extension {
         // At the deadline, a nested container may still have to be verified and hashed.
         let margin = timeout.saturating_mul(FINAL_TIMEOUTS).saturating_add(pass * 2);
         let total = unpack.extra_time(size, timeout).unwrap_or_default().saturating_add(margin);
-        let mut silent_step = Duration::ZERO;
-        if unpack.limits.scan_large_files {
-            // Twice the timeout covers its overtime.
-            silent_step = Unpack::large_file_timeout(size.max(nested_bytes), timeout).saturating_mul(2);
-        }
-        // A disk may be scanned whole, and so may its members.
+        // Twice the timeout covers its overtime.
+        let silent_step = Unpack::large_file_timeout(size.max(nested_bytes), timeout).saturating_mul(2);
+        // A disk, or a container with a listed hash, may be scanned whole, and so may its members.
         let total = total.saturating_add(silent_step.saturating_mul(2));
         Self { total, silent_step, first_report: None, until: Duration::ZERO, offset: 0 }
     }
@@ -75,8 +72,8 @@ mod tests {
         let limits = ArchiveLimits { max_container_bytes: 1 << 30, ..ArchiveLimits::DEFAULT };
         let unpack = Unpack::new(limits, 1 << 20, Arc::default());
         let mut extension = Extension::new(&unpack, 1 << 30, Duration::from_secs(10));
-        // A report grants 60 s, and the total is 320 + 30 + 130 s.
-        let polls = [(0, None), (10, Some(0)), (69, None), (70, None), (489, Some(9)), (490, Some(5))];
+        // A report grants 60 s, and the total is 320 + 30 + 130 + 160 s.
+        let polls = [(0, None), (10, Some(0)), (69, None), (70, None), (649, Some(9)), (650, Some(5))];
         let is_alive = polls.map(|(now, reported)| extension.update(Duration::from_secs(now), reported));
         assert_eq!((is_alive, extension.offset), ([false, true, true, false, true, false], 9));
     }

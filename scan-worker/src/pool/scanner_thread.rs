@@ -319,7 +319,7 @@ impl ScannerThread {
         let mut transient_failure = None;
         let (mut changed, files) = task.split_unstable(files);
         let reuse = task.files.reuse.as_deref().filter(|it| it.pass_targets == *pass_targets && it.is_trusted());
-        let defers_hashes = self.seat.role == Role::Regular && self.queue.has_lanes();
+        let defers_hashes = self.seat.role == Role::Regular && self.queue.has_lanes_for(task);
         let mut open = task.files.opener();
         for (index, file) in files.iter().copied().enumerate() {
             let (opened, reservation) = match downloads.remove(&file) {

@@ -134,8 +134,10 @@ impl QueueState {
 }
 
 impl Queue {
-    pub(super) fn has_lanes(&self) -> bool {
-        self.lock().unhashed.lanes.is_some()
+    /// Returns whether the pool uses lanes, and a file of `task` could share them with another.
+    pub(super) fn has_lanes_for(&self, task: &Task) -> bool {
+        let state = self.lock();
+        state.unhashed.lanes.is_some() && (task.files.manifest.files.len() > 1 || state.tasks.len() > 1)
     }
 
     /// Adds files to the backlog. They still count as in flight in their tasks.

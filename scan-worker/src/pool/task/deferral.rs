@@ -31,7 +31,7 @@ impl Task {
 
     /// Returns whether the hashes of `file`, which is open as `open`, may be computed in a second read. It may block.
     pub(in crate::pool) fn may_defer_hashes(&self, file: FileOrdinal, open: &File) -> bool {
-        if self.deferral.is_live.load(Relaxed) || self.files.manifest.files.len() == 1 {
+        if self.deferral.is_live.load(Relaxed) {
             return false;
         }
         if let Some(is_cached) = self.deferral.is_cached.get() {

@@ -116,7 +116,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         name: "scan-worker",
         sandbox,
         file_timeout,
-        settings: Settings::default(),
+        settings: Settings { hashes_in_lanes: hash_lanes.is_some(), ..Settings::default() },
         prefilter,
     };
     let watchdog = Watchdog::new(stall_timeout, metrics.clone());

@@ -154,6 +154,7 @@ fn scan_target(
         every_match: args.prints_matches(),
         module_data,
         trace: trace::needed(&sources, !args.no_console, args.module_fields),
+        hashes_in_lanes: false,
     };
     // `--negate` needs every rule to run, because only rules that ran are reported as not matching.
     let prefilter = !args.negate;

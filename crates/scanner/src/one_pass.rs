@@ -1,7 +1,7 @@
 //! Computes the hashes of a container in one pass, without a deadline.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
-use hashing::Stitched;
+use hashing::{Hashes, Stitched};
 use md5::{Digest as _, Md5};
 use types::{ContentHashes, Digest};
 
@@ -28,8 +28,8 @@ impl OnePass {
             heartbeat();
             false
         };
-        if all && let Some(it) = Stitched::detect().and_then(|stitched| stitched.hash(content, &is_cancelled)) {
-            return ContentHashes { sha256: Digest::from_bytes(it.sha256), md5: Some(it.md5), sha1: Some(it.sha1) };
+        if all && let Some(hashes) = Stitched::detect().and_then(|stitched| stitched.hash(content, &is_cancelled)) {
+            return content_hashes(hashes);
         }
         let mut pass = Self::new(all);
         for chunk in content.chunks(CHUNK_BYTES) {
@@ -52,6 +52,11 @@ impl OnePass {
         let sha256 = Digest::from_bytes(finish(self.sha256));
         ContentHashes { sha256, md5: md5.map(|md5| md5.finalize().into()), sha1: sha1.map(finish) }
     }
+}
+
+/// Converts the three hashes to their stored form.
+pub fn content_hashes(Hashes { md5, sha1, sha256 }: Hashes) -> ContentHashes {
+    ContentHashes { sha256: Digest::from_bytes(sha256), md5: Some(md5), sha1: Some(sha1) }
 }
 
 /// Returns the hash as an array, whose length must be that of the algorithm's output.

@@ -98,6 +98,24 @@ impl Lanes {
         bytes
     }
 
+    /// Returns the hashes of whole messages. The longest start first, and a lane that finishes takes the next.
+    pub fn hash_each(self, messages: &[&[u8]]) -> Vec<Hashes> {
+        let mut partials = vec![Partial::default(); messages.len()];
+        let mut waiting: Vec<_> = partials.iter_mut().zip(messages.iter().copied()).collect();
+        waiting.sort_unstable_by_key(|(_, message)| message.len());
+        let mut busy = Vec::with_capacity(LANES);
+        while !waiting.is_empty() || !busy.is_empty() {
+            busy.extend(waiting.drain(waiting.len().saturating_sub(LANES - busy.len())..));
+            let bytes = self.update(&mut busy);
+            for (_, rest) in &mut busy {
+                *rest = &rest[bytes..];
+            }
+            busy.retain(|(_, rest)| rest.len() >= BLOCK_BYTES);
+        }
+        let finish = |(partial, message): (Partial, &&[u8])| self.finish(partial, message.as_chunks::<BLOCK_BYTES>().1);
+        partials.into_iter().zip(messages).map(finish).collect()
+    }
+
     /// Returns the hashes of the message that ends with `rest`.
     pub fn finish(self, partial: Partial, rest: &[u8]) -> Hashes {
         let Partial { mut state, length } = partial;

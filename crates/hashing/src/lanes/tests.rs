@@ -65,6 +65,16 @@ fn avx512_equals_the_libraries() {
 }
 
 #[test]
+fn whole_messages_get_their_hashes_in_order() {
+    let bytes = random_bytes(5000);
+    let messages: Vec<_> = (0..50).map(|number| &bytes[number..][..number * 769 % 4000]).collect();
+    for count in [0, 1, LANES, messages.len()] {
+        let hashes: Vec<_> = messages[..count].iter().map(|message| expected(message)).collect();
+        assert_eq!(Lanes::forced().hash_each(&messages[..count]), hashes);
+    }
+}
+
+#[test]
 fn finishing_hashes_the_whole_blocks_of_the_rest() {
     let message = random_bytes(1000);
     assert_eq!(Lanes::forced().finish(Partial::default(), &message), expected(&message));

@@ -1,7 +1,7 @@
 //! Scans one file and its archive members, after reading or memory-mapping the file. Also hashes and indexes the file
 //! if requested.
 
-use std::{borrow::Cow, fs::File, os::unix::fs::FileExt as _, rc::Rc};
+use std::{borrow::Cow, cell::RefCell, fs::File, os::unix::fs::FileExt as _, rc::Rc};
 
 use archive::upx;
 use content_index::Builder;
@@ -20,6 +20,7 @@ use super::{
     hashes::{Hasher, sha256_of_file},
     known_content::Fingerprinted,
     large::{self, Scope},
+    member_lanes::MemberLanes,
     members::{Container, Results},
     signature::Indexer,
 };
@@ -43,6 +44,8 @@ pub(super) struct FileScan<'a> {
     pub(super) passwords: &'a Passwords,
     pub(super) limit: &'a TimeLimit,
     pub(super) spill: Option<&'a Rc<File>>,
+    /// `None` if each member is hashed by itself.
+    pub(super) lanes: Option<&'a RefCell<MemberLanes>>,
     /// Reports an offset in a large archive to the supervisor.
     pub(super) send_position: &'a dyn Fn(u64),
 }
@@ -205,10 +208,10 @@ impl FileScan<'_> {
 
     /// Prepares to scan the file's archive members. Returns `None` if unpacking is disabled.
     fn container<'c>(&'c self, hasher: Hasher<'c>) -> Option<Container<'c>> {
-        let Self { request, owner, passwords, limit, spill, send_position, file: _ } = *self;
+        let Self { request, owner, passwords, limit, spill, lanes, send_position, file: _ } = *self;
         let unpack = request.unpack.as_ref()?;
         let clock = Clock::new(limit, unpack.extra_time(request.size, limit.timeout()), send_position);
-        Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit, clock, spill })
+        Some(Container { path: &request.path, owner, unpack, passwords, hasher, limit, clock, spill, lanes })
     }
 
     /// Returns the SHA-256 from an earlier scan, if the fingerprint of `bytes` proves that it still holds.

@@ -12,11 +12,13 @@ use engine::TimeLimit;
 use hashing::Stitched;
 use md5::{Digest as _, Md5};
 use scanner::{
-    one_pass::{CHUNK_BYTES, finish},
+    one_pass::{CHUNK_BYTES, content_hashes, finish},
     wire::HashPolicy,
 };
 use tokio::time::Instant;
 use types::{ContentHashes, Digest, FileHash};
+
+use super::member_lanes::MemberLanes;
 
 /// Returns the SHA-256 of `content`. It is computed only if it is not among the `known` hashes of that content.
 pub(super) fn sha256(content: &[u8], known: &[FileHash]) -> Digest {
@@ -93,11 +95,7 @@ impl<'a> Hasher<'a> {
         }
         let is_abandoned = || self.deadline.is_some_and(|at| Instant::now() >= at) && self.limit.is_expired();
         if let (None, Some(stitched)) = (known_md5, self.stitched) {
-            return stitched.hash(content, &is_abandoned).map_or_else(only_sha256, |all| ContentHashes {
-                sha256: Digest::from_bytes(all.sha256),
-                md5: Some(all.md5),
-                sha1: Some(all.sha1),
-            });
+            return stitched.hash(content, &is_abandoned).map_or_else(only_sha256, content_hashes);
         }
         let mut md5 = known_md5.is_none().then(Md5::new);
         let mut sha1 = known_sha1.is_none().then(|| Context::new(&SHA1_FOR_LEGACY_USE_ONLY));
@@ -143,9 +141,24 @@ impl MemberList {
         }
     }
 
-    /// Returns the members with hits, followed by the others.
-    pub(super) fn finish(self) -> Vec<MemberIdentity> {
-        let Self { mut budget, matched, others } = self;
+    /// Adds a member without hits, and leaves its hashes to `lanes`.
+    pub(super) fn add_unhashed(&mut self, member: Visited<'_>, lanes: &mut MemberLanes) {
+        let count = self.others.0.len();
+        self.add(member, false, || MemberLanes::PLACEHOLDER);
+        if self.others.0.len() > count {
+            lanes.add(member.content, &mut self.others.0);
+        }
+    }
+
+    /// Returns the members with hits, followed by the others. `lanes` may still owe some of their hashes.
+    pub(super) fn finish(self, lanes: Option<&mut MemberLanes>) -> Vec<MemberIdentity> {
+        let Self { mut budget, matched, mut others } = self;
+        // The others keep their positions only if no member has hits.
+        if let Some(lanes) = lanes
+            && !matched.0.is_empty()
+        {
+            lanes.fill_members(&mut others.0);
+        }
         // Join the lists in place, because the second can take 100 MB.
         let (mut members, matches) = (others.0, matched.0.len());
         members.extend(matched.0);
@@ -202,6 +215,6 @@ mod tests {
             };
             list.add(member, is_matched, || ContentHashes::new(Digest::of(b"")));
         }
-        assert_eq!(list.finish().iter().map(|member| member.size).collect::<Vec<_>>(), [4, 1]);
+        assert_eq!(list.finish(None).iter().map(|member| member.size).collect::<Vec<_>>(), [4, 1]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    cell::RefCell,
     collections::BTreeSet,
     fs::File,
     ops::ControlFlow::{self, Break, Continue},
@@ -26,6 +27,7 @@ use super::{
     estimated_hit_size,
     hashes::{self, Hasher, MemberList},
     large::{self, Scope},
+    member_lanes::MemberLanes,
     signature::Indexer,
 };
 use crate::spill::SpillFile;
@@ -48,6 +50,7 @@ pub(super) struct Container<'a> {
     pub(super) limit: &'a TimeLimit,
     pub(super) clock: Clock<'a>,
     pub(super) spill: Option<&'a Rc<File>>,
+    pub(super) lanes: Option<&'a RefCell<MemberLanes>>,
 }
 
 /// The results collected so far for a top-level file and its members.
@@ -151,7 +154,7 @@ impl Container<'_> {
         Some(Box::new(Unpacked {
             report,
             member_hashes: scan.hashes.into_iter().collect(),
-            members: scan.list.finish(),
+            members: scan.list.finish(self.lanes.map(RefCell::borrow_mut).as_deref_mut()),
         }))
     }
 }
@@ -270,7 +273,16 @@ impl MemberScan<'_> {
             self.failures.add(Unopened { problem: ArchiveProblem::MemberLimit, member: Vec::new(), detail });
         }
         let mut listed = None;
-        if unpack.list_members.applies(is_matched) {
+        let is_listed = unpack.list_members.applies(is_matched);
+        let needs_sha256 = is_matched || is_archive || unpack.hash_members;
+        if let Some(lanes) = self.container.lanes
+            && is_listed
+            && !needs_sha256
+            && hasher.policy.applies(is_matched)
+            && MemberLanes::accepts(content)
+        {
+            self.list.add_unhashed(member, &mut lanes.borrow_mut());
+        } else if is_listed {
             self.list.add(member, is_matched, || {
                 let hashes = hasher.hashes(content, known, is_matched);
                 listed = Some(hashes.sha256);

@@ -12,16 +12,19 @@ mod file;
 mod hashes;
 mod known_content;
 mod large;
+mod member_lanes;
 mod members;
 mod signature;
 mod tracer;
 mod users;
 
 use std::{
-    collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, rc::Rc, sync::Arc, time::Duration,
+    cell::RefCell, collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, rc::Rc, sync::Arc,
+    time::Duration,
 };
 
 use engine::{ModuleData, PrefilterMode, Preload, Program, ProgramPart, ProgramScanner, Reporting, TimeLimit};
+use hashing::Lanes;
 use scanner::{
     Passwords, Sandbox, SandboxError,
     wire::{
@@ -32,7 +35,7 @@ use scanner::{
 use tokio::time::Instant;
 use types::Engine;
 
-use self::{file::FileScan, tracer::Tracer, users::UserNames};
+use self::{file::FileScan, member_lanes::MemberLanes, tracer::Tracer, users::UserNames};
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -88,6 +91,7 @@ fn run(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> Result<(), Error> {
         every_match,
         module_data,
         trace,
+        hashes_in_lanes,
     } = settings;
     let _limits = engine::set_limits(stack_slots, patterns_per_rule).map_err(|message| Error::Limits { message })?;
     // Leaked, because it is needed until the process exits.
@@ -111,6 +115,7 @@ fn run(sandbox: &Sandbox, yara_x: bool, may_spill: bool) -> Result<(), Error> {
         passwords: Arc::default(),
         position: None,
         spill: None,
+        lanes: hashes_in_lanes.then(|| RefCell::new(MemberLanes::new(Lanes::forced()))),
     };
 
     let mut programs: BTreeMap<ProgramId, LoadedProgram> = BTreeMap::new();
@@ -206,6 +211,7 @@ struct ScanContext {
     position: Option<Position>,
     /// The temporary file for oversized nested containers.
     spill: Option<Rc<File>>,
+    lanes: Option<RefCell<MemberLanes>>,
 }
 
 impl ScanContext {
@@ -235,6 +241,9 @@ impl ScanContext {
                 let owner = if loaded.uses_owner { self.users.name_of(file.owner) } else { String::new() };
                 let tracing = loaded.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
                 let send_position = |offset: u64| self.position.iter().for_each(|it| it.report(file.sequence, offset));
+                if let Some(lanes) = &self.lanes {
+                    lanes.borrow_mut().start_file(file.sequence);
+                }
                 let scan = FileScan {
                     file: &open,
                     request: file,
@@ -242,6 +251,7 @@ impl ScanContext {
                     passwords: &self.passwords,
                     limit: &self.time_limit(),
                     spill: self.spill.as_ref(),
+                    lanes: self.lanes.as_ref(),
                     send_position: &send_position,
                 };
                 let mut outcome = scan.run(&mut scanner, &mut self.buffer, &mut self.signatures);
@@ -286,11 +296,14 @@ impl ScanContext {
 
     fn send_results(
         &mut self,
-        results: Vec<FileResult>,
+        mut results: Vec<FileResult>,
         batch_start: Instant,
         false_negatives: Vec<wire::FalseNegative>,
         scanner: &mut ProgramScanner<'_>,
     ) -> Result<(), wire::Error> {
+        if let Some(lanes) = &mut self.lanes {
+            lanes.get_mut().fill_results(&mut results);
+        }
         let engine_us = u64::try_from(batch_start.elapsed().as_micros()).unwrap_or(u64::MAX);
         let costs = scanner.take_costs().into_iter().map(wire::UnitCost::from).collect();
         let mut reply = Reply::Scanned { results, engine_us, false_negatives, costs };

@@ -115,6 +115,8 @@ pub struct Settings {
     pub every_match: bool,
     pub module_data: Vec<ModuleData>,
     pub trace: Option<Trace>,
+    /// Whether to hash the archive members of a batch together, in vector lanes.
+    pub hashes_in_lanes: bool,
 }
 
 impl Settings {

@@ -6,9 +6,12 @@
 use std::{io, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
 use hashing::{BLOCK_BYTES, Lanes, Partial};
-use scanner::wire::{FINGERPRINT_CHUNK_BYTES, Fingerprint, Fingerprinter, ScanOutcome};
+use scanner::{
+    one_pass::content_hashes,
+    wire::{FINGERPRINT_CHUNK_BYTES, Fingerprint, Fingerprinter, ScanOutcome},
+};
 use tokio::time::Instant;
-use types::{ContentHashes, CorpusId, Digest};
+use types::CorpusId;
 
 use crate::{
     origin::Origin,
@@ -145,10 +148,8 @@ impl Unhashed {
             Some(_) => Ok(ScanOutcome::Unreadable),
             None if fingerprinter.finish() != scanned => Err(Changed),
             None => {
-                let all = lanes.finish(partial, &chunk[hashed..]);
                 if let ScanOutcome::Scanned { hashes, .. } = &mut outcome {
-                    let sha256 = Digest::from_bytes(all.sha256);
-                    *hashes = Some(ContentHashes { sha256, md5: Some(all.md5), sha1: Some(all.sha1) });
+                    *hashes = Some(content_hashes(lanes.finish(partial, &chunk[hashed..])));
                 }
                 Ok(outcome)
             }

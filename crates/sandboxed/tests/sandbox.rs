@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "this is test code, although it has no #[test] attribute")]
 
 mod containers;
+mod lanes;
 mod reports;
 
 use std::{
@@ -75,6 +76,7 @@ fn main() -> ExitCode {
     assert_sandboxed_compile_matches_in_process();
     assert_sandboxed_analysis_matches_in_process_within_limits();
     reports::assert_scanner_hashes_and_lists_only_on_request();
+    lanes::assert_member_lists_are_equal_with_and_without_lanes();
     containers::assert_nested_container_is_spilled_if_there_is_space();
     containers::assert_inspector_finds_a_spilled_member_with_any_hint();
     reports::assert_inspector_describes_executables_as_outside_the_sandbox();

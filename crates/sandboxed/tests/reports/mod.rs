@@ -62,7 +62,11 @@ fn scan(
     scan_input(driver, input(content, policies, unpack))
 }
 
-fn input(content: &[u8], (hash, all_hashes): (HashPolicy, HashPolicy), unpack: Option<Unpack>) -> ScanInput<()> {
+pub(super) fn input(
+    content: &[u8],
+    (hash, all_hashes): (HashPolicy, HashPolicy),
+    unpack: Option<Unpack>,
+) -> ScanInput<()> {
     let (file, size, path) = (Arc::new(file_with(content)), content.len() as u64, b"/file".to_vec());
     ScanInput {
         context: (),

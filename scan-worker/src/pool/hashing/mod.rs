@@ -137,7 +137,9 @@ impl Queue {
     /// Returns whether the pool uses lanes, and a file of `task` could share them with another.
     pub(super) fn has_lanes_for(&self, task: &Task) -> bool {
         let state = self.lock();
-        state.unhashed.lanes.is_some() && (task.files.manifest.files.len() > 1 || state.tasks.len() > 1)
+        let group = state.turns.group_of(task);
+        let corpus_tasks = state.tasks.iter().filter(|other| state.turns.group_of(other) == group).count();
+        state.unhashed.lanes.is_some() && (task.files.manifest.files.len() > 1 || corpus_tasks > 1)
     }
 
     /// Adds files to the backlog. They still count as in flight in their tasks.

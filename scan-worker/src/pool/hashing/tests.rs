@@ -18,7 +18,7 @@ use scanner::{
 };
 use tempfile::TempDir;
 use testkit::{Rng, eventually};
-use types::{ContentHashes, CorpusId, Digest, LeaseId, Tenant};
+use types::{ContentHashes, CorpusId, Digest, FileOrdinal, LeaseId, Tenant};
 
 use super::{Changed, Due, TURN_BYTES, Turn, Unhashed};
 use crate::{
@@ -268,10 +268,10 @@ fn live_scan_overtakes_a_due_turn_without_starving_it() {
     let hunt = scene.submit(1, CORPUS, &[1024; LANES + 1]);
     scene.scan(&hunt, LANES);
     assert!(matches!(scene.pool.queue.next(false, ONE_FILE), Next::Nothing), "a busy scanner gets no more files");
-    let live = scene.submit(2, CORPUS, &[1024; 4]);
     let _priority = scene.pool.prioritize(lease(2));
-    assert!(scene.pool.queue.defers_hashes(&hunt.task));
-    assert!(!scene.pool.queue.defers_hashes(&live.task));
+    let live = scene.submit(2, CORPUS, &[1024; 4]);
+    let open = File::open(scene.path("1-0")).unwrap();
+    assert_eq!([&hunt, &live].map(|job| job.task.may_defer_hashes(FileOrdinal(0), &open)), [true, false]);
 
     let next = || match scene.pool.queue.next(true, ONE_FILE) {
         Next::Batch(batch) if Arc::ptr_eq(&batch.task, &live.task) => "live",

@@ -262,18 +262,13 @@ impl Inputs {
         }
         let disk_cache = self.cache.disk_cache.clone();
         let release = move || {
-            for ((tenant, from, to), _) in &parts {
-                disk_cache.of(tenant).remove(*from, *to);
-            }
-            parts
-        };
-        let parts = spawn_blocking(release).await?;
-        // Freeing a large ruleset takes tens of milliseconds, for which the scan need not wait.
-        spawn_blocking(move || {
-            drop((artifacts, parts));
+            let mut stopwatch = Stopwatch::start();
+            parts.into_iter().for_each(|((tenant, from, to), _)| disk_cache.of(&tenant).remove(from, to));
+            drop(artifacts);
             heap::trim();
-        });
-        Ok(())
+            stopwatch.finish("release earlier versions");
+        };
+        Ok(spawn_blocking(release).await?)
     }
 
     /// Loads as much of the segment's previous result as is intact, and returns whether that is all of it.

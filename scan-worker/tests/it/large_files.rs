@@ -31,7 +31,7 @@ async fn update(is_touched: bool, edit: fn(&mut Identity)) -> (Vec<Finding>, Opt
         corpus.archives = Some(limits.into());
         job
     };
-    let first = fixture.rules(1, "rule none { condition: filesize == 1 }").await;
+    let first = fixture.rules(1, r#"rule absent { strings: $a = "absent text" condition: $a }"#).await;
     run(&fixture, job(target(1, &first))).await;
 
     let manifest = segment.manifest.descriptor().manifest;

@@ -63,6 +63,13 @@ async fn removes_old_versions_and_keeps_the_rest_intact() {
 
 #[test]
 fn prune_resumes_after_a_kill_at_any_point() {
+    // A file operation that ends before its first poll offers no point for a kill, so a sweep can miss some.
+    let has_orphans = (0..20).any(|_| kill_prune_at_each_poll() > 0);
+    assert!(has_orphans, "no kill happened between removing a manifest and its files");
+}
+
+/// Checks that pruning resumes after each kill. Returns the number of kills that left files without a manifest.
+fn kill_prune_at_each_poll() -> usize {
     let (fixture, policy) = (Fixture::new(), POLICY);
     let versions = block_on(build(&fixture, 4));
     let (mut polls, mut orphans) = (1, 0);
@@ -90,7 +97,7 @@ fn prune_resumes_after_a_kill_at_any_point() {
         }
         polls += 1;
     }
-    assert!(orphans > 0, "no kill happened between removing a manifest and its files");
+    orphans
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 import { join } from "node:path";
 
-import { writeFiles } from "./support/samples";
+import type { Route } from "@playwright/test";
+
+import { CONTENT, series, writeFiles } from "./support/samples";
 import { expect, newTenant, test } from "./support/test";
 
 const RULE = 'rule needle { strings: $a = "needle" condition: $a }';
@@ -21,6 +23,63 @@ test("the search box finds an earlier note", async ({ page, cluster, signIn }) =
   await expect(rows).toHaveCount(2);
   await page.getByRole("searchbox", { name: "Search by path, note or SHA-256" }).fill("inc-42");
   await expect(rows).toHaveText([/second\.txt/]);
+});
+
+test("keyboard decisions show at once, are sent in batches, and are never lost silently", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  cluster.addCorpus(tenant, "files", series(4, "host-#/miner.json", CONTENT.miner));
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await signIn({ role: "analyst", tenant, path: "/findings?closed=true" });
+  const rows = page.getByRole("row").filter({ hasText: "miner.json" });
+  const pane = page.getByRole("region", { name: "Finding", exact: true });
+  await expect(rows).toHaveCount(4);
+
+  const held: Route[] = [];
+  await page.route("**/findings/triage", (route) => void held.push(route));
+  async function nextRequest(state: string, findings: number) {
+    await expect.poll(() => held.length).toBe(1);
+    const route = held.pop() as Route;
+    expect(route.request().postDataJSON()).toEqual({ state, ids: Array(findings).fill(expect.any(String)) });
+    return route;
+  }
+
+  // The last finding gets 3 decisions, and the third must not join the batch of the first.
+  await page.keyboard.type("j4j4j4j4");
+  await page.keyboard.press("Enter");
+  await expect(pane.getByRole("button", { name: "False positive", pressed: true })).toBeVisible();
+  await page.keyboard.press("2");
+  await expect(pane.getByRole("button", { name: "In progress", pressed: true })).toBeVisible();
+  await page.keyboard.press("4");
+  await expect(rows).toHaveText(Array(4).fill(/False positive/));
+
+  // The fixture accepts every prompt, so a synthetic event checks the guard without leaving the page.
+  const asksBeforeLeaving = () => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+  expect(await asksBeforeLeaving()).toBe(true);
+
+  await page.getByRole("link", { name: "Overview" }).click();
+  await (await nextRequest("false_positive", 1)).continue();
+  await (await nextRequest("false_positive", 3)).abort();
+  await (await nextRequest("in_progress", 1)).continue();
+  await (await nextRequest("false_positive", 1)).continue();
+  const failure = page.getByRole("alert").filter({ hasText: "Failed to save 2 decisions" });
+  await expect(failure.getByRole("listitem")).toHaveText(Array(2).fill(/False positive: Miner_Pool_Config in .*json/));
+
+  await page.goBack();
+  await expect(rows).toHaveText([/False positive/, /New/, /New/, /False positive/]);
+  expect(await asksBeforeLeaving()).toBe(true);
+  await checkAccessibility();
+
+  await failure.getByRole("button", { name: "Try again" }).click();
+  await (await nextRequest("false_positive", 2)).continue();
+  await expect.poll(asksBeforeLeaving).toBe(false);
+  await page.reload();
+  await expect(rows).toHaveText(Array(4).fill(/False positive/));
 });
 
 test("an unknown corpus in the filter is named", async ({ page, signIn }) => {

@@ -7,6 +7,7 @@ import { useEffect, useMemo } from "react";
 import { useLocation } from "wouter";
 
 import type { Schemas } from "../api/client";
+import { FailedDecisions } from "../findings/FailedDecisions";
 import { save } from "../lib/storage";
 import { useUrlParams } from "../lib/url";
 import { initialTenant, tenantAccess, TenantContext } from "../session/tenant";
@@ -39,6 +40,7 @@ export function Layout({ session }: { session: Schemas["Session"] }) {
         {access ? (
           <TenantContext value={access}>
             <PoolBanner />
+            <FailedDecisions />
             <ErrorBoundary key={`${session.user} ${tenant} ${path}`}>
               <Routes />
             </ErrorBoundary>

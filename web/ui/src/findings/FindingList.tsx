@@ -6,15 +6,16 @@ import type { Schemas } from "../api/client";
 import { useHotkeys } from "../lib/hotkeys";
 import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { ErrorNotice, Query, Table } from "../ui";
+import { Query, Table } from "../ui";
 import { AssignDialog } from "./Assignee";
 import { fitWidth } from "./columns";
 import { Coverage, NoFindings } from "./Coverage";
-import { fileLink } from "./FilePath";
+import { decide, useDecided } from "./decisions";
+import { fileLink, fullPath } from "./FilePath";
 import type { Filter, Sort } from "./filter";
 import { FindingRow } from "./FindingRow";
 import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
-import { useFindings, useTriage } from "./queries";
+import { useFindings } from "./queries";
 import { selectionOf, useSelectionState } from "./selection";
 import { SelectionBar } from "./SelectionBar";
 import { TriageDialog } from "./TriageDialog";
@@ -24,7 +25,8 @@ import { type State, STATE_NAMES } from "./TriageState";
 type Action = State | "unchanged" | "assign";
 
 export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
-  const canTriage = useTenant().can("Triage/SetTriage");
+  const { tenant, user, can } = useTenant();
+  const canTriage = can("Triage/SetTriage");
   const go = useGo();
   const [params, update] = useUrlParams();
   const table = useRef<HTMLTableElement>(null);
@@ -34,8 +36,8 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const [selected, setSelected] = useSelectionState(pageKey);
   // New findings would push selected rows off the page, and change the count that a dialog shows.
   const query = useFindings(filter, sort, cursors.at(-1), !dialog && selected.ids.length === 0);
-  const triage = useTriage();
-  const items = query.data?.items ?? [];
+  const decided = useDecided();
+  const items = query.data?.items.map(decided) ?? [];
   const ids = items.map(({ id }) => id);
   // Paths get the width of a column that does not tell the rows apart.
   const showsCorpus = items.some(({ corpus }) => corpus !== items[0]?.corpus);
@@ -66,9 +68,16 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
     // While another filter's results load, the rows and the count on the screen are not those of `filter`.
     if (!targets || query.isPlaceholderData) return;
     if (targets === "all") return setDialog({ action: state, ids: targets });
-    triage.mutate({ ids: targets, state }, { onSuccess: () => selection.ids.length > 0 && selection.clear() });
-    const leavesList = filter.state?.length && !filter.state.includes(state);
-    if (leavesList && selection.ids.length === 0 && current) moveTo(index + 1 < items.length ? index + 1 : index - 1);
+    for (const id of targets) {
+      const finding = items.find((item) => item.id === id);
+      decide({ tenant, user, id, state, label: finding ? labelOf(finding) : `Finding ${id}` });
+    }
+    if (selection.ids.length > 0) return selection.clear();
+    const isListed = (state: State) => !filter.state?.length || filter.state.includes(state);
+    if (!current || isListed(state)) return;
+    // Rows that were just closed stay until the list is reloaded, and the next key must not change them again.
+    const remaining = items.flatMap(({ triage }, row) => (row !== index && isListed(triage.state) ? [row] : []));
+    moveTo(remaining.find((row) => row > index) ?? remaining.at(-1) ?? index);
   }
 
   function openDialog(action: Action) {
@@ -116,7 +125,6 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
       {(page) => (
         <>
           <Coverage coverage={page.coverage} open={page.total === 0} />
-          <ErrorNotice error={triage.error} />
           <div key={pageKey} className="findings-scroll" aria-busy={query.isPlaceholderData}>
             {items.length === 0 ? (
               <NoFindings coverage={page.coverage} />
@@ -171,6 +179,10 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
       )}
     </Query>
   );
+}
+
+function labelOf({ indicator, rule, path, member }: Schemas["FindingSummary"]): string {
+  return `${indicator ?? rule} in ${fullPath(path, member?.path)}`;
 }
 
 interface FindingHeaderProps {

@@ -24,6 +24,7 @@ import {
 } from "../ui";
 import { Assignee } from "./Assignee";
 import { DatasetValues } from "./DatasetValues";
+import { useDecided } from "./decisions";
 import { fileLink, fullPath, useRelativePath } from "./FilePath";
 import { NoiseActions } from "./NoiseActions";
 import { PresenceNotices } from "./Presence";
@@ -33,6 +34,7 @@ import { TriageForm } from "./TriageForm";
 
 export function FindingPane({ id, onClose }: { id: string; onClose: () => void }) {
   const query = useFinding(id);
+  const decided = useDecided();
   return (
     <section className="finding-pane" aria-label="Finding">
       <div className="finding-pane-header row">
@@ -46,7 +48,7 @@ export function FindingPane({ id, onClose }: { id: string; onClose: () => void }
         <IconButton icon={X} label="Close the finding" onClick={onClose} />
       </div>
       <div key={id} className="finding-pane-body">
-        <Query query={query}>{(finding) => <Details finding={finding} />}</Query>
+        <Query query={query}>{(finding) => <Details finding={decided(finding)} />}</Query>
       </div>
     </section>
   );

@@ -7,6 +7,7 @@ import { useRest } from "../api/pages";
 import { plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { toast } from "../ui";
+import { sendChange } from "./decisions";
 import type { FacetName, Filter, GroupBy, Sort } from "./filter";
 import { STATES } from "./TriageState";
 
@@ -105,9 +106,7 @@ function confirmation(
 export function useTriage(current?: Schemas["TriageState"]) {
   const { tenant } = useTenant();
   return useMutation({
-    scope: { id: "triage" },
-    mutationFn: (body: Schemas["TriageRequest"]) =>
-      unwrap(api.POST("/tenants/{tenant}/findings/triage", { params: { path: { tenant } }, body })),
+    mutationFn: (body: Schemas["TriageRequest"]) => sendChange(tenant, body),
     onSuccess: ({ updated, warnings = [] }, request) =>
       toast([confirmation(updated, request, current), ...warnings].join("; ")),
     onSettled: () => queryClient.invalidateQueries({ queryKey: [tenant, "findings"] }),

@@ -143,7 +143,8 @@ impl<'p> ProgramScanner<'p> {
         if self.search.is_some() {
             self.candidates.extend_from_slice(units);
         }
-        let (program, reporting) = (self.program, self.reporting);
+        let program = self.program;
+        let reporting = self.reporting;
         let Self { locator, full, rule_failures, costs, .. } = self;
         let hits = Hits::new(reporting);
         let confirmation =
@@ -154,7 +155,8 @@ impl<'p> ProgramScanner<'p> {
     /// Returns whether all of `units`, which must be sorted, complete without a hit. It bypasses the prefilter, and
     /// records neither costs nor failures.
     pub fn matches_none(&mut self, units: &[usize], bytes: &[u8], vars: &FileVars, limit: &TimeLimit) -> bool {
-        let (program, reporting) = (self.program, self.reporting);
+        let program = self.program;
+        let reporting = self.reporting;
         let Self { locator, full, .. } = self;
         let (unrecorded, mut failures) = (Costs::default(), Vec::new());
         let (costs, rule_failures, hits) = (&unrecorded, &mut failures, Hits::new(reporting));
@@ -257,7 +259,8 @@ impl<'p> ProgramScanner<'p> {
     ) -> Result<Vec<Hit>, ScanError> {
         self.take_hashes();
         self.candidates.clear();
-        let (program, reporting) = (self.program, self.reporting);
+        let program = self.program;
+        let reporting = self.reporting;
         let Self { search, locator, full, candidates, rule_failures, costs, .. } = self;
         let all: Vec<usize>;
         let units = if let Some(search) = search {

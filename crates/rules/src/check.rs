@@ -85,7 +85,8 @@ impl Analyzer<'_> {
         compile: impl FnOnce(Vec<String>) -> Vec<Checked>,
     ) -> Vec<Checked> {
         let variables = settings.variables.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
-        let digests = [key_of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|it| it.digest));
+        let digests =
+            [key_of_parts(variables), settings.identity].into_iter().chain(texts.iter().map(|text| text.digest));
         let key = key_of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
         self.memo.get(ALL_WARNINGS, &key).filter(|all: &Vec<_>| all.len() == texts.len()).unwrap_or_else(|| {
             let checked = self.check_rules(texts, settings, compile);

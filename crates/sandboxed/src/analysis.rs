@@ -3,7 +3,7 @@
 mod json;
 
 use rules::{Disabled, Program, Units};
-use scanner::analysis::{Memo, Split, SplitParts, unparsable};
+use scanner::analysis::{InvalidArtifact, Memo, Split, SplitParts};
 use types::{Engine, RulesetArtifact, RulesetSource, UnitSource};
 
 use self::json::JsonArtifact;
@@ -13,7 +13,7 @@ use self::json::JsonArtifact;
 const MAX_UNITS: usize = 600_000;
 
 pub(crate) fn serve_split((JsonArtifact(artifact), memo): (JsonArtifact, Memo)) -> Split<SplitParts> {
-    let (artifact, memo) = recompute(artifact.map_err(|error| unparsable(&error))?, &memo)?;
+    let (artifact, memo) = recompute(artifact.map_err(|error| InvalidArtifact::unparsable(&error))?, &memo)?;
     Ok(((artifact.units, artifact.extensions), memo))
 }
 
@@ -22,11 +22,11 @@ pub(crate) fn serve_recompute((artifact, memo): (RulesetArtifact, Memo)) -> Spli
 }
 
 fn recompute(artifact: RulesetArtifact, memo: &Memo) -> Split<RulesetArtifact> {
-    artifact.validate().map_err(|error| error.to_string())?;
+    artifact.validate()?;
     let (artifact, memo) = memo.run(|analyzer| rules::recompute_units_with(analyzer, artifact));
-    artifact.validate().map_err(|error| error.to_string())?;
+    artifact.validate()?;
     if artifact.units.len() > MAX_UNITS {
-        return Err(format!("the ruleset has more than {MAX_UNITS} units; divide it into several rulesets"));
+        return Err(InvalidArtifact::TooManyRules { limit: MAX_UNITS });
     }
     Ok((artifact, memo))
 }

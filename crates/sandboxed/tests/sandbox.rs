@@ -190,7 +190,7 @@ fn assert_sandboxed_analysis_matches_in_process_within_limits() {
     let split = cache.split(&key, &serde_json::to_vec(&reversed).unwrap(), limits);
     assert_eq!(split.unwrap(), Ok((sorted.clone(), sorted.digest())));
     assert_eq!(cache.start_recompute(&key, limits).finish(forged.clone()).unwrap(), Ok(new));
-    assert!(analysis::split(b"{", limits).unwrap().unwrap_err().contains("failed to parse"));
+    assert!(matches!(analysis::split(b"{", limits), Ok(Err(analysis::InvalidArtifact::Unparsable { .. }))));
 
     for (condition, is_valid) in [("true", true), ("undeclared", false)] {
         let large = artifact(format!("{first} rule b {{ condition: {condition} }} // {}", "x".repeat(300_000)));

@@ -4,6 +4,7 @@
 //! [`run_if_child`](crate::run_if_child).
 
 mod content;
+mod invalid;
 mod memo;
 
 use std::{collections::BTreeMap, ops::Range, panic::resume_unwind, thread, time::Duration};
@@ -16,6 +17,7 @@ use crate::{
     compiler::{self, Error, Limits, Process},
     wire::operation::{CHECK_UNITS, PROGRAM, RECOMPUTE, SPLIT, UNITS},
 };
+pub use invalid::InvalidArtifact;
 pub use memo::{Memo, SplitCache};
 
 /// Sizes of the rule text that is checked in advance. Less is not worth a process.
@@ -28,13 +30,13 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Decodes an artifact from JSON, and recomputes its units with [`rules::recompute_units`].
 ///
 /// Returns the valid artifact, or the reason why it cannot be used.
-pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, String>, Error> {
+pub fn split(json: &[u8], limits: Limits) -> Result<Result<RulesetArtifact, InvalidArtifact>, Error> {
     let split = split_with(Process::start(SPLIT, Some(limits))?, json, &Memo::default(), |_| ())?;
     Ok(split.map(|((artifact, ()), _)| artifact))
 }
 
 /// A result with the memo for the next version, or the reason why the artifact cannot be used.
-pub type Split<T> = Result<(T, Memo), String>;
+pub type Split<T> = Result<(T, Memo), InvalidArtifact>;
 
 /// The parts of an artifact that the process of a split returns: the recomputed units, and the file extensions.
 pub type SplitParts = (Vec<UnitSource>, BTreeMap<String, String>);
@@ -48,7 +50,7 @@ fn split_with<T: Send>(
 ) -> Result<Split<(RulesetArtifact, T)>, Error> {
     let json = match str::from_utf8(json) {
         Ok(json) => json,
-        Err(error) => return Ok(Err(unparsable(&error))),
+        Err(error) => return Ok(Err(InvalidArtifact::unparsable(&error))),
     };
     let decode = move || {
         let artifact = serde_json::from_str::<Content>(json)?.into_artifact();
@@ -60,9 +62,9 @@ fn split_with<T: Send>(
         let split: Split<SplitParts> = process.call(&(json, memo))?;
         Ok(split.and_then(|((units, extensions), memo)| {
             let decoded = decoding.join().unwrap_or_else(|panic| resume_unwind(panic));
-            let (artifact, inspected) = decoded.map_err(|error| unparsable(&error))?;
+            let (artifact, inspected) = decoded.map_err(|error| InvalidArtifact::unparsable(&error))?;
             let artifact = RulesetArtifact { units, extensions, ..artifact };
-            artifact.validate().map_err(|error| error.to_string())?;
+            artifact.validate()?;
             Ok(((artifact, inspected), memo))
         }))
     })
@@ -76,7 +78,7 @@ impl SplitCache {
         ruleset: &RulesetKey,
         json: &[u8],
         limits: Limits,
-    ) -> Result<Result<(RulesetArtifact, Digest), String>, Error> {
+    ) -> Result<Result<(RulesetArtifact, Digest), InvalidArtifact>, Error> {
         let process = self.spare.start(SPLIT, limits)?;
         Ok(split_with(process, json, &self.get(ruleset), RulesetArtifact::digest)?.map(|(hashed, memo)| {
             self.insert(ruleset, memo);
@@ -99,14 +101,14 @@ pub struct Recomputation<'a> {
 
 impl Recomputation<'_> {
     /// Returns `artifact` with recomputed units, or the reason why it cannot be used.
-    pub fn finish(self, mut artifact: RulesetArtifact) -> Result<Result<RulesetArtifact, String>, Error> {
+    pub fn finish(self, mut artifact: RulesetArtifact) -> Result<Result<RulesetArtifact, InvalidArtifact>, Error> {
         let Self { cache, ruleset, process } = self;
         let split: Split<Vec<UnitSource>> = process?.call(&(&artifact, cache.get(ruleset)))?;
         Ok(split.and_then(|(units, memo)| {
             // The new units refer to the sources in this order.
             artifact.sources.sort_by(|a, b| a.namespace.cmp(&b.namespace));
             artifact.units = units;
-            artifact.validate().map_err(|error| error.to_string())?;
+            artifact.validate()?;
             cache.insert(ruleset, memo);
             Ok(artifact)
         }))
@@ -172,9 +174,4 @@ fn checked_units(
         units.set_checked(check.join().unwrap_or(false));
         Ok(units)
     })
-}
-
-/// Returns the reason for rejecting an artifact that cannot be decoded.
-pub fn unparsable(error: &dyn std::error::Error) -> String {
-    format!("failed to parse the ruleset artifact: {error}")
 }

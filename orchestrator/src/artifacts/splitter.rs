@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use scanner::{
-    analysis::{self, SplitCache},
+    analysis::{self, InvalidArtifact, SplitCache},
     compiler::{Error, Limits},
 };
 use tokio::{
@@ -58,7 +58,7 @@ impl Splitter {
         &self,
         tenant: &Tenant,
         json: Bytes,
-        split: impl FnOnce(&[u8], Limits) -> Result<Result<T, String>, Error> + Send + 'static,
+        split: impl FnOnce(&[u8], Limits) -> Result<Result<T, InvalidArtifact>, Error> + Send + 'static,
     ) -> Result<T, Status> {
         let queued = Instant::now();
         let turn = self.turn(tenant).lock_owned().await;
@@ -69,7 +69,8 @@ impl Splitter {
         let task = tokio::task::spawn_blocking(move || {
             let _held = (turn, process); // the process continues even if the client disconnects
             let limits = limits(bytes, service::memory::limit());
-            split(&json, limits).map_err(|error| status(&error, limits))?.map_err(Status::invalid_argument)
+            let outcome = split(&json, limits).map_err(|error| status(&error, limits))?;
+            outcome.map_err(|invalid| Status::invalid_argument(invalid.to_string()))
         });
         let result = task.await.map_err(|error| Status::internal(error.to_string()))?;
         tracing::debug!(%tenant, bytes, ?waited, elapsed = ?started.elapsed(), "ruleset split");

@@ -4,7 +4,7 @@
 
 use rules::{Disabled, Program};
 use scanner::{
-    analysis::{self, SplitCache},
+    analysis::{self, InvalidArtifact, SplitCache},
     compiler::{self, Limits},
 };
 use types::{RulesetArtifact, RulesetKey};
@@ -15,7 +15,7 @@ const TIME_FACTOR: u32 = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the rules are invalid: {0}")]
-    Invalid(String),
+    Invalid(InvalidArtifact),
     #[error("failed to analyze the rules")]
     Sandbox(#[from] compiler::Error),
 }
@@ -33,7 +33,9 @@ impl Error {
 /// Decodes an artifact and recomputes its units.
 pub(super) fn split(json: &[u8]) -> Result<RulesetArtifact, Error> {
     if cfg!(test) {
-        return serde_json::from_slice(json).map(rules::recompute_units).map_err(|it| Error::Invalid(it.to_string()));
+        let artifact =
+            serde_json::from_slice(json).map_err(|error| Error::Invalid(InvalidArtifact::unparsable(&error)))?;
+        return Ok(rules::recompute_units(artifact));
     }
     analysis::split(json, limits(json.len()))?.map_err(Error::Invalid)
 }

@@ -2,7 +2,7 @@
 
 import { useQuery } from "@tanstack/react-query";
 
-import { corporaQuery } from "../overview/queries";
+import { corporaQuery } from "../corpora/queries";
 import { rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
 import { Notice, Text } from "../ui";

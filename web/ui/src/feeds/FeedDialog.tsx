@@ -3,10 +3,10 @@
 import { useQuery } from "@tanstack/react-query";
 
 import { api, queryClient, unwrap } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
 import { type Form, SECRET_INPUT, useForm } from "../lib/form";
 import { NAME_INPUT } from "../lib/names";
 import { useGo } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import {
   type Conventions,
   CONVENTIONS_HINT,

@@ -3,8 +3,8 @@
 import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
 import { visible } from "../lib/text";
-import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Text } from "../ui";
 

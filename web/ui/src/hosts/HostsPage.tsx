@@ -7,12 +7,12 @@ import { SearchX, Server } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import type { MorePages } from "../api/pages";
+import { corporaQuery } from "../corpora/queries";
 import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
 import { inboxLink } from "../findings/filter";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import { ReportNotes } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
 import {

@@ -6,7 +6,13 @@ import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 
 import type { Schemas } from "../api/client";
+import { AttentionCard } from "../attention/AttentionCard";
 import { RecentAudit } from "../audit/RecentAudit";
+import { ClusterCards } from "../cluster/ClusterCards";
+import { clusterQuery } from "../cluster/queries";
+import { AddCorpusDialog } from "../corpora/AddCorpusDialog";
+import { CorporaCard } from "../corpora/CorporaCard";
+import { corporaQuery } from "../corpora/queries";
 import { exceptions } from "../hunts/outcomes";
 import { type Hunt, useLiveHunts } from "../hunts/queries";
 import { LiveStatus } from "../hunts/Status";
@@ -15,12 +21,8 @@ import { useUrlParams } from "../lib/url";
 import { type Ruleset, rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
 import { Link, Notice, Page, Query, Stat, Text } from "../ui";
-import { AddCorpusDialog } from "./AddCorpusDialog";
-import { AttentionCard } from "./AttentionCard";
-import { ClusterCards } from "./ClusterCards";
-import { CorporaCard } from "./CorporaCard";
 import { InboxCards, InboxStats } from "./InboxCards";
-import { corporaQuery, inboxSummaryQuery, overviewQuery } from "./queries";
+import { inboxSummaryQuery } from "./queries";
 import { SetupGuide } from "./SetupGuide";
 
 export function OverviewPage() {
@@ -29,7 +31,7 @@ export function OverviewPage() {
   const { hunts, connection } = useLiveHunts();
   const corpora = useQuery(corporaQuery(tenant));
   const rulesets = useQuery(rulesetsQuery(tenant));
-  const overview = useQuery(overviewQuery(tenant));
+  const overview = useQuery(clusterQuery(tenant));
   const queries = [hunts, corpora, rulesets];
   const all = {
     data: hunts.data &&
@@ -48,7 +50,7 @@ export function OverviewPage() {
       ))}
       <Query query={all}>{(data) => <Tenant {...data} backlog={overview.data?.backlog} />}</Query>
       {all.data && (
-        <div id="cluster" className="overview-cards">
+        <div id="cluster" className="cluster-cards">
           <Query query={{ ...overview, error: all.error ? null : overview.error }}>
             {(data) => <ClusterCards overview={data} />}
           </Query>

@@ -8,10 +8,10 @@ import { Play } from "lucide-react";
 import { type ReactNode, useId, useMemo, useState } from "react";
 
 import { api, unwrap } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
 import { SourceEditor } from "../editor/lazy";
 import { NAME_INPUT } from "../lib/names";
 import { useGo } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import { useCheck } from "../rules/check";
 import { ConventionsSelect } from "../rules/conventions";
 import { EngineSelect } from "../rules/engine";

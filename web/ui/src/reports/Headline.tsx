@@ -3,8 +3,8 @@
 import { useQuery } from "@tanstack/react-query";
 import { CircleCheck, CircleHelp, CircleMinus, TriangleAlert } from "lucide-react";
 
+import { corporaQuery } from "../corpora/queries";
 import { formatCount, plural } from "../lib/format";
-import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Time } from "../ui";
 import type { Answer } from "./queries";

@@ -7,9 +7,9 @@ import { FileSearch } from "lucide-react";
 import { useId, useMemo } from "react";
 
 import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
 import { formatBytes, formatCount, plural } from "../lib/format";
 import { useGo } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page, Stat } from "../ui";
 import { AddValues } from "./AddValues";

@@ -4,7 +4,7 @@ import { useMutation, useQuery, useQueryClient } from "@tanstack/react-query";
 import { useState } from "react";
 
 import { api, ApiError, type Schemas, unwrap } from "../api/client";
-import { corporaQuery } from "../overview/queries";
+import { corporaQuery } from "../corpora/queries";
 import { useTenant } from "../session/tenant";
 import { Button, Dialog, ErrorNotice, Field, Notice } from "../ui";
 import { Changes } from "./Changes";

@@ -3,11 +3,11 @@
 import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
 import { feedsQuery } from "../feeds/queries";
 import { FeedBadge } from "../feeds/Status";
 import { plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import { useTenant } from "../session/tenant";
 import { Button, LinkButton, Notice, Text } from "../ui";
 import { ConventionsSwitchNotice } from "./conventions";

@@ -6,9 +6,9 @@ import { useQuery } from "@tanstack/react-query";
 import { TextSearch } from "lucide-react";
 import { useState } from "react";
 
+import { corporaQuery } from "../corpora/queries";
 import { useForm } from "../lib/form";
 import { useUrlParams } from "../lib/url";
-import { corporaQuery } from "../overview/queries";
 import { EMPTY_DRAFT, looksLikeRules, useQueryDraft } from "../queries/draft";
 import { QueryForm } from "../queries/QueryForm";
 import { QueryList } from "../queries/QueryList";

@@ -4,8 +4,8 @@ import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { useId } from "react";
 
 import { api, unwrap } from "../../api/client";
+import { corporaQuery } from "../../corpora/queries";
 import { useUrlParams } from "../../lib/url";
-import { corporaQuery } from "../../overview/queries";
 import { useTenant } from "../../session/tenant";
 import { Button, describe, Notice } from "../../ui";
 import type { Conventions } from "../conventions";

@@ -7,9 +7,9 @@ import { FlaskConical, Play } from "lucide-react";
 import { useState } from "react";
 
 import { api, unwrap } from "../../api/client";
+import { corporaQuery } from "../../corpora/queries";
 import { useHotkeys } from "../../lib/hotkeys";
 import { useUrlParams } from "../../lib/url";
-import { corporaQuery } from "../../overview/queries";
 import { useTenant } from "../../session/tenant";
 import { Button, EmptyState, ErrorNotice, Field, LinkButton, Loading, Notice, Query } from "../../ui";
 import { changesBetween } from "../sources";

@@ -1,5 +1,7 @@
 // Lists the problems that need a person, each with a link to the page that resolves it.
 
+import "./attention.css";
+
 import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
@@ -58,7 +60,7 @@ export function AttentionCard() {
       )}
       {data && data.items.length > 0 && (
         <Card title="Needs attention" flush>
-          <Table className="table-links overview-attention" aria-label="Needs attention">
+          <Table className="table-links attention-table" aria-label="Needs attention">
             <tbody>
               {data.items.map((item, index) => (
                 <Row key={`${index} ${item.name} ${item.version}`} item={item} />

@@ -1,5 +1,7 @@
 // Lists the tenant's corpora, and changes and removes them.
 
+import "./corpora.css";
+
 import { useMutation } from "@tanstack/react-query";
 import { Plus, Settings, Trash2 } from "lucide-react";
 import { useState } from "react";
@@ -29,7 +31,7 @@ export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt
       {corpora.length === 0 ? (
         <p className="card-body muted">There are no corpora.</p>
       ) : (
-        <Table className="overview-corpora" aria-label="Corpora">
+        <Table className="corpora-table" aria-label="Corpora">
           <thead>
             <tr>
               <th>Name</th>
@@ -83,22 +85,22 @@ function CorpusRow({ corpus, hunts, actions }: CorpusRowProps) {
       <td className="fill muted">
         <Text value={url.replace(/^file:\/\//, "")} truncate />
         {error && (
-          <div className="overview-error small">
+          <div className="corpora-error small">
             <Text value={error} />
           </div>
         )}
         {corpus.gate_problems.length > 0 && (
-          <div className="overview-error small">
+          <div className="corpora-error small">
             <Text value={`Holding files: ${corpus.gate_problems.join("; ")}`} />
           </div>
         )}
         {corpus.discovery.events_error && (
-          <div className="overview-error small">
+          <div className="corpora-error small">
             <Text value={`Events are not arriving: ${corpus.discovery.events_error}`} />
           </div>
         )}
         {corpus.discovery.events_warning && !corpus.discovery.events_error && (
-          <div className="overview-warning small">
+          <div className="corpora-warning small">
             <Text value={`Events: ${corpus.discovery.events_warning}`} />
           </div>
         )}
@@ -116,7 +118,7 @@ function CorpusRow({ corpus, hunts, actions }: CorpusRowProps) {
         )}
       </td>
       {actions && (
-        <td className="overview-action">
+        <td className="corpora-action">
           <div className="row">
             <IconButton icon={Settings} label={`Settings of ${name}`} onClick={actions.edit} />
             <IconButton icon={Trash2} label={`Remove ${name}`} onClick={actions.remove} />

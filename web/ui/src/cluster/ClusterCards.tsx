@@ -1,5 +1,7 @@
 // Shows the workers, members, cells, datasets and background jobs that serve the tenant.
 
+import "./cluster.css";
+
 import type { ReactNode } from "react";
 
 import type { Schemas } from "../api/client";
@@ -89,17 +91,17 @@ function jobItem({ name, cell, last_success_at, failures, error }: Schemas["Back
 
 function StatusCard({ title, items, empty }: { title: string; items: Item[]; empty: string }) {
   return (
-    <Card title={title} actions={<span className="overview-count muted num">{formatCount(items.length)}</span>} flush>
+    <Card title={title} actions={<span className="cluster-count muted num">{formatCount(items.length)}</span>} flush>
       {items.length === 0 ? (
         <p className="card-body muted">{empty}</p>
       ) : (
-        <ul className="overview-status" tabIndex={items.length > 4 ? 0 : undefined}>
+        <ul className="cluster-status" tabIndex={items.length > 4 ? 0 : undefined}>
           {items.map(({ name, tone, detail, problems }, index) => (
             <li key={index} className={`tone-${tone}`}>
               <div className="row">
                 <span className="dot" />
                 <Text value={name} truncate />
-                <span className="overview-detail muted small num truncate">{detail}</span>
+                <span className="cluster-detail muted small num truncate">{detail}</span>
               </div>
               {problems?.map((problem) => (
                 <p key={problem} className="small">

@@ -1,0 +1,17 @@
+// Reads the tenant's corpora.
+
+import { queryOptions } from "@tanstack/react-query";
+
+import { api, unwrap } from "../api/client";
+
+const REFRESH_MS = 5000;
+
+export function corporaQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "corpora"],
+    queryFn: async () => (await unwrap(api.GET("/tenants/{tenant}/corpora", { params: { path: { tenant } } }))).items,
+    // A new corpus is usually listed within a second.
+    refetchInterval: ({ state }) =>
+      state.data?.some((corpus) => !corpus.last_listed_at && !corpus.listing_error) ? 1000 : REFRESH_MS,
+  });
+}

@@ -89,6 +89,7 @@ const ROUTES: &[(&str, &str, Bound)] = &[
     ("GET", "findings/summary", FINDINGS),
     ("POST", "findings/triage", SEARCH),
     ("GET", "findings/{id}", FINDINGS),
+    ("GET", "findings/{id}/condition", FINDINGS),
     ("GET", "findings/{id}/context", FINDINGS),
     ("GET", "findings/{id}/history", STATE),
     ("POST", "host-preview", CHANGE),

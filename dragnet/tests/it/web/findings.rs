@@ -350,7 +350,7 @@ fn link_explains_that_the_rule_was_changed_or_removed() {
     };
     let (changed, removed) = (id("needle"), id("hay"));
     // The web server has not indexed these findings before they end.
-    push_rules(&web, r#"rule needle { strings: $a = "straw" condition: $a }"#);
+    push_rules(&web, "rule needle { condition: filesize == 5 }");
     let analyst = web.login("analyst", Some("red"));
     for (id, status) in [(&changed, "changed"), (&removed, "removed")] {
         analyst.post(&format!("{FINDINGS}/triage"), &json!({"ids": [id], "state": "resolved"})).ok();
@@ -360,9 +360,13 @@ fn link_explains_that_the_rule_was_changed_or_removed() {
         let explanation = finding["explanation"].as_str().unwrap();
         assert!(explanation.contains(&format!("was {status}")), "{explanation}");
         assert!(web.cluster.ok(&["findings", "--tenant", "red", "--id", id]).contains(explanation));
+        assert_eq!(get(&analyst, &format!("/{id}/condition")), json!({"text": " $a", "truncated": false}));
     }
     let current = get(&analyst, &format!("/{}", id("needle")));
     assert_eq!((&current["rule_status"], &current["explanation"]), (&json!("current"), &Value::Null));
+    assert_eq!(get(&analyst, &format!("/{}/condition", id("needle")))["text"], " filesize == 5");
+    let context = get(&analyst, &format!("/{}/context", id("needle")));
+    assert_eq!(json!([context["windows"], context["head_hex"]]), json!([[], "7374726177"]), "{context}");
 
     fs::remove_dir_all(web.cluster.data().join("objects/findings/red/words/v1")).unwrap();
     assert!(analyst.get(&format!("{FINDINGS}/{changed}")).error(410).contains("was set to resolved"));

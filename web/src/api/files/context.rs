@@ -1,8 +1,10 @@
 //! The bytes around the matches of a finding.
 
+use std::collections::HashMap;
+
 use ::findings::Match;
 use protocol::{
-    files::{MAX_WINDOW_BYTES, MAX_WINDOWS},
+    files::{HEAD, MAX_WINDOW_BYTES, MAX_WINDOWS},
     v1,
 };
 
@@ -39,25 +41,52 @@ pub(super) async fn get_match_context(
 ) -> Result<Json<MatchContext>, ApiError> {
     let finding = findings::load(&scope, &id).await?.finding;
     let file = stored_file(&finding);
-    let mut matches = finding.matches;
-    let truncated = finding.matches_truncated || matches.len() > MAX_WINDOWS;
-    matches.sort_by_key(|found| found.offset);
-    matches.truncate(MAX_WINDOWS);
+    let truncated = finding.matches_truncated || finding.matches.len() > MAX_WINDOWS;
+    let matches = choose(finding.matches);
 
     let inspection = v1::Inspection {
         member_sha256: finding.member.map(|member| member.sha256.as_bytes().to_vec()).unwrap_or_default(),
-        windows: matches.iter().map(range_around).collect(),
+        windows: if matches.is_empty() { vec![HEAD] } else { matches.iter().map(range_around).collect() },
         ..Default::default()
     };
-    let (source, unavailable_reason, windows) = match inspect(&scope, file, inspection).await {
+    let context = match inspect(&scope, file, inspection).await {
         Ok(windows) => {
             let read = |(found, data): (&Match, &Vec<u8>)| window(found, range_around(found).offset, data);
-            (ContextSource::File, None, matches.iter().zip(&windows).map(read).collect())
+            MatchContext {
+                source: ContextSource::File,
+                unavailable_reason: None,
+                windows: matches.iter().zip(&windows).map(read).collect(),
+                truncated,
+                head_hex: matches.is_empty().then(|| hex::encode(windows.concat())),
+            }
         }
         Err(error) if error.code == ErrorCode::PermissionDenied => return Err(error),
-        Err(error) => (ContextSource::Finding, Some(error.message), matches.iter().map(stored_window).collect()),
+        Err(error) => MatchContext {
+            source: ContextSource::Finding,
+            unavailable_reason: Some(error.message),
+            windows: matches.iter().map(stored_window).collect(),
+            truncated,
+            head_hex: None,
+        },
     };
-    Ok(Json(MatchContext { source, unavailable_reason, windows, truncated }))
+    Ok(Json(context))
+}
+
+/// Returns the matches that get a window, ordered by offset. Patterns take turns, so that a frequent one does not hide
+/// the others.
+fn choose(mut matches: Vec<Match>) -> Vec<Match> {
+    matches.sort_by_key(|found| found.offset);
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    let mut turns = Vec::with_capacity(matches.len());
+    for found in matches {
+        let count = counts.entry(found.pattern.clone()).or_default();
+        *count += 1;
+        turns.push((*count, found));
+    }
+    turns.sort_by_key(|(turn, _)| *turn);
+    let mut chosen: Vec<Match> = turns.into_iter().take(MAX_WINDOWS).map(|(_, found)| found).collect();
+    chosen.sort_by_key(|found| found.offset);
+    chosen
 }
 
 /// Asks a worker for the bytes. Fails at once if a worker has to start, because the finding's own bytes can be shown.
@@ -86,5 +115,26 @@ fn window(found: &Match, offset: u64, data: &[u8]) -> MatchWindow {
         offset,
         data_hex: hex::encode(data),
         wide_text: crate::api::findings::wide_text(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_pattern_does_not_hide_a_later_one() {
+        let found = |pattern: &str, offset: u64| Match {
+            pattern: pattern.to_owned(),
+            offset,
+            length: 1,
+            data: Vec::new(),
+            xor_key: None,
+        };
+        let mut matches = vec![found("$rare", 500)];
+        matches.extend((0..100).map(|offset| found("$frequent", offset)));
+        let offsets: Vec<u64> = choose(matches).iter().map(|chosen| chosen.offset).collect();
+        let expected: Vec<u64> = (0..63).chain([500]).collect();
+        assert_eq!(offsets, expected);
     }
 }

@@ -93,10 +93,14 @@ pub(crate) struct MatchContext {
     /// The reason why the file could not be read. Null unless `source` is `finding`.
     #[schema(required = true)]
     pub(crate) unavailable_reason: Option<String>,
-    /// The bytes around each of the first 64 matches, ordered by offset. The byte ranges may overlap.
+    /// The bytes around up to 64 matches, ordered by offset. Each pattern's first matches take precedence. The byte
+    /// ranges may overlap.
     pub(crate) windows: Vec<MatchWindow>,
     /// Whether the finding has further matches.
     pub(crate) truncated: bool,
+    /// The first 256 bytes, encoded as hex. Present only if the finding has no matches and `source` is `file`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) head_hex: Option<String>,
 }
 
 /// The origin of the bytes in a match context.

@@ -4,6 +4,7 @@
 //! server always reads from the cluster on behalf of a user.
 
 mod cache;
+mod condition;
 mod convert;
 mod detail;
 mod export;
@@ -49,6 +50,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(export::export_findings))
         .routes(routes!(triage::triage_findings))
         .routes(routes!(detail::get_finding))
+        .routes(routes!(condition::get_finding_condition))
         .routes(routes!(timeline::get_finding_history))
         .merge(suppressions::routes())
 }

@@ -894,6 +894,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/findings/{id}/condition": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a finding's condition
+         * @description Returns the condition as it was when the rule matched, even if the rule has since been changed or removed.
+         */
+        get: operations["get_finding_condition"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/findings/{id}/context": {
         parameters: {
             query?: never;
@@ -3628,6 +3648,13 @@ export interface components {
              */
             value: string;
         };
+        /** @description The condition of the rule that made a finding. */
+        FindingCondition: {
+            /** @description Up to 16 KiB of the source between `condition:` and the rule's closing brace. It may contain any characters. */
+            text: string;
+            /** @description Whether the condition is longer than `text`. */
+            truncated: boolean;
+        };
         /** @description The result of looking up the file in one dataset when the finding was created. */
         FindingDatasetValue: {
             dataset: string;
@@ -4833,12 +4860,17 @@ export interface components {
         };
         /** @description The bytes around the matches of a finding. */
         MatchContext: {
+            /** @description The first 256 bytes, encoded as hex. Present only if the finding has no matches and `source` is `file`. */
+            head_hex?: string | null;
             source: components["schemas"]["ContextSource"];
             /** @description Whether the finding has further matches. */
             truncated: boolean;
             /** @description The reason why the file could not be read. Null unless `source` is `finding`. */
             unavailable_reason: string | null;
-            /** @description The bytes around each of the first 64 matches, ordered by offset. The byte ranges may overlap. */
+            /**
+             * @description The bytes around up to 64 matches, ordered by offset. Each pattern's first matches take precedence. The byte
+             *     ranges may overlap.
+             */
             windows: components["schemas"]["MatchWindow"][];
         };
         /** @description A finding in a file that a search found. */
@@ -13243,6 +13275,124 @@ export interface operations {
                 };
             };
             /** @description The finding was triaged, and has since been deleted. */
+            410: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_finding_condition: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The ID of the finding, or of one of its alerts. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The condition. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FindingCondition"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description No stored finding has this ID. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description Indexing, or the search of earlier ruleset versions, took too long. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The finding, or the version of its ruleset, has been deleted. */
             410: {
                 headers: {
                     [name: string]: unknown;

@@ -12,6 +12,7 @@ pub mod diagnose;
 pub mod feeds;
 pub mod file;
 pub mod findings;
+mod hints;
 pub mod host;
 pub mod hunt;
 pub mod identity;

@@ -9,13 +9,14 @@ use authoring::{
 };
 use client::{
     coverage::Verdict,
+    hints::Term,
     text::{error_chain, quote_wide},
 };
 use protocol::v1;
 use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
 
-use super::Context;
+use super::{Context, hints};
 use crate::{
     render::{Out, bytes, count, coverage, escape_control_json, one_line, plural},
     report::{UsageError, notify},
@@ -102,6 +103,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if format.is_some() && ctx.out.is_json() {
         return Err(UsageError("--json conflicts with --format; use only one".to_owned()).into());
     }
+    let terms = if hex { Vec::new() } else { vec![Term::Content(query.clone())] };
     let pattern = client::search::pattern(query, [hex, wide, nocase, exact]);
     pattern.to_rule().map_err(|error| UsageError(error.to_string()))?;
     let mut request = v1::SearchRequest {
@@ -127,7 +129,12 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         printer.print_page(&mut page, &mut ctx.out)?;
         match page.next_cursor.take() {
             Some(cursor) if printer.remaining > 0 => request.cursor = cursor,
-            _ => return printer.finish(&page, &mut ctx.out),
+            _ => {
+                if page.verdict != Verdict::Seen {
+                    hints::print(&ctx.cluster, &terms).await;
+                }
+                return printer.finish(&page, &mut ctx.out);
+            }
         }
     }
 }

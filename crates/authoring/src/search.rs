@@ -2,6 +2,7 @@
 
 use client::{
     coverage::{Coverage, Gap, SkippedEvidence, Verdict},
+    hints::Hint,
     search::Searched,
 };
 use protocol::v1;
@@ -26,6 +27,8 @@ pub struct SearchPage {
     /// The plain form of a defanged pattern, which was searched for too.
     #[schema(required)]
     pub refanged: Option<String>,
+    /// The reasons why the pattern may not mean what was intended. Set only on the last page, if nothing was found.
+    pub hints: Vec<Hint>,
     /// Every file of this page that contains the pattern, with at most 100 members of each archive.
     pub items: Vec<SearchMatch>,
     /// Up to 200 of the unreadable files. `counts.unreadable_files` has their total number.
@@ -123,6 +126,7 @@ impl From<Searched> for SearchPage {
             skipped: gaps.skipped().clone(),
             gaps,
             refanged,
+            hints: Vec::new(),
             items: response.matches.into_iter().map(found).collect(),
             unreadable: response.exceptions.into_iter().map(test_report::unscanned).collect(),
             counts: SearchCounts {

@@ -39,6 +39,7 @@ pub mod exceptions;
 pub mod feeds;
 pub mod files;
 pub mod findings;
+pub mod hints;
 pub mod hosts;
 pub mod jobs;
 pub mod locate;

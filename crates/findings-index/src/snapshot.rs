@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::findings::presence_of;
+use client::{findings::presence_of, hints::Term};
 use findings::{Finding, FindingId, Presence};
 use types::{Digest, Member, Timestamp, lifecycle::EndReason};
 
@@ -139,6 +139,15 @@ impl Entry {
 impl Snapshot {
     pub fn coverage(&self) -> Coverage {
         self.coverage
+    }
+
+    /// Returns whether `term` is the name or a tag of a rule that has had findings.
+    pub fn has_rule_for(&self, term: &Term) -> bool {
+        match term {
+            Term::Rule(glob) => self.rules.iter().any(|rule| glob.matches(&rule.name)),
+            Term::Tag(tag) => self.rules.iter().any(|rule| rule.tags.contains(tag)),
+            _ => false,
+        }
     }
 
     /// Returns the object that holds a finding that a query of this snapshot returned.

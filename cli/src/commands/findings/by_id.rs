@@ -16,6 +16,10 @@ use crate::{
     report::notify,
 };
 
+pub(super) fn parse(text: &str) -> Result<FindingId, String> {
+    text.parse::<FindingId>().map_err(|error| format!("{error}; for a file's hash, use --sha256 or `dragnet lookup`"))
+}
+
 pub(super) async fn print(
     id: FindingId,
     args: &Args,
@@ -84,6 +88,7 @@ async fn rule_status(finding: &Finding, cluster: &Cluster) -> Result<RuleStatus>
 
 fn unknown(id: FindingId) -> String {
     format!(
-        "there is no finding {id}; check the ID and --tenant. Retention or the removal of a corpus may have deleted it"
+        "there is no finding {id}; check the ID and --tenant. Retention or the removal of a corpus may have deleted \
+         it. If it is an MD5, use `dragnet lookup`"
     )
 }

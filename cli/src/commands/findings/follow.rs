@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Args, Printer, Standing};
 use crate::{
+    commands::hints,
     dirs,
     render::{Out, one_line},
     report::notify,
@@ -34,6 +35,8 @@ pub(super) struct IncrementalPrinter<'a> {
     last_pass: Option<LastPass>,
     /// The cache for the first pass. Later passes mostly read new objects.
     outlines: Option<Arc<dyn Outlines>>,
+    /// Whether no pass has run, in this process or with this cursor file. Later passes are expected to be empty.
+    is_first_pass: bool,
     printer: &'a mut Printer,
     out: &'a mut Out,
 }
@@ -46,13 +49,24 @@ impl<'a> IncrementalPrinter<'a> {
         out: &'a mut Out,
     ) -> Result<Self> {
         let since = args.filter.since.map(|since| since.at);
+        let is_first_pass = args.cursor.as_ref().is_none_or(|path| !path.exists());
         let cursor = match &args.cursor {
             Some(path) => Cursor::open(path, since)?,
             None => Cursor::in_memory(since),
         };
         // A cursor file already records which objects need not be read again.
         let outlines = dirs::outlines(args.no_cache || args.cursor.is_some() || !args.filter.uses_outlines());
-        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, last_pass: None, outlines, printer, out })
+        Ok(Self {
+            args,
+            cluster,
+            reader: args.reader(cluster),
+            cursor,
+            last_pass: None,
+            outlines,
+            is_first_pass,
+            printer,
+            out,
+        })
     }
 
     /// Prints the findings that are not yet recorded as printed. With `--follow`, continues until `--limit` is reached
@@ -142,6 +156,9 @@ impl<'a> IncrementalPrinter<'a> {
         }
         let summary = unseen.finish(&mut self.cursor, self.last_pass.get_or_insert_default());
         self.cursor.sync()?;
+        if std::mem::take(&mut self.is_first_pass) {
+            hints::print(self.cluster, &self.printer.suspect_terms()).await;
+        }
         Ok(summary)
     }
 

@@ -34,7 +34,7 @@ use self::{
     since::Since,
     sort::{BySeverity, Order},
 };
-use super::Context;
+use super::{Context, hints};
 use crate::{
     dirs, parse,
     render::{
@@ -74,7 +74,7 @@ Examples:
   dragnet findings | head")]
 pub struct Args {
     /// Show only the finding with this ID or alert ID, even if its file is gone or its rule was changed or removed
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = by_id::parse)]
     #[arg(conflicts_with_all = ["sort", "limit", "follow", "cursor"])]
     id: Option<FindingId>,
     /// Read all findings first, and print them in this order [default: by corpus and file]
@@ -231,6 +231,7 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer, out: &
             printer.print(&rows, Standing { presence, ..Standing::default() }, out)?;
         }
     }
+    hints::print(cluster, &printer.suspect_terms()).await;
     Ok(read)
 }
 

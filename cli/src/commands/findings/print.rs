@@ -7,6 +7,7 @@ use client::{
     Cluster,
     decisions::ids_of,
     findings::{Interest, RuleStatus},
+    hints::Term,
     policy::Policy,
     triage::TriageChanges,
 };
@@ -38,6 +39,7 @@ pub(super) struct Printer {
     /// Number of suppressed findings that were printed as text.
     pub(super) suppressed: u64,
     filter: Filter,
+    has_printed: bool,
     /// Whether the finding was named with `--id`.
     is_lookup: bool,
     is_incremental: bool,
@@ -55,6 +57,7 @@ impl Printer {
             summary: RuleSummary::default(),
             suppressed: 0,
             filter: args.filter.filter(),
+            has_printed: false,
             is_lookup: args.id.is_some(),
             is_incremental: args.is_incremental(),
             all_matches: args.matches,
@@ -106,6 +109,11 @@ impl Printer {
         Arc::new(Selected { filter: self.filter.clone(), triage: Arc::clone(&self.decisions) })
     }
 
+    /// Returns the values of the filter that need a check, which are none once a finding has been printed.
+    pub(super) fn suspect_terms(&self) -> Vec<Term> {
+        if self.has_printed { Vec::new() } else { self.filter.terms(self.policy.now) }
+    }
+
     pub(super) fn has_reached_limit(&self) -> bool {
         self.remaining == 0
     }
@@ -124,6 +132,7 @@ impl Printer {
 
     /// Prints findings, which must be sorted by file and member.
     pub(super) fn print(&mut self, rows: &[Finding], standing: Standing, out: &mut Out) -> Result<()> {
+        self.has_printed |= !rows.is_empty();
         let (decisions, matcher) = (&*self.decisions, &self.policy.matcher);
         let rows = &*lifecycle::attach(rows, decisions.chains());
         let decision_of = if self.is_lookup { Triage::lookup_decision } else { Triage::decision_of };

@@ -3,7 +3,7 @@
 use std::{fs::File, io, path::Path};
 
 use anyhow::{Context as _, Result};
-use client::look_up::hashes_of;
+use client::look_up::{hashes_in_text, hashes_of};
 use indicators::{LeftOut, Limits, Reader, Reading};
 use scanner::document;
 use types::FileHash;
@@ -40,7 +40,11 @@ impl Input {
 }
 
 fn read_argument(text: &str) -> Result<Reading> {
-    let read = || -> Result<Reading> { with_hashes(indicators::read(text.as_bytes(), Limits::DEFAULT)?) };
+    let read = || -> Result<Reading> {
+        let reading = indicators::read(text.as_bytes(), Limits::DEFAULT)?;
+        hashes_in_text(text, &reading)?;
+        Ok(reading)
+    };
     read().map_err(|error| {
         let start: String = text.chars().take(70).collect();
         let advice = "to read a file, use --file; to search for a name, use --path";
@@ -57,12 +61,8 @@ fn read_file(path: &Path) -> Result<Reading> {
     } else {
         document::read_from(&name, File::open(path).with_context(failed)?, Limits::DEFAULT)?
     };
-    with_hashes(document.reading).with_context(failed)
-}
-
-fn with_hashes(reading: Reading) -> Result<Reading> {
-    hashes_of(&reading)?;
-    Ok(reading)
+    hashes_of(&document.reading).with_context(failed)?;
+    Ok(document.reading)
 }
 
 fn merge(readings: Vec<Reading>) -> Result<Reading> {

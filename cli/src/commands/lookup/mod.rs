@@ -8,6 +8,7 @@ use anyhow::Result;
 use clap::ArgGroup;
 use client::{
     coverage::{Coverage, GapKind, Verdict},
+    hints::Term,
     look_up::{FilePlace, HashCoverage, HashReport, HashResult, LookUpOptions, PathReport},
 };
 use protocol::look_up::MAX_HASHES;
@@ -15,7 +16,7 @@ use serde_json::json;
 use types::{MEMBER_SEPARATOR, Name};
 
 use self::input::Input;
-use super::{Context, findings::describe_gone};
+use super::{Context, findings::describe_gone, hints};
 use crate::{
     render::{
         Out, bytes, count,
@@ -75,8 +76,8 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let options = LookUpOptions { corpora, max_places: max_places.unwrap_or(usize::MAX), ..LookUpOptions::default() };
     if let Some(path) = path {
         let report = ctx.cluster.look_up_path(&path, !no_members, &options).await?;
-        if report.places.is_empty() && looks_like_pattern(&path) {
-            notify("note: --path takes literal text without wildcards, and directories are separated by /");
+        if report.places.is_empty() {
+            hints::print(&ctx.cluster, &[Term::Path(path)]).await;
         }
         return print_paths(&report, no_members, &mut ctx.out);
     }
@@ -88,12 +89,13 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         print_results(&report, &mut ctx.out)?;
         totals.add(report);
     }
+    if let [hash] = input.hashes.as_slice()
+        && totals.seen == 0
+    {
+        ctx.out.flush()?;
+        hints::print(&ctx.cluster, &[Term::Hash(hash.to_string())]).await;
+    }
     print_summary(&totals, &input, &mut ctx.out)
-}
-
-/// Returns whether `text` has a wildcard or a backslash, which a search by path takes literally.
-fn looks_like_pattern(text: &str) -> bool {
-    text.contains(['*', '?', '\\'])
 }
 
 /// The totals of the batches of a look-up, each of which covers all files.
@@ -323,10 +325,5 @@ mod tests {
         };
         let kinds = [GapKind::NotUnpacked, GapKind::TooLarge, GapKind::ListingFailed, GapKind::NotSearched];
         assert_eq!(kinds.map(passes), [true, true, false, false]);
-    }
-
-    #[test]
-    fn wildcards_and_backslashes_get_a_hint() {
-        assert_eq!(["*.php", r"vendor\lib", "vendor/a.php"].map(looks_like_pattern), [true, true, false]);
     }
 }

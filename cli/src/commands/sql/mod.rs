@@ -3,6 +3,7 @@
 mod command;
 mod print;
 mod shell;
+mod terms;
 
 use std::{
     ops::ControlFlow,
@@ -14,7 +15,7 @@ use client::site::check_missing_cells;
 use sql::{Query, Scope};
 
 use self::{command::Command, print::Format};
-use super::Context;
+use super::{Context, hints};
 use crate::{
     dirs,
     render::{one_line, plural},
@@ -107,6 +108,11 @@ async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrup
         return Err(interrupted.into());
     }
     let rows = rows?;
+    // Names can be checked only within one tenant.
+    if rows == 0 && matches!(options.scope, Scope::Tenant) {
+        ctx.out.flush()?;
+        hints::print(&ctx.cluster, &terms::of(text)).await;
+    }
     let snapshot = query.log_index.map_or("one snapshot per tenant".to_owned(), |index| format!("log index {index}"));
     match options.format {
         Format::Table => ctx.out.line(format!("\n{}, {snapshot}", plural(rows, "row")))?,

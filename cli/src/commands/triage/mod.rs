@@ -10,6 +10,7 @@ use clap::Subcommand;
 use client::{
     Cluster,
     findings::{unknown_ids, unknown_ids_warning},
+    hints::Term,
     text::error_chain,
     triage::{Decision, MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
 };
@@ -17,7 +18,7 @@ use findings::FindingId;
 use findings_index::Triage;
 use serde_json::{Value, json};
 
-use super::Context;
+use super::{Context, hints};
 use crate::{
     render::{Align, Table, count, one_line, plural, utc},
     report::{UsageError, notify},
@@ -278,6 +279,11 @@ async fn list(state: Option<TriageState>, assignee: Option<&str>, ctx: &mut Cont
     let mut decisions = read_decisions(&ctx.cluster).await?;
     decisions.retain(|(it, _)| state.is_none_or(|state| it.state == state));
     decisions.retain(|(it, _)| assignee.is_none_or(|name| it.assignee == name));
+    if let Some(name) = assignee
+        && decisions.is_empty()
+    {
+        hints::print(&ctx.cluster, &[Term::Assignee(name.to_owned())]).await;
+    }
     if decisions.is_empty() && !ctx.out.is_json() {
         return ctx.out.line(match (state, assignee) {
             (_, Some(_)) => "no matching triaged findings".to_owned(),

@@ -49,6 +49,7 @@ pub struct RuleCatalog {
     units: HashSet<Digest>,
     /// The names of the rules, by namespace.
     names: HashMap<String, HashSet<String>>,
+    tags: HashSet<String>,
 }
 
 impl RuleCatalog {
@@ -61,7 +62,10 @@ impl RuleCatalog {
     }
 
     pub(crate) fn of(artifact: RulesetArtifact) -> Self {
-        let mut catalog = Self { units: HashSet::new(), names: HashMap::new() };
+        let mut catalog = Self { units: HashSet::new(), names: HashMap::new(), tags: HashSet::new() };
+        for source in &artifact.sources {
+            catalog.tags.extend(declared_tags(&source.text).map(str::to_owned));
+        }
         for unit in artifact.units {
             catalog.units.insert(unit.digest);
             if let Some(source) = artifact.sources.get(unit.source as usize) {
@@ -81,6 +85,14 @@ impl RuleCatalog {
         self.names.iter().filter(move |(_, names)| names.contains(rule)).map(|(namespace, _)| namespace.as_str())
     }
 
+    pub(crate) fn rule_names(&self) -> impl Iterator<Item = &str> {
+        self.names.values().flatten().map(String::as_str)
+    }
+
+    pub(crate) fn tags(&self) -> impl Iterator<Item = &str> {
+        self.tags.iter().map(String::as_str)
+    }
+
     pub fn status(&self, finding: &Finding) -> RuleStatus {
         if self.units.contains(&finding.unit) {
             RuleStatus::Current
@@ -90,6 +102,17 @@ impl RuleCatalog {
             RuleStatus::Removed
         }
     }
+}
+
+/// Returns the words that follow `rule NAME :` in a source. It does not parse, so it includes those in comments.
+fn declared_tags(source: &str) -> impl Iterator<Item = &str> {
+    let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    let declarations = source.match_indices("rule").filter_map(move |(start, keyword)| {
+        let name = source[start + keyword.len()..].strip_prefix(char::is_whitespace)?.trim_start();
+        let tags = name.trim_start_matches(is_word).trim_start().strip_prefix(':')?;
+        tags.split(|character: char| !is_word(character) && !character.is_whitespace()).next()
+    });
+    declarations.flat_map(str::split_whitespace)
 }
 
 /// Searches the results of earlier ruleset versions for a finding, newest version first.
@@ -134,4 +157,15 @@ async fn find_in_object(cluster: &Cluster, object: v1::FindingsObject, id: Findi
         result.ok().and(found)
     };
     Ok(blocking(search).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tags_are_read_from_declarations() {
+        let source = "rule a : web php { condition: true } rule b { strings: $a = \"x\" } rule my_rule:apt\n{}";
+        assert_eq!(declared_tags(source).collect::<Vec<_>>(), ["web", "php", "apt"]);
+    }
 }

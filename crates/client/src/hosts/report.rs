@@ -17,6 +17,7 @@ use crate::{
 };
 
 const RULE_FAILED: &str = "a rule failed on a file that may belong to this host (see `dragnet receipt --exceptions`)";
+const NO_FILES: &str = "no existing file has this host";
 
 /// The summary of a host, from the most urgent to the least.
 ///
@@ -244,7 +245,9 @@ impl Survey {
     /// Says in one phrase why a host may have further findings, unless its coverage is complete.
     pub(super) fn warning(&self, name: &str) -> Option<String> {
         let reasons = self.describe(name, &FindingsByHost::default(), &self.gaps.clone().into()).reasons;
-        (!reasons.is_empty()).then(|| format!("host {name}: {}", reasons.join(", ")))
+        let is_unknown = reasons.iter().any(|reason| reason == NO_FILES);
+        let advice = if is_unknown { " (`dragnet host list` shows the exact names)" } else { "" };
+        (!reasons.is_empty()).then(|| format!("host {name}: {}{advice}", reasons.join(", ")))
     }
 
     fn describe(&self, name: &str, all: &FindingsByHost, gaps: &Coverage) -> Host {
@@ -303,7 +306,7 @@ impl Survey {
         if !self.has_patterns() {
             reasons.push("no corpus has a host pattern".to_owned());
         } else if files.total == 0 {
-            reasons.push("no existing file has this host".to_owned());
+            reasons.push(NO_FILES.to_owned());
         }
         reasons.extend((files.pending > 0).then(|| format!("{} pending", plural(files.pending, "file"))));
         reasons.extend((files.unscanned > 0).then(|| format!("{} not fully scanned", plural(files.unscanned, "file"))));

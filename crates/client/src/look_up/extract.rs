@@ -4,7 +4,7 @@ use indicators::{Limits, ReadError, Reading};
 use protocol::look_up::MAX_HASHES;
 use types::FileHash;
 
-use crate::{Error, Result};
+use crate::{Error, Result, hints::hash_problem};
 
 /// Maximum size of a text that is looked up in one request.
 pub const MAX_TEXT_BYTES: usize = 4 << 20;
@@ -16,11 +16,19 @@ pub fn extract_hashes(text: &str) -> Result<(Vec<FileHash>, Reading)> {
     };
     let limits = Limits { bytes: MAX_TEXT_BYTES, hashes: MAX_HASHES, ..Limits::DEFAULT };
     let reading = indicators::read(text.as_bytes(), limits).map_err(refuse)?;
-    let hashes = hashes_of(&reading)?;
+    let hashes = hashes_in_text(text, &reading)?;
     if hashes.len() > MAX_HASHES {
         return Err(refuse(ReadError::TooManyHashes { limit: MAX_HASHES }));
     }
     Ok((hashes, reading))
+}
+
+/// Like [`hashes_of`], but also says what is wrong with a `text` that is one damaged or shortened hash.
+pub fn hashes_in_text(text: &str, reading: &Reading) -> Result<Vec<FileHash>> {
+    hashes_of(reading).map_err(|error| match hash_problem(text) {
+        Some(problem) => Error::InvalidInput(format!("found no hash; {problem}")),
+        None => error,
+    })
 }
 
 /// Returns the hashes to look up. If there are none, fails with a message that says what was found instead.
@@ -57,6 +65,13 @@ mod tests {
             assert!(error(&list(start, MAX_HASHES + 1)).contains("more than 10,000 hashes; split it"), "{start}");
         }
         assert!(error(&" ".repeat(MAX_TEXT_BYTES + 1)).contains("exceeds 4 MiB"));
+    }
+
+    #[test]
+    fn damaged_hash_is_refused_with_its_problem() {
+        assert!(error("31dfee7bc580…").contains("shortened hash"));
+        assert!(error(&"a".repeat(63)).contains("has 63 digits"));
+        assert!(error(&format!("{}g", "a".repeat(63))).contains("'g' is not a hex digit"));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use protocol::{
 use tokio::time::Instant;
 use types::{FileHash, HashKind, Name};
 
-pub use extract::{MAX_TEXT_BYTES, extract_hashes, hashes_of};
+pub use extract::{MAX_TEXT_BYTES, extract_hashes, hashes_in_text, hashes_of};
 pub use names::{NameReport, NameResult};
 pub use places::FilePlace;
 use places::Found;

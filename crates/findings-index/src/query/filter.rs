@@ -3,7 +3,11 @@
 
 use std::{str::FromStr, sync::Arc};
 
-use client::{findings::Glob, triage::TriageState};
+use client::{
+    findings::Glob,
+    hints::{Term, hash_problem},
+    triage::TriageState,
+};
 use findings::{FindingId, Matcher};
 use types::{Digest, Severity, Timestamp};
 
@@ -73,6 +77,21 @@ impl Filter {
         }
     }
 
+    /// Returns the values that may explain an empty result. Callers check rulesets and corpora before they search.
+    pub fn terms(&self, now: Timestamp) -> Vec<Term> {
+        let mut terms = Vec::new();
+        terms.extend(self.rules.iter().cloned().map(Term::Rule));
+        terms.extend(self.tags.iter().cloned().map(Term::Tag));
+        terms.extend(self.hosts.iter().cloned().map(Term::Host));
+        terms.extend(self.assignees.iter().cloned().map(Term::Assignee));
+        terms.extend(self.sha256.iter().chain(&self.file_sha256).map(|hash| Term::Sha256Prefix(hash.digits())));
+        terms.extend(self.path.as_ref().map(|path| Term::Path(String::from_utf8_lossy(path).into_owned())));
+        terms.extend(self.note.clone().map(Term::Note));
+        terms.extend(self.text.clone().map(Term::Text));
+        terms.extend(self.since.map(|since| Term::Since { since, until: self.until, now }));
+        terms
+    }
+
     /// Returns a warning for each severity that is neither a level nor a score, and so is probably misspelled.
     pub fn severity_warnings(&self) -> Vec<String> {
         let is_known = |it: &str| it == "none" || findings::severity_of_word(it).is_some() || it.parse::<f64>().is_ok();
@@ -90,10 +109,19 @@ pub struct HashPrefix {
 
 /// The error for text that is not a [`HashPrefix`].
 #[derive(Debug, thiserror::Error)]
-#[error("invalid SHA-256: expected 4 to 64 hex digits")]
-pub struct InvalidHashPrefix;
+#[error("invalid SHA-256: {}", .problem.as_deref().unwrap_or("expected 4 to 64 hex digits"))]
+pub struct InvalidHashPrefix {
+    problem: Option<String>,
+}
 
 impl HashPrefix {
+    /// Returns the digits in lowercase.
+    fn digits(&self) -> String {
+        let first = hex::encode(self.first);
+        let last = hex::encode(self.last);
+        first.chars().zip(last.chars()).take_while(|(low, high)| low == high).map(|(digit, _)| digit).collect()
+    }
+
     /// Returns the index partition for this hash prefix. The partition holds every stored file whose hash starts with
     /// the prefix.
     pub(super) fn partition(&self) -> usize {
@@ -121,7 +149,7 @@ impl FromStr for HashPrefix {
         let is_valid = text.len() >= 4
             && hex::decode_to_slice(format!("{text:0<64}"), &mut first).is_ok()
             && hex::decode_to_slice(format!("{text:f<64}"), &mut last).is_ok();
-        if is_valid { Ok(Self { first, last }) } else { Err(InvalidHashPrefix) }
+        if is_valid { Ok(Self { first, last }) } else { Err(InvalidHashPrefix { problem: hash_problem(text) }) }
     }
 }
 

@@ -198,7 +198,10 @@ fn findings_have_hosts(web: &Web, analyst: &Client) {
     assert_eq!(rows(&get(analyst, "/findings?host=WS-B")["items"], &["/host"]), json!([["WS-B"]]));
     assert_eq!(get(analyst, "/findings/groups?by=file&host=WS-A&host=WS-B")["items"][0]["hosts"], 2);
     let warnings = &get(analyst, "/findings?host=ws-a")["coverage"]["warnings"];
-    assert_eq!(*warnings, json!(["host ws-a: no existing file has this host"]));
+    assert_eq!(
+        *warnings,
+        json!(["host ws-a: no existing file has this host (`dragnet host list` shows the exact names)"])
+    );
     let csv = analyst.get(&format!("{T}/findings/export?format=csv&host=WS-A")).text();
     let hosts: Vec<_> = csv.lines().map(|line| line.split("\",\"").nth(24).unwrap()).collect();
     assert_eq!(hosts, ["host", "WS-A"], "{csv}");

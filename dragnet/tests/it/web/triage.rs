@@ -48,6 +48,33 @@ fn cli_and_sql_agree_with_the_api() {
     let (web, admin) = start();
     check_filters(&web, &admin);
     check_sql(&web, &admin);
+    check_hints(&web, &admin);
+}
+
+fn check_hints(web: &Web, admin: &Client) {
+    let md5 = "ab".repeat(16);
+    for (field, value, expected) in [
+        ("rule", "Needle", Some("case matters, as in needle")),
+        ("tag", "blunt", Some("no ruleset has a rule with the tag")),
+        ("text", "needle", Some("needle is a rule")),
+        ("assignee", "Ada", Some("case matters")),
+        ("sha256", md5.as_str(), Some("an MD5 or a finding ID")),
+        ("path", "*.txt", Some("without wildcards")),
+        ("since", "2999-01-01T00:00:00Z", Some("in the future")),
+        ("path", "absent.txt", None),
+        ("rule", "needle", None),
+    ] {
+        let page = admin.get(&format!("{FINDINGS}?{field}={value}")).ok();
+        let message = page["coverage"]["hints"][0]["message"].as_str();
+        let output = web.cluster.run(&["findings", "--json", &format!("--{field}"), value]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(message.is_some(), expected.is_some(), "{field}={value}: {page}");
+        if let Some((message, expected)) = message.zip(expected) {
+            assert!(message.contains(expected) && stderr(&output).contains(message), "{message}: {output:?}");
+        }
+    }
+    let output = web.cluster.run(&["sql", "select * from findings where corpus = 'bxo'"]);
+    assert!(output.status.success() && stderr(&output).contains("there is no corpus bxo"), "{output:?}");
 }
 
 fn check_filters(web: &Web, admin: &Client) {

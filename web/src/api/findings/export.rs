@@ -48,7 +48,7 @@ const MAX_WARNING_BYTES: usize = 600;
             content((String = "text/csv"), (FindingPage = "application/json")),
             headers(
                 ("Dragnet-Unreadable-Findings" = u64, description = "Number of findings that could not be read."),
-                ("Dragnet-Warnings" = String, description = "The start of `coverage.warnings`, if there are any."),
+                ("Dragnet-Warnings" = String, description = "The start of the warnings and hints of `coverage`."),
             ),
         ),
         (status = 409, description = "Findings are still being indexed."),
@@ -64,7 +64,9 @@ pub(super) async fn export_findings(scope: Scope, mut params: Params) -> Result<
     })?;
     let warnings = check_filter(&scope, &filter).await?;
     let account = Account::current();
-    let export = query_complete(&scope, move |view| Export::start(view, account, filter, format, warnings)).await?;
+    let mut export = query_complete(&scope, move |view| Export::start(view, account, filter, format, warnings)).await?;
+    let terms = export.view.suspect_terms(&export.filter, export.page.total);
+    export.coverage.hints = scope.hints(&terms).await;
 
     let unreadable = export.coverage.unreadable;
     let name = if unreadable == 0 { "findings" } else { "findings-incomplete" };
@@ -77,7 +79,9 @@ pub(super) async fn export_findings(scope: Scope, mut params: Params) -> Result<
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.{extension}\"")),
         (header::HeaderName::from_static("dragnet-unreadable-findings"), unreadable.to_string()),
     ];
-    let warnings = escape_bytes(export.coverage.warnings.join("; ").as_bytes(), MAX_WARNING_BYTES).replace('…', "...");
+    let mut warnings = export.coverage.warnings.clone();
+    warnings.extend(export.coverage.hints.iter().map(|hint| hint.message.clone()));
+    let warnings = escape_bytes(warnings.join("; ").as_bytes(), MAX_WARNING_BYTES).replace('…', "...");
     let warnings = (!warnings.is_empty()).then_some([("dragnet-warnings", warnings)]);
     Ok((headers, warnings, Body::from_stream(stream::try_unfold((export, ticket), next_chunk))).into_response())
 }

@@ -64,8 +64,9 @@ pub(super) async fn list_facet_values(scope: Scope, mut params: Params) -> Resul
     let pager = PageQuery { cursor: params.take("cursor")?, limit: params.take_limit()? }.pager()?;
     let filter = params.into_filter()?;
     let warnings = check_filter(&scope, &filter).await?;
-    let page = query(&scope, move |view| {
+    let answer = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
+        let terms = view.suspect_terms(&filter, facets.total);
         let counts = match name {
             FacetName::Rule => facets.rules,
             FacetName::Severity => facets.severities,
@@ -75,7 +76,7 @@ pub(super) async fn list_facet_values(scope: Scope, mut params: Params) -> Resul
             FacetName::Ruleset => facets.rulesets,
         };
         let total = counts.len() as u64;
-        Ok(pager.page(counts, |(value, _)| item_id(value)).map(|Page { items, next_cursor }| {
+        let page = pager.page(counts, |(value, _)| item_id(value)).map(|Page { items, next_cursor }| {
             let rules = if matches!(name, FacetName::Rule) { items.as_slice() } else { &[] };
             FacetValuePage {
                 indicators: view.snapshot.indicators(rules.iter().map(|(rule, _)| rule.as_str())),
@@ -84,7 +85,11 @@ pub(super) async fn list_facet_values(scope: Scope, mut params: Params) -> Resul
                 total,
                 coverage: view.coverage(&filter).with_warnings(warnings),
             }
-        }))
+        });
+        Ok((terms, page))
     });
-    page.await?.map(Json)
+    let (terms, page) = answer.await?;
+    let mut page = page?;
+    page.coverage.hints = scope.hints(&terms).await;
+    Ok(Json(page))
 }

@@ -69,16 +69,19 @@ pub(crate) async fn by_host(scope: &Scope) -> Result<FindingsByHost, ApiError> {
 
 async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usize) -> Result<FindingPage, ApiError> {
     let warnings = check_filter(scope, &filter).await?;
-    query(scope, move |view| {
+    let answer = query(scope, move |view| {
         let page = view.snapshot.page(&filter, &view.triage, cursor, limit)?;
-        Ok(FindingPage {
+        let page = FindingPage {
             items: page.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
             next_cursor: page.next.map(|cursor| cursor.to_string()),
             total: page.total,
             coverage: view.coverage(&filter).with_warnings(warnings),
-        })
-    })
-    .await
+        };
+        Ok((view.suspect_terms(&filter, page.total), page))
+    });
+    let (terms, mut page) = answer.await?;
+    page.coverage.hints = scope.hints(&terms).await;
+    Ok(page)
 }
 
 /// Count findings
@@ -96,7 +99,7 @@ async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usiz
 pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<Json<FindingFacets>, ApiError> {
     let filter = params.into_filter()?;
     let warnings = check_filter(&scope, &filter).await?;
-    let facets = query(&scope, move |view| {
+    let answer = query(&scope, move |view| {
         let facets = view.snapshot.facets(&filter, &view.triage)?;
         let states = TriageState::ALL.map(|state| (state.as_str().to_owned(), facets.states.get(state)));
         let buckets = facets.times.buckets().map(|(start, count)| TimeBucket { start: Time::from_ms(start.0), count });
@@ -109,7 +112,7 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
         // A selected rule is not listed if it is rare, or if other filters leave it without findings.
         let names = rule.values.iter().map(|it| it.value.as_str()).chain(filter.rules.iter().map(Glob::as_str));
         let indicators = view.snapshot.indicators(names);
-        Ok(FindingFacets {
+        let facets = FindingFacets {
             total: facets.total,
             rule,
             indicators,
@@ -122,9 +125,12 @@ pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<J
             suppressed: facets.suppressed.into(),
             time,
             coverage: view.coverage(&filter).with_warnings(warnings),
-        })
+        };
+        Ok((view.suspect_terms(&filter, facets.total), facets))
     });
-    facets.await.map(Json)
+    let (terms, mut facets) = answer.await?;
+    facets.coverage.hints = scope.hints(&terms).await;
+    Ok(Json(facets))
 }
 
 pub(super) fn facet(counts: Counts) -> Facet {
@@ -153,7 +159,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
     let (filter, cursor, limit) = params.into_page()?;
     crate::memory::reserve(limit.saturating_sub(DECLARED_ITEMS) * ITEM_BYTES).await?;
     let warnings = check_filter(&scope, &filter).await?;
-    let groups = query(&scope, move |view| {
+    let answer = query(&scope, move |view| {
         let page = view.snapshot.groups(by, &filter, &view.triage, cursor, limit)?;
         let groups = page.items.iter().map(|group| {
             Ok(FindingGroup {
@@ -167,13 +173,16 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
             })
         });
         let rules = page.items.iter().flat_map(|group| &group.rules);
-        Ok(FindingGroupPage {
+        let groups = FindingGroupPage {
             items: groups.collect::<findings_index::Result<_>>()?,
             indicators: view.snapshot.indicators(rules.map(String::as_str)),
             next_cursor: page.next.map(|cursor| cursor.to_string()),
             total: page.total,
             coverage: view.coverage(&filter).with_warnings(warnings),
-        })
+        };
+        Ok((view.suspect_terms(&filter, groups.total), groups))
     });
-    groups.await.map(Json)
+    let (terms, mut groups) = answer.await?;
+    groups.coverage.hints = scope.hints(&terms).await;
+    Ok(Json(groups))
 }

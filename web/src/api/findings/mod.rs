@@ -10,6 +10,7 @@ mod detail;
 mod export;
 mod export_queue;
 mod facet_values;
+mod hints;
 mod history;
 mod indexer;
 mod list;

@@ -145,7 +145,7 @@ async fn existing(scope: &Scope, ids: &[String]) -> Result<Selection, ApiError> 
 
 async fn matching(scope: &Scope, filter: Filter) -> Result<Selection, ApiError> {
     memory::reserve(2 * MAX_TRIAGED_FINDINGS * size_of::<FindingId>()).await?;
-    let warnings = check_filter(scope, &filter).await?;
+    let mut warnings = check_filter(scope, &filter).await?;
     let selected = query_complete(scope, move |view| {
         let (mut ids, mut objects) = (Vec::new(), Objects::default());
         view.snapshot.for_each(&filter, &view.triage, |hit| {
@@ -154,9 +154,11 @@ async fn matching(scope: &Scope, filter: Filter) -> Result<Selection, ApiError> 
                 objects.add(view.snapshot.object(hit));
             }
         })?;
-        Ok((ids, objects))
+        let terms = view.suspect_terms(&filter, ids.len() as u64);
+        Ok((ids, objects, terms))
     });
-    let (ids, objects) = selected.await?;
+    let (ids, objects, terms) = selected.await?;
+    warnings.extend(scope.hints(&terms).await.into_iter().map(|hint| hint.message));
     if ids.len() > MAX_TRIAGED_FINDINGS {
         let limit = count(MAX_TRIAGED_FINDINGS as u64);
         return Err(ApiError::invalid(format!("the filter selects more than {limit} findings; narrow it")));

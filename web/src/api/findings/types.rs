@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use client::hints::Hint;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -263,6 +264,8 @@ pub(crate) struct FindingsCoverage {
     pub(crate) unreadable: u64,
     /// Reasons why findings may be absent, such as files that have not been scanned yet, or an unknown name in the filter.
     pub(crate) warnings: Vec<String>,
+    /// The values of the filter that cannot match, and what to do instead. Empty if the filter selects any finding.
+    pub(crate) hints: Vec<Hint>,
 }
 
 /// One page of findings.

@@ -184,7 +184,14 @@ impl View {
         let mut warnings = self.missing();
         let hunts = self.hunts.iter().filter(|hunt| incomplete::is_selected(hunt, &filter.rulesets, &filter.corpora));
         warnings.extend(incomplete::reasons(&hunts.cloned().collect::<Vec<_>>()));
-        FindingsCoverage { complete: pending + unreadable == 0, indexed, pending, unreadable, warnings }
+        FindingsCoverage {
+            complete: pending + unreadable == 0,
+            indexed,
+            pending,
+            unreadable,
+            warnings,
+            hints: Vec::new(),
+        }
     }
 
     /// Returns the reasons why the index lacks findings that the cluster has recorded.

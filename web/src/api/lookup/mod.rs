@@ -6,7 +6,11 @@ mod paths;
 mod types;
 
 use ::types::Name;
-use client::look_up::{FilePlace, LookUpOptions, MAX_BOUNDED_PLACES, MAX_TEXT_BYTES, extract_hashes};
+use client::{
+    coverage::Verdict,
+    hints::Term,
+    look_up::{FilePlace, LookUpOptions, MAX_BOUNDED_PLACES, MAX_TEXT_BYTES, extract_hashes},
+};
 use indicators::SkippedReason;
 use utoipa_axum::{
     router::{OpenApiRouter, UtoipaMethodRouterExt as _},
@@ -52,7 +56,14 @@ async fn look_up_hashes(scope: Scope, Json(request): Json<LookUpHashes>) -> Resu
     let report = scope.cluster().look_up_hashes(&hashes, &options).await?;
     let ignored = reading.skipped.iter().find(|it| it.reason == SkippedReason::WrongLength).map_or(0, |it| it.count);
     let next_cursor = report.cursor.clone();
-    Ok(Json(HashLookup { report, next_cursor, ignored, left_out: reading.left_out(), warnings: reading.warnings }))
+    let hints = match report.results.as_slice() {
+        [only] if only.verdict != Verdict::Seen && next_cursor.is_none() => {
+            scope.hints(&[Term::Hash(only.hash.clone())]).await
+        }
+        _ => Vec::new(),
+    };
+    let left_out = reading.left_out();
+    Ok(Json(HashLookup { report, next_cursor, ignored, left_out, warnings: reading.warnings, hints }))
 }
 
 /// Look up paths

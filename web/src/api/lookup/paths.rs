@@ -4,7 +4,11 @@
 //! that ends inside a batch therefore has the cursor `rest:POSITION:BATCH SIZE:CURSOR OF THE BATCH`, with which the next
 //! request repeats the batch.
 
-use client::look_up::{FilePlace, LookUpOptions, PathReport};
+use client::{
+    coverage::Verdict,
+    hints::Term,
+    look_up::{FilePlace, LookUpOptions, PathReport},
+};
 
 use super::types::{LookUpPaths, PathLookup};
 use crate::{
@@ -28,6 +32,8 @@ pub(super) async fn page(scope: &Scope, request: LookUpPaths) -> Result<PathLook
     let pager = Pager::new(position, limit)?;
     let options = LookUpOptions { corpora, max_places: batch_size, is_bounded: true, cursor: Some(start.to_owned()) };
     let batch = scope.cluster().look_up_path_batch(&path, members.unwrap_or(true), &options).await?;
+    let found_nothing = batch.verdict != Verdict::Seen && batch.cursor.is_none();
+    let hints = if found_nothing { scope.hints(&[Term::Path(path)]).await } else { Vec::new() };
 
     let id = |place: &FilePlace| item_id((&place.corpus, &place.path, &place.member, place.file_sha256, place.sha256));
     let Page { items: places, next_cursor: position } = pager.page(batch.places, id)?;
@@ -35,8 +41,9 @@ pub(super) async fn page(scope: &Scope, request: LookUpPaths) -> Result<PathLook
         Some(position) => PathLookup {
             report: PathReport { places, truncated: true, cursor: None, ..batch },
             next_cursor: Some(format!("{PREFIX}{position}:{batch_size}:{start}")),
+            hints,
         },
-        None => PathLookup { next_cursor: batch.cursor.clone(), report: PathReport { places, ..batch } },
+        None => PathLookup { next_cursor: batch.cursor.clone(), report: PathReport { places, ..batch }, hints },
     })
 }
 

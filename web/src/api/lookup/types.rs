@@ -1,6 +1,9 @@
 //! Requests and responses of look-ups.
 
-use client::look_up::{HashReport, PathReport};
+use client::{
+    hints::Hint,
+    look_up::{HashReport, PathReport},
+};
 use indicators::LeftOut;
 use serde::{Deserialize, Serialize};
 use types::Name;
@@ -39,6 +42,8 @@ pub(super) struct HashLookup {
     pub(super) left_out: Vec<LeftOut>,
     /// Problems with the text that may have hidden or changed hashes.
     pub(super) warnings: Vec<String>,
+    /// The reasons why a single hash that was not seen may be something else.
+    pub(super) hints: Vec<Hint>,
 }
 
 /// A look-up by path.
@@ -69,6 +74,8 @@ pub(super) struct PathLookup {
     /// The `cursor` that requests the next page, or null on the last page. It is also set if the page is `truncated`.
     #[schema(required)]
     pub(super) next_cursor: Option<String>,
+    /// The reasons why the text cannot match, and what to do instead. Set only on the last page, if nothing was found.
+    pub(super) hints: Vec<Hint>,
 }
 
 /// Names one stored file.

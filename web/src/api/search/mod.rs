@@ -4,6 +4,7 @@ mod export;
 mod related;
 
 use authoring::search::SearchPage;
+use client::{coverage::Verdict, hints::Term};
 use protocol::v1;
 use serde::Deserialize;
 use types::Name;
@@ -59,6 +60,7 @@ struct SearchFiles {
     ))]
 async fn search(scope: Scope, Json(request): Json<SearchFiles>) -> Result<Json<SearchPage>, ApiError> {
     let SearchFiles { pattern: query, hex, wide, nocase, exact, corpora, cursor } = request;
+    let terms = if hex { Vec::new() } else { vec![Term::Content(query.clone())] };
     let request = v1::SearchRequest {
         tenant: scope.tenant().to_string(),
         pattern: Some(client::search::pattern(query, [hex, wide, nocase, exact])),
@@ -66,5 +68,9 @@ async fn search(scope: Scope, Json(request): Json<SearchFiles>) -> Result<Json<S
         cursor: cursor.unwrap_or_default(),
         ..v1::SearchRequest::default()
     };
-    Ok(Json(scope.cluster().search(request).await?.into()))
+    let mut page = SearchPage::from(scope.cluster().search(request).await?);
+    if page.verdict != Verdict::Seen && page.next_cursor.is_none() {
+        page.hints = scope.hints(&terms).await;
+    }
+    Ok(Json(page))
 }

@@ -6,6 +6,7 @@
 //! before deleting it.
 
 mod locator;
+mod released;
 mod search;
 
 use std::{
@@ -17,7 +18,11 @@ use std::{
 use futures::future::join_all;
 use scheduling::{Command, MAX_PINS_PER_COMMAND, PINS_FORMAT, Pin, PinFindings, State, Triage, Work};
 use store::{ObjectInfo, Store};
-use tokio::{sync::Mutex, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::Mutex,
+    task::spawn_blocking,
+    time::{Instant, timeout},
+};
 use tonic::Status;
 use types::Tenant;
 
@@ -27,6 +32,7 @@ use crate::{
     proposer::Proposer,
 };
 pub(crate) use locator::Locator;
+use released::Released;
 pub(crate) use search::key;
 
 /// Maximum time that a triage call waits for its pins.
@@ -43,6 +49,7 @@ pub(crate) struct Pins {
     progress: Mutex<(Option<u64>, BTreeMap<Tenant, Progress>)>,
     /// A failure of [`Self::restart_retention`] that the job has yet to report.
     unreported: Mutex<Option<Failure>>,
+    released: Released,
 }
 
 /// The outcome of the last pass over a tenant, which saves the next one from repeating its reads.
@@ -61,7 +68,40 @@ struct Progress {
 
 impl Pins {
     pub(crate) fn new(replica: Arc<Replica>, proposer: Arc<Proposer>, store: Store) -> Self {
-        Self { replica, proposer, store, progress: Mutex::default(), unreported: Mutex::default() }
+        Self {
+            replica,
+            proposer,
+            store,
+            progress: Mutex::default(),
+            unreported: Mutex::default(),
+            released: Released::default(),
+        }
+    }
+
+    /// Starts the grace period of the objects that `findings` have pinned. Call this before a change that may end their
+    /// work.
+    pub(crate) fn start_grace_period(&self, tenant: &Tenant, findings: &[u128]) {
+        let objects = self.replica.view.read(|state| {
+            let mut objects: BTreeMap<Pin, Vec<u128>> = BTreeMap::new();
+            for &finding in findings {
+                if let Some(object) = state.triage(tenant).and_then(|triage| triage.pin_of(finding)) {
+                    objects.entry(object.clone()).or_default().push(finding);
+                }
+            }
+            objects
+        });
+        self.released.add(tenant, objects, Instant::now());
+    }
+
+    /// Ends the grace period for findings whose triage was pruned.
+    pub(crate) fn end_grace_period(&self, tenant: &Tenant, findings: &[u128]) {
+        self.released.forget(tenant, findings);
+    }
+
+    /// Returns the sorted keys of the objects in their grace period. Call this after copying the state, so that each
+    /// object is pinned in the copy or listed here.
+    pub(crate) fn released_keys(&self) -> Vec<String> {
+        self.released.keys(Instant::now())
     }
 
     /// Pins those of `findings` that are started. `hints` are the keys of the objects to read first. After a failure or

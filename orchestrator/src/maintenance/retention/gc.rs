@@ -60,6 +60,8 @@ pub(crate) struct GarbageCollector<'a> {
     /// [`super::storage_heartbeat`].
     pub(crate) skew_ms: u64,
     pub(crate) retention_ms: u64,
+    /// The sorted keys of the objects that an undo may pin again.
+    pub(crate) released: &'a [String],
 }
 
 /// The stored objects that are still in use. Covers only the kinds that cannot be looked up directly in the state by
@@ -187,8 +189,10 @@ impl GarbageCollector<'_> {
             return Ok([overdue, obsolete_marks].concat());
         }
         let (live, first_listing) = (LiveSet::new(self.state), self.first_listing());
-        let is_awaited =
-            |it: &ObjectInfo| keys::Attempt::parse(&it.key).is_some_and(|it| live.is_needed_for_alerts(&it));
+        let is_awaited = |object: &ObjectInfo| {
+            self.is_released(object)
+                || keys::Attempt::parse(&object.key).is_some_and(|attempt| live.is_needed_for_alerts(&attempt))
+        };
         let mut finished = obsolete_marks;
         for (list, mut objects) in lists {
             finished.extend((!objects.iter().any(is_awaited)).then_some(list));
@@ -212,6 +216,10 @@ impl GarbageCollector<'_> {
         Timestamp(object.written_at_ms).plus_ms(self.skew_ms)
     }
 
+    fn is_released(&self, object: &ObjectInfo) -> bool {
+        self.released.binary_search(&object.key).is_ok()
+    }
+
     /// Returns whether an object is garbage.
     ///
     /// `first_listing` is the start time of the oldest running job that writes manifests. Newer manifests and
@@ -220,7 +228,8 @@ impl GarbageCollector<'_> {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt)
                 && !live.is_needed_for_alerts(&attempt)
-                && !live.pinned.contains(&object.key);
+                && !live.pinned.contains(&object.key)
+                && !self.is_released(object);
         }
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);
@@ -302,7 +311,8 @@ mod tests {
         let written_at = store.stat(&old_sources).await.unwrap().unwrap().written_at_ms;
         let collect = async |later_ms: u64| {
             let now = Timestamp(written_at + 1_000 + later_ms);
-            let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: 1 };
+            let collector =
+                GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: 1, released: &[] };
             let stats = sweep(&collector, &store).await;
             (stats.removed.objects, stats.waiting.objects)
         };
@@ -321,8 +331,14 @@ mod tests {
             store.put(key, "files".into()).await.unwrap();
         }
         let unreferenced = async |state: &State| {
-            let collector =
-                GarbageCollector { index: 999, state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+            let collector = GarbageCollector {
+                index: 999,
+                state,
+                now: Timestamp(1 << 50),
+                skew_ms: 0,
+                retention_ms: 1,
+                released: &[],
+            };
             marked(&collector, &store).await
         };
         assert_eq!(unreferenced(&state).await, [""; 0]);
@@ -339,8 +355,14 @@ mod tests {
         for key in [&held, &own, &foreign, &replaced] {
             store.put(key, "files".into()).await.unwrap();
         }
-        let collector =
-            GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+        let collector = GarbageCollector {
+            index: 999,
+            state: &state,
+            now: Timestamp(1 << 50),
+            skew_ms: 0,
+            retention_ms: 1,
+            released: &[],
+        };
         assert_eq!(marked(&collector, &store).await, [foreign, replaced]);
     }
 
@@ -356,8 +378,14 @@ mod tests {
         for key in [&own, &foreign, &replaced] {
             store.put(key, "hits".into()).await.unwrap();
         }
-        let collector =
-            GarbageCollector { index: 999, state: &state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+        let collector = GarbageCollector {
+            index: 999,
+            state: &state,
+            now: Timestamp(1 << 50),
+            skew_ms: 0,
+            retention_ms: 1,
+            released: &[],
+        };
         merges::ensure_first_mark(&store, "cluster").await.unwrap();
         let mark = std::fs::File::options().write(true).open(dir.path().join(keys::backup_mark("cluster", 0))).unwrap();
         mark.set_modified(std::time::UNIX_EPOCH).unwrap();
@@ -377,8 +405,14 @@ mod tests {
         for key in [keys::hash_run(corpus, 1, 0), keys::hash_run(corpus, 2, 0), keys::hash_pack(corpus, 2)] {
             store.put(&key, "rows".into()).await.unwrap();
         }
-        let collector =
-            GarbageCollector { index: 100, state: &state, now: Timestamp(1 << 60), skew_ms: 0, retention_ms: u64::MAX };
+        let collector = GarbageCollector {
+            index: 100,
+            state: &state,
+            now: Timestamp(1 << 60),
+            skew_ms: 0,
+            retention_ms: u64::MAX,
+            released: &[],
+        };
         let mut overdue = Vec::from_iter(collector.plan_catalogs(&store).await.unwrap().0.into_iter().map(|it| it.key));
         overdue.sort();
         assert_eq!(overdue, [keys::hash_run(corpus, 2, 0), keys::hash_pack(corpus, 2)]);
@@ -394,7 +428,8 @@ mod tests {
         let written_at = store.stat(&catalog).await.unwrap().unwrap().written_at_ms;
         let collect = async |later_ms: u64| {
             let now = Timestamp(written_at + later_ms);
-            let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: u64::MAX };
+            let collector =
+                GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: u64::MAX, released: &[] };
             (marked(&collector, &store).await, store.stat(&catalog).await.unwrap().is_some())
         };
         assert_eq!(collect(1_000).await, (vec![index.clone()], true));

@@ -166,7 +166,9 @@ impl Retention {
             (index, copy) = Box::pin(self.pins.settle()).await?;
         }
         let _charge = service::budget::process().background().charge(PLAN_BYTES).await;
-        let collector = gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms };
+        let released = self.pins.released_keys();
+        let collector =
+            gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms, released: &released };
         let sweeper = (!dry_run).then(|| self.sweeper(&copy, action));
         let GcStats { removed, waiting, listed } = collector.collect(&self.storage.store, sweeper.as_ref()).await?;
         *last_pass = Some(LastPass::new(started, index, &copy, listed));

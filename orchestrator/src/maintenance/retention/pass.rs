@@ -257,7 +257,8 @@ mod tests {
         let sweeper = Sweeper { store: &store, state: &state, deletions: None, pins: None, audit: None };
         let collect = async |later_ms: u64| {
             let now = Timestamp(NOW + later_ms);
-            let collector = GarbageCollector { index: 999, state: &state, now, skew_ms: 0, retention_ms: 100 };
+            let collector =
+                GarbageCollector { index: 999, state: &state, now, skew_ms: 0, retention_ms: 100, released: &[] };
             let dry_run = collector.collect(&store, None).await.unwrap();
             assert_eq!(collector.collect(&store, Some(&sweeper)).await.unwrap(), dry_run);
             (dry_run.removed.objects, dry_run.waiting.objects)

@@ -182,7 +182,7 @@ async fn collect_garbage(services: Arc<Services>, store: Store) {
         }
         let (index, state) = services.replica.view.clone_state();
         let now = wall_clock().plus_ms((wall_clock().0 - started.0) * HOUR_MS / 100);
-        let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0 };
+        let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0, released: &[] };
         let deletions = Some(&*services.tenancies.deletions);
         let sweeper = Sweeper { store: &store, state: &state, deletions, pins: None, audit: None };
         if collector.collect(&store, Some(&sweeper)).await.is_ok_and(|stats| stats.removed.objects > 0) {

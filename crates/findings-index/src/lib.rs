@@ -34,6 +34,7 @@ mod run;
 mod snapshot;
 mod suppressed;
 mod triage;
+mod undo;
 
 pub use batch::Batch;
 pub use directory::Directory;
@@ -49,5 +50,6 @@ pub use rule::Rule;
 pub use rule_index::RuleIndex;
 pub use snapshot::{Coverage, Entry, Snapshot};
 pub use triage::Triage;
+pub use undo::{TriageValues, UndoPlan, UndoStep};
 
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -48,6 +48,28 @@ fn collect_garbage(cluster: &Cluster) {
     cluster.ok(&["cluster", "gc", "--older-than", "1ms"]);
 }
 
+/// Lets garbage collection delete the objects of closed findings without waiting for an undo.
+fn end_grace_period(cluster: &Cluster) {
+    cluster.ok(&["triage", "prune", "--superseded"]);
+}
+
+/// Closes the kept findings `a`, which is in progress, and `b`, which is assigned, and undoes that.
+fn check_undo_after_collections(cluster: &Cluster, a: &str, b: &str) {
+    let notes = stderr(&cluster.run(&["triage", "set", "resolved", a, b, "--note", "mistake"]));
+    let (_, rest) = notes.split_once("`dragnet triage undo ").expect(&notes);
+    let (file, _) = rest.split_once('`').unwrap();
+    for _ in 0..3 {
+        collect_garbage(cluster);
+    }
+    assert!(inbox(cluster).is_empty());
+    assert_eq!(cluster.objects(&["triage", "undo", file]), [json!({"restored": 2, "skipped": []})]);
+    eventually("the findings are kept again", || inbox(cluster) == ["a kept", "b kept"]);
+    let rows = cluster.objects(&["triage", "list"]);
+    let rows: Vec<_> = rows.iter().map(|row| json!([row["id"], row["state"], row["assignee"], row["note"]])).collect();
+    assert!(rows.contains(&json!([a, "in_progress", null, ""])), "{rows:?}");
+    assert!(rows.contains(&json!([b, "new", "ada", ""])), "{rows:?}");
+}
+
 #[test]
 fn started_finding_outlives_its_rule_until_it_is_closed() {
     let (cluster, [a, b, c]) = start();
@@ -69,9 +91,11 @@ fn started_finding_outlives_its_rule_until_it_is_closed() {
     assert_eq!(sql_rows(&cluster), [&a, &b, &c].map(|id| json!([id, 0, 0])));
 
     push(&cluster, "other");
+    check_undo_after_collections(&cluster, &a, &b);
     cluster.ok(&["triage", "set", "resolved", &a]);
     assert_eq!(inbox(&cluster), ["b kept"]);
     cluster.ok(&["triage", "set", "false_positive", &b]);
+    end_grace_period(&cluster);
     let objects = cluster.data().join("objects/findings/default/words/v1/files");
     eventually("the first version's findings are deleted", || {
         collect_garbage(&cluster);
@@ -160,6 +184,7 @@ fn work_between_two_collections_restarts_the_retention_period() {
     cluster.ok(&["triage", "set", "in_progress", &a]);
     eventually("the finding is kept", || inbox(&cluster) == ["a kept"]);
     cluster.ok(&["triage", "set", "resolved", &a]);
+    end_grace_period(&cluster);
     collect_garbage(&cluster);
     assert!(is_stored(), "a backup from before the finding was closed needs the object");
     eventually("the object is deleted", || {

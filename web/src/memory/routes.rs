@@ -88,6 +88,7 @@ const ROUTES: &[(&str, &str, Bound)] = &[
     ("GET", "findings/groups", FINDINGS),
     ("GET", "findings/summary", FINDINGS),
     ("POST", "findings/triage", SEARCH),
+    ("POST", "findings/triage/undo", SEARCH),
     ("GET", "findings/{id}", FINDINGS),
     ("GET", "findings/{id}/condition", FINDINGS),
     ("GET", "findings/{id}/context", FINDINGS),

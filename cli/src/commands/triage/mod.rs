@@ -2,8 +2,12 @@
 
 mod history;
 mod prune;
+mod undo;
 
-use std::io::{self, BufRead, Read as _};
+use std::{
+    io::{self, BufRead, Read as _},
+    path::PathBuf,
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
@@ -33,7 +37,7 @@ pub enum Command {
     /// Set the state and the note of findings
     #[command(after_help = "\
 Requires the analyst role or a higher one. `dragnet findings` shows the IDs. Triage survives new ruleset versions and \
-rescans. To undo it, set the state `new` with an empty note.
+rescans. A change of several findings prints the command that undoes it.
 
 Examples:
   dragnet triage set in_progress 6f1d0c3be2a94475a8c1d97e30b5f2aa --note 'asked the owner of the host'
@@ -83,6 +87,18 @@ Examples:
         /// Finding IDs, or - to read one ID per line from standard input
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
+    },
+    /// Undo a change of several findings
+    #[command(after_help = "\
+Requires the analyst role or a higher one. When `set`, `note`, `assign` or `unassign` is given several findings, it \
+saves their earlier triage in a file for 7 days, and prints its path. This command gives each finding its own earlier \
+state, note and assignee. A finding with a later decision keeps it, and causes a warning.
+
+Example:
+  dragnet triage undo ~/.cache/dragnet/undo/triage-Xq3b7A.json")]
+    Undo {
+        /// The file that the change printed
+        file: PathBuf,
     },
     /// Show a finding's triage, earlier notes, versions and reopenings, newest first
     #[command(after_help = "Example:\n  dragnet triage history 6f1d0c3be2a94475a8c1d97e30b5f2aa")]
@@ -134,6 +150,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Note { text, ids } => note(&text, &ids, ctx).await,
         Command::Assign { user, ids } => assign(Some(user.trim()), &ids, ctx).await,
         Command::Unassign { ids } => assign(None, &ids, ctx).await,
+        Command::Undo { file } => Box::pin(undo::run(&file, ctx)).await,
         Command::History { id, timeline } => history::run(parse_id(&id)?, timeline, ctx).await,
         Command::List { state, assignee } => list(state, assignee.as_deref().map(str::trim), ctx).await,
         Command::Prune { dry_run, superseded } => prune::run(dry_run, superseded, ctx).await,
@@ -187,7 +204,18 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
     let findings = collect_ids(arguments).await?;
     // Check first, because closing a kept finding ends it.
     let message = check_ids(&findings, cluster).await;
-    in_batches(&findings, |batch| cluster.update_triage(batch, update)).await?;
+    // Recording reads all triage, which would slow down a script that changes one finding at a time.
+    let mut recording = None;
+    if findings.len() > 1 {
+        recording = Some(undo::Recording::start(&findings, update, cluster).await?);
+    }
+    let result = in_batches(&findings, |batch| cluster.update_triage(batch, update)).await;
+    // A failure may follow batches that succeeded.
+    let may_have_changed = result.is_ok() || findings.len() > MAX_FINDINGS_PER_CALL;
+    if may_have_changed && let Some(recording) = recording {
+        recording.finish(cluster).await;
+    }
+    result?;
     message.into_iter().for_each(notify);
     if update.state.is_some_and(|state| !state.is_open()) {
         check_closed(&findings, cluster).await.into_iter().for_each(notify);

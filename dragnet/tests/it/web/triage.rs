@@ -77,6 +77,29 @@ fn check_hints(web: &Web, admin: &Client) {
     assert!(output.status.success() && stderr(&output).contains("there is no corpus bxo"), "{output:?}");
 }
 
+#[test]
+fn undo_restores_each_finding_unless_it_has_a_later_decision() {
+    let (web, admin) = start();
+    let triage = format!("{FINDINGS}/triage");
+    let undo = format!("{FINDINGS}/triage/undo");
+    let close = json!({"filter": {}, "state": "resolved", "note": "done", "assignee": " bob", "undoable": true});
+    let request = json!({"steps": admin.post(&triage, &close).ok()["undo"]});
+    let later = ids(&items(&admin, "path=two.txt")).pop_first().unwrap();
+    web.login("analyst", Some("default")).post(&triage, &json!({"ids": [later], "state": "resolved"})).ok();
+
+    web.login("viewer", Some("default")).post(&undo, &request).error(403);
+    // The second request is a retry.
+    for _ in 0..2 {
+        let expected = json!({"restored": 2, "skipped": [{"id": later, "user": "analyst"}]});
+        assert_eq!(admin.post(&undo, &request).ok(), expected);
+    }
+    let needle = items(&admin, "rule=needle").remove(0)["triage"].take();
+    let values = json!([needle["state"], needle["assignee"], needle["note"]]);
+    assert_eq!(values, json!(["in_progress", "ada", "Überprüft, see two.txt"]));
+    assert_eq!(items(&admin, "state=new&assignee=").len(), 1);
+    assert_eq!(ids(&items(&admin, "state=resolved")), BTreeSet::from([later]));
+}
+
 fn check_filters(web: &Web, admin: &Client) {
     let hash = Digest::of(b"a needle in hay").to_string();
     let (sha256, file_sha256) = (format!("sha256={hash}"), format!("file_sha256={}", &hash[..6]));

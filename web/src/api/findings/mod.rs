@@ -24,6 +24,7 @@ mod suppressions;
 mod timeline;
 mod triage;
 pub(crate) mod types;
+mod undo;
 mod version_cache;
 mod view;
 
@@ -50,6 +51,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(summary::get_inbox_summary))
         .routes(routes!(export::export_findings))
         .routes(routes!(triage::triage_findings))
+        .routes(routes!(undo::undo_triage))
         .routes(routes!(detail::get_finding))
         .routes(routes!(condition::get_finding_condition))
         .routes(routes!(timeline::get_finding_history))

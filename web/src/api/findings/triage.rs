@@ -13,11 +13,12 @@ use client::{
     },
 };
 use findings::FindingId;
-use findings_index::{Filter, ListedObject};
+use findings_index::{Filter, ListedObject, Triage};
 
 use super::{
     detail::not_found,
     types::{TriageRequest, TriageResponse},
+    undo,
     view::{View, check_filter, query, query_complete},
 };
 use crate::{ApiError, Json, Scope, memory};
@@ -67,7 +68,7 @@ pub(super) async fn triage_findings(
     Json(request): Json<TriageRequest>,
 ) -> Result<Json<TriageResponse>, ApiError> {
     scope.require("Triage/SetTriage")?;
-    let TriageRequest { ids, filter, expected, state, note, assignee } = request;
+    let TriageRequest { ids, filter, expected, state, note, assignee, undoable } = request;
     if state.is_none() && note.is_none() && assignee.is_none() {
         return Err(ApiError::invalid("pass at least one of state, note and assignee"));
     }
@@ -87,22 +88,33 @@ pub(super) async fn triage_findings(
     }
     ids.sort_unstable();
     ids.dedup();
+    let mut steps = Vec::new();
     if !ids.is_empty() {
         let (state, object_hints) = (state.map(TriageState::from), &objects.keys());
         let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
+        if undoable == Some(true) {
+            steps = undo::prepare(&scope, &ids, update).await?;
+        }
         scope.cluster().update_triage(&ids, update).await?;
         if state.is_some_and(|state| !state.is_open()) {
             warnings.extend(check_closed(&scope, &ids).await);
         }
     }
-    Ok(Json(TriageResponse { updated, warnings }))
+    let undo = if steps.is_empty() { Vec::new() } else { undo::finish(&scope, steps).await };
+    Ok(Json(TriageResponse { updated, warnings, undo }))
+}
+
+/// Returns the tenant's current decisions. A change copies them all while the caller holds them.
+pub(super) async fn decisions(scope: &Scope) -> Result<Arc<Triage>, ApiError> {
+    let cache = scope.state().features.findings.tenant(scope.tenant());
+    let (triage, _) = Box::pin(cache.decisions(scope.cluster())).await?;
+    Ok(triage)
 }
 
 /// Returns a warning unless closing these findings is known to have closed their latest versions.
 async fn check_closed(scope: &Scope, ids: &[FindingId]) -> Option<String> {
-    let cache = scope.state().features.findings.tenant(scope.tenant());
-    match Box::pin(cache.decisions(scope.cluster())).await {
-        Ok((triage, _)) => triage.still_open_warning(ids),
+    match decisions(scope).await {
+        Ok(triage) => triage.still_open_warning(ids),
         Err(error) => Some(format!("did not check for newer versions: {error}")),
     }
 }

@@ -6,6 +6,7 @@ use client::hints::Hint;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::undo::UndoStep;
 use crate::Time;
 
 /// The triage state of a finding. A finding that was never triaged is `new`.
@@ -483,6 +484,8 @@ pub(crate) struct TriageRequest {
     /// The assignee's name. An empty string unassigns the findings. If omitted, the existing
     /// assignees are kept.
     pub(crate) assignee: Option<String>,
+    /// Adds `undo` to the response. Default: false.
+    pub(crate) undoable: Option<bool>,
 }
 
 /// The result of a triage request.
@@ -494,6 +497,9 @@ pub(crate) struct TriageResponse {
     /// are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
+    /// The steps that `POST /findings/triage/undo` takes. Absent without `undoable`, or if no finding changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) undo: Vec<UndoStep>,
 }
 
 /// The file format of an export.

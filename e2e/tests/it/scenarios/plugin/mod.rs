@@ -110,6 +110,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     let verdict = user.run("verdict small 000008.txt")?;
     ensure!(String::from_utf8_lossy(&verdict.stdout).contains("gating ruleset own is retired"), "{verdict:?}");
     user.expect_output(&format!("corpus release small --sha256 {} --withdraw", "ab".repeat(32)), "has no release")?;
+    user.expect_error("triage undo missing.json", "failed to read missing.json")?;
     user.expect_output("corpus releases small", "has no releases")?;
     user.expect_error("clamd --ruleset own --socket clamd.sock", "paused or retired")?;
     user.expect_output("corpus remove small", "small")?;

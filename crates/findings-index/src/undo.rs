@@ -1,0 +1,217 @@
+//! Records what a triage change replaces, and decides which findings an undo may restore.
+//!
+//! The cluster keeps no earlier states, so the caller holds the steps. An undo is an ordinary change back to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{
+    text::plural,
+    triage::{Decision, MAX_FINDINGS_PER_CALL, TriageState, TriageUpdate},
+};
+use findings::FindingId;
+use serde::{Deserialize, Serialize};
+
+use crate::Triage;
+
+/// The parts of a finding's triage that a user sets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TriageValues {
+    pub state: TriageState,
+    pub note: String,
+    pub assignee: String,
+}
+
+/// The effect of a change on up to [`MAX_FINDINGS_PER_CALL`] findings that had the same triage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndoStep {
+    pub ids: Vec<FindingId>,
+    pub before: TriageValues,
+    pub after: TriageValues,
+    /// The user who made the change, if that is known.
+    pub user: Option<String>,
+}
+
+/// The writes that undo a change, and the findings that they leave alone.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct UndoPlan<'a> {
+    pub updates: Vec<(TriageUpdate<'a>, Vec<FindingId>)>,
+    /// The number of findings that have their earlier triage after the updates.
+    pub restored: u64,
+    /// The findings that have a later decision, each with its user if that is known.
+    pub skipped: Vec<(FindingId, Option<String>)>,
+}
+
+impl TriageValues {
+    fn are_those_of(&self, decision: Option<&Decision>) -> bool {
+        (self.state, self.note.as_str(), self.assignee.as_str()) == values_of(decision)
+    }
+}
+
+impl UndoStep {
+    /// Returns the update that changes only what the step changed.
+    fn reversal(&self) -> TriageUpdate<'_> {
+        let Self { before, after, .. } = self;
+        TriageUpdate {
+            state: (before.state != after.state).then_some(before.state),
+            note: (before.note != after.note).then_some(before.note.as_str()),
+            assignee: (before.assignee != after.assignee).then_some(before.assignee.as_str()),
+            object_hints: &[],
+        }
+    }
+}
+
+impl UndoPlan<'_> {
+    /// Returns a warning if the undo leaves findings alone.
+    pub fn warning(&self) -> Option<String> {
+        let (id, user) = self.skipped.first()?;
+        let by = user.as_ref().map(|user| format!(" by {user}")).unwrap_or_default();
+        Some(match self.skipped.len() as u64 {
+            1 => format!("kept the later decision{by} on {id}"),
+            all => format!("kept later decisions on {}, such as the one{by} on {id}", plural(all, "finding")),
+        })
+    }
+}
+
+impl Triage {
+    /// Returns the steps that will undo `update`. Call this before the change, and [`Self::set_undo_user`] after it.
+    pub fn undo_steps(&self, ids: &[FindingId], update: TriageUpdate<'_>) -> Vec<UndoStep> {
+        let mut groups: BTreeMap<_, BTreeSet<FindingId>> = BTreeMap::new();
+        for id in ids {
+            let target = self.target(*id, update.state);
+            groups.entry(values_of(self.decision(&target))).or_default().insert(target);
+        }
+        let mut steps = Vec::new();
+        for ((state, note, assignee), targets) in groups {
+            let before = TriageValues { state, note: note.to_owned(), assignee: assignee.to_owned() };
+            let after = TriageValues {
+                state: update.state.unwrap_or(state),
+                note: update.note.unwrap_or(note).to_owned(),
+                assignee: update.assignee.map_or(assignee, str::trim).to_owned(),
+            };
+            if before == after {
+                continue;
+            }
+            for ids in Vec::from_iter(targets).chunks(MAX_FINDINGS_PER_CALL) {
+                steps.push(UndoStep { ids: ids.to_vec(), before: before.clone(), after: after.clone(), user: None });
+            }
+        }
+        steps
+    }
+
+    /// Stores the user of a change that was just made. A client does not know the name that the cluster records.
+    pub fn set_undo_user(&self, steps: &mut [UndoStep]) {
+        for step in steps {
+            let mut decisions = step.ids.iter().filter_map(|id| self.decision(id));
+            let made = decisions.find(|decision| step.after.are_those_of(Some(*decision)));
+            step.user = made.map(|decision| decision.user.clone());
+        }
+    }
+
+    /// Plans an undo. It restores only the findings whose current decision is still that of their step.
+    pub fn plan_undo<'a>(&self, steps: &'a [UndoStep]) -> UndoPlan<'a> {
+        let mut plan = UndoPlan::default();
+        for step in steps {
+            let update = step.reversal();
+            let mut ids = Vec::new();
+            for &id in &step.ids {
+                let current = self.decision(&self.target(id, update.state));
+                let user = current.map(|decision| &decision.user);
+                let is_same_user = step.user.is_none() || user == step.user.as_ref();
+                if step.before.are_those_of(current) {
+                    // An earlier attempt may have restored it.
+                    plan.restored += 1;
+                } else if step.after.are_those_of(current) && is_same_user {
+                    plan.restored += 1;
+                    ids.push(id);
+                } else {
+                    plan.skipped.push((id, user.cloned()));
+                }
+            }
+            if !ids.is_empty() {
+                plan.updates.push((update, ids));
+            }
+        }
+        plan
+    }
+
+    /// Returns the finding whose triage the cluster changes if a request names `id` and sets `state`.
+    fn target(&self, id: FindingId, state: Option<TriageState>) -> FindingId {
+        let Some(chain) = self.chains().get(id) else { return id };
+        let named = self.chains().resolve(id);
+        // A false positive stays with its content.
+        if state == Some(TriageState::FalsePositive) || self.state(&named) == TriageState::FalsePositive {
+            named
+        } else {
+            FindingId::from(chain.owner(id.into()))
+        }
+    }
+}
+
+/// Returns the state, the note and the assignee of a finding with this decision.
+fn values_of(decision: Option<&Decision>) -> (TriageState, &str, &str) {
+    match decision {
+        Some(decision) => (decision.state, decision.note.as_str(), decision.assignee.as_str()),
+        None => (TriageState::New, "", ""),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::triage::TriageChanges;
+    use types::{
+        Timestamp,
+        lifecycle::{Chain, Link, Transition},
+    };
+
+    use super::*;
+
+    fn id(number: u128) -> FindingId {
+        number.into()
+    }
+
+    fn set_state(state: TriageState) -> TriageUpdate<'static> {
+        TriageUpdate { state: Some(state), ..TriageUpdate::default() }
+    }
+
+    fn decide(triage: &mut Triage, findings: &[u128], state: TriageState, user: &str) {
+        let decision = Decision {
+            state,
+            note: String::new(),
+            user: user.to_owned(),
+            at: Timestamp(1),
+            assignee: String::new(),
+            is_exact: true,
+        };
+        let decisions = vec![(decision, findings.iter().copied().map(id).collect())];
+        triage.apply(TriageChanges { decisions, ..TriageChanges::default() });
+    }
+
+    #[test]
+    fn undo_restores_each_earlier_state_and_keeps_later_decisions() {
+        let mut triage = Triage::default();
+        decide(&mut triage, &[2], TriageState::InProgress, "bob");
+        decide(&mut triage, &[3], TriageState::Resolved, "bob");
+        let mut steps = triage.undo_steps(&[1, 2, 3, 4, 5].map(id), set_state(TriageState::Resolved));
+        decide(&mut triage, &[1, 2, 3, 4, 5], TriageState::Resolved, "ada");
+        triage.set_undo_user(&mut steps);
+        decide(&mut triage, &[4], TriageState::FalsePositive, "ada");
+        decide(&mut triage, &[5], TriageState::Resolved, "bob");
+
+        let plan = triage.plan_undo(&steps);
+        let updates = [(set_state(TriageState::New), vec![id(1)]), (set_state(TriageState::InProgress), vec![id(2)])];
+        assert_eq!(plan.updates, updates);
+        assert_eq!(plan.restored, 2);
+        assert_eq!(plan.skipped, [(id(4), Some("ada".to_owned())), (id(5), Some("bob".to_owned()))]);
+    }
+
+    #[test]
+    fn step_names_the_version_that_the_cluster_changes() {
+        let links = [(1, Transition::Opened), (2, Transition::Continued)];
+        let links = links.map(|(finding, transition)| Link { finding, alert: None, transition, at: None }).to_vec();
+        let mut triage = Triage::default();
+        triage.apply(TriageChanges { chains: vec![Chain { links, is_trimmed: false }], ..TriageChanges::default() });
+        let changed = |state: TriageState| triage.undo_steps(&[id(1)], set_state(state)).remove(0).ids;
+        assert_eq!(changed(TriageState::Resolved), [id(2)]);
+        assert_eq!(changed(TriageState::FalsePositive), [id(1)]);
+    }
+}

@@ -1,0 +1,147 @@
+//! Undoes a triage request, from the steps in its response.
+
+use client::triage::{MAX_NOTE_CHARS, TriageUpdate};
+use findings::FindingId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{triage::decisions, types::TriageState};
+use crate::{ApiError, Json, Scope, memory};
+
+/// Maximum number of steps in a request. Each takes a call to the cluster.
+const MAX_STEPS: usize = 100;
+/// Memory for a finding in a step: its ID in a set, in a list, as a string and in the response.
+const BYTES_PER_FINDING: usize = 200;
+
+/// The parts of a finding's triage that a user sets.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TriageValues {
+    state: TriageState,
+    #[schema(max_length = 2000)]
+    note: String,
+    /// Empty if the finding is unassigned.
+    assignee: String,
+}
+
+/// The effect of a triage request on up to 10,000 findings that had the same triage.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UndoStep {
+    ids: Vec<String>,
+    before: TriageValues,
+    after: TriageValues,
+    /// The user who made the change, if that is known.
+    user: Option<String>,
+}
+
+/// Undoes a triage request.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UndoRequest {
+    /// Steps from the `undo` of a triage response. Send a long list in several requests.
+    #[schema(max_items = 100)]
+    steps: Vec<UndoStep>,
+}
+
+/// The result of an undo.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct UndoResponse {
+    /// Number of findings that now have their earlier triage.
+    restored: u64,
+    /// The findings that were left alone, because they have a later decision.
+    skipped: Vec<SkippedFinding>,
+}
+
+/// A finding that an undo left alone.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct SkippedFinding {
+    id: String,
+    /// The user of the later decision, if that is known.
+    user: Option<String>,
+}
+
+/// Undo triage
+///
+/// Gives findings the state, note and assignee that they had before a triage request with `undoable`. A finding with a
+/// later decision keeps it. A failed request is safe to repeat.
+#[utoipa::path(
+    post,
+    path = "/tenants/{tenant}/findings/triage/undo",
+    operation_id = "undo_triage",
+    tag = "findings",
+    request_body = UndoRequest,
+    responses(
+        (status = 200, description = "Each finding was restored or skipped.", body = UndoResponse),
+        (status = 409, description = "The cluster is being upgraded."),
+    ),
+)]
+pub(super) async fn undo_triage(
+    scope: Scope,
+    Json(request): Json<UndoRequest>,
+) -> Result<Json<UndoResponse>, ApiError> {
+    scope.require("Triage/SetTriage")?;
+    if request.steps.len() > MAX_STEPS {
+        return Err(ApiError::invalid(format!("pass at most {MAX_STEPS} steps, and the others in further requests")));
+    }
+    let steps = request.steps.into_iter().map(UndoStep::parse).collect::<Result<Vec<_>, _>>()?;
+    let plan = decisions(&scope).await?.plan_undo(&steps);
+    for (update, ids) in &plan.updates {
+        scope.cluster().update_triage(ids, *update).await?;
+    }
+    let skipped = plan.skipped.into_iter().map(|(id, user)| SkippedFinding { id: id.to_string(), user }).collect();
+    Ok(Json(UndoResponse { restored: plan.restored, skipped }))
+}
+
+/// Returns the steps that will undo `update`. Call this before the change.
+pub(super) async fn prepare(
+    scope: &Scope,
+    ids: &[FindingId],
+    update: TriageUpdate<'_>,
+) -> Result<Vec<findings_index::UndoStep>, ApiError> {
+    memory::reserve(ids.len() * BYTES_PER_FINDING).await?;
+    let steps = decisions(scope).await?.undo_steps(ids, update);
+    let values = steps.iter().flat_map(|step| [&step.before, &step.after]);
+    let text_bytes: usize = values.map(|values| BYTES_PER_FINDING + values.note.len() + values.assignee.len()).sum();
+    memory::reserve(2 * text_bytes).await?;
+    Ok(steps)
+}
+
+/// Completes the steps of a change that was just made.
+pub(super) async fn finish(scope: &Scope, mut steps: Vec<findings_index::UndoStep>) -> Vec<UndoStep> {
+    // The change has succeeded. Without its user, an undo still compares the values.
+    if let Ok(triage) = decisions(scope).await {
+        triage.set_undo_user(&mut steps);
+    }
+    steps.into_iter().map(UndoStep::from).collect()
+}
+
+impl UndoStep {
+    fn parse(self) -> Result<findings_index::UndoStep, ApiError> {
+        if self.before.note.chars().count() > MAX_NOTE_CHARS {
+            return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
+        }
+        let ids: Result<Vec<FindingId>, _> = self.ids.iter().map(|id| id.parse::<FindingId>()).collect();
+        let ids = ids.map_err(ApiError::invalid)?;
+        Ok(findings_index::UndoStep { ids, before: self.before.into(), after: self.after.into(), user: self.user })
+    }
+}
+
+impl From<findings_index::UndoStep> for UndoStep {
+    fn from(step: findings_index::UndoStep) -> Self {
+        let ids = step.ids.iter().map(ToString::to_string).collect();
+        Self { ids, before: step.before.into(), after: step.after.into(), user: step.user }
+    }
+}
+
+impl From<findings_index::TriageValues> for TriageValues {
+    fn from(values: findings_index::TriageValues) -> Self {
+        Self { state: values.state.into(), note: values.note, assignee: values.assignee }
+    }
+}
+
+impl From<TriageValues> for findings_index::TriageValues {
+    fn from(values: TriageValues) -> Self {
+        Self { state: values.state.into(), note: values.note, assignee: values.assignee }
+    }
+}

@@ -210,6 +210,7 @@ static ROUTES: &[Route] = routes! {
     "Queries/ListQueries" => read::<v1::ListQueriesRequest>(WithoutTenant::Invalid),
     "Queries/GetQuery" => read::<v1::GetQueryRequest>(WithoutTenant::Invalid),
     "Search/Find" => read::<v1::SearchRequest>(WithoutTenant::Invalid),
+    "Search/CountStrings" => read::<v1::CountStringsRequest>(WithoutTenant::Invalid),
     "Search/LookUp" => read::<v1::LookUpFilesRequest>(WithoutTenant::Invalid),
     "Search/GetVerdict" => read::<v1::GetVerdictRequest>(WithoutTenant::Invalid),
     "Search/ListReleases" => read::<v1::ListReleasesRequest>(WithoutTenant::Invalid),

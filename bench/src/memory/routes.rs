@@ -122,11 +122,14 @@ fn posts(samples: &Samples) -> Vec<Route> {
     let rules: Vec<_> =
         (0..1000).map(|rule| json!({"ruleset": RULESET, "name": format!("family_{rule:03}")})).collect();
     let preview = json!({"url": format!("{}/{CORPUS}", samples.dir), "host_pattern": "{host}/"});
+    let strings: Vec<_> = (0..32).map(|number| json!({"text": format!("file {number:05}"), "wide": false})).collect();
     let searches = [
         ("look_up_hashes", "lookup/hashes", json!({"text": hashes})),
         ("look_up_paths", "lookup/paths", json!({"path": ".dat", "limit": 1000})),
         ("search_files", "search", json!({"pattern": "file 0"})),
         ("search_related_files", "search/related", json!({"by": "imphash", "value": "0".repeat(32)})),
+        ("draft_similar_rule", "search/similar/draft", json!({"samples": [&hashes[..64]], "seconds": 1})),
+        ("search_similar_files", "search/similar", json!({"strings": strings})),
         ("preview_suppression", "suppressions/preview", json!({"ruleset": RULESET, "rule": "family_000"})),
         ("preview_hosts", "host-preview", preview),
         ("copy_rules", "rules/copy", json!({"rules": rules})),

@@ -90,6 +90,8 @@ fn requests(samples: &Samples) -> BTreeMap<&'static str, Vec<u8>> {
     let query = Some(v1::FileQuery { hashes, ..Default::default() });
     let pattern = Some(v1::SearchPattern { query: "file 0".to_owned(), ..Default::default() });
     let details = Some(v1::Inspection { details: true, ..Default::default() });
+    let string = |number| v1::StringPattern { text: format!("file {number:05}"), wide: false };
+    let strings: Vec<_> = (0..protocol::similar::MAX_CANDIDATES).map(string).collect();
     let range = Some(v1::ContentRange { length: 64 << 10, ..Default::default() });
     let findings = v1::ReadFindingsRequest {
         tenant: TENANT.to_owned(),
@@ -122,6 +124,10 @@ fn requests(samples: &Samples) -> BTreeMap<&'static str, Vec<u8>> {
         ("Scan/ListSegments", request!(ListSegmentsRequest { tenant: TENANT, corpus: CORPUS })),
         ("Scan/ReadFindings", findings.encode_to_vec()),
         ("Scan/ReadRuleset", request!(ReadRulesetRequest { key: key(RULESET) })),
+        (
+            "Search/CountStrings",
+            request!(CountStringsRequest { tenant: TENANT, strings: strings, time_limit_seconds: 1_u32 }),
+        ),
         ("Search/Find", request!(SearchRequest { tenant: TENANT, pattern: pattern })),
         ("Search/GetVerdict", request!(GetVerdictRequest { corpus: key(CORPUS), key: FILE })),
         ("Search/ListHosts", request!(ListHostsRequest { tenant: TENANT, max_unscanned: 1_000_u32 })),

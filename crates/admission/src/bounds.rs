@@ -160,6 +160,8 @@ const BOUNDS: &[(&str, Bound)] = &[
     ("Scan/SetRulesetState", SMALL),
     ("Scan/UpdateCorpus", SMALL),
     ("Scan/WatchHunts", BY_HANDLER),
+    // The samples.
+    ("Search/CountStrings", work(4 * MIB)),
     // One page, and the reports of the workers that search ahead.
     ("Search/Find", work(8 * MIB)),
     // Calls wait for a scan with a few KiB. The `verdicts` crate charges their reads.

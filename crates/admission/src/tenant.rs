@@ -131,6 +131,7 @@ by_tenant!(
     ScanFileWish,
     GetPoolRequest,
     TestRulesRequest,
+    CountStringsRequest,
     SearchRequest,
     LookUpFilesRequest,
     ListHostsRequest,

@@ -58,6 +58,7 @@ pub const RPC_RULES: &[RpcRule] = &[
     tenant_scoped("Queries/ChangeQuery", ANALYST_ROLES),
     tenant_scoped("Queries/DeployQuery", ANALYST_ROLES),
     tenant_scoped("Search/Find", ANALYST_ROLES),
+    tenant_scoped("Search/CountStrings", ANALYST_ROLES),
     tenant_scoped("Search/LookUp", ANALYST_ROLES),
     tenant_scoped("Search/ListHosts", ANALYST_ROLES),
     tenant_scoped("Search/PreviewHosts", ANALYST_ROLES),

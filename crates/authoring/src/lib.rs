@@ -7,7 +7,7 @@
 //! ```
 //!
 //! [`catalog`], [`mod@file`], [`search`], [`search_export`] and [`related`] describe rules, stored files and search
-//! results.
+//! results. [`similar`] drafts a rule from stored files.
 //!
 //! Compiling starts this executable as a sandboxed process, so its `main` must call `scanner::run_if_child`.
 //! A program that uses [`submission`] calls [`submission::run_if_child`] first.
@@ -27,6 +27,7 @@ pub mod rollback;
 pub mod search;
 pub mod search_export;
 pub mod selective;
+pub mod similar;
 pub mod submission;
 pub mod test_report;
 pub mod unrouted;

@@ -62,6 +62,7 @@ impl From<Match> for QueryMatch {
             omitted_members: 0,
             occurrences: finding.matches.into_iter().take(MAX_OCCURRENCES).map(occurrence).collect(),
             findings: None,
+            shared_strings: None,
         };
         Self { file, rule: finding.rule, author, namespace: finding.namespace, gone: is_gone }
     }

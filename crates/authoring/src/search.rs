@@ -72,11 +72,16 @@ pub struct SearchMatch {
     /// listed match, and 0 on the others.
     pub omitted_members: u64,
     /// Up to 5 occurrences. `pattern` is `$text`, `$wide`, `$refanged`, `$refanged_wide` or `$hex`, or `$value` in a
-    /// search for related files.
+    /// search for related files. In a search for similar files, `$s1` is the first string.
     pub occurrences: Vec<RuleTestPattern>,
-    /// The file's findings. Present only in a search for related files.
+    /// The file's findings. Present only in a search for related or similar files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<MatchFindings>,
+    /// In a search for similar files, the positions of the strings that the file has, ascending from 0. Absent if its
+    /// archive has so many matches that they were not kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shared_strings: Option<Vec<u32>>,
 }
 
 /// File counts by outcome. Every file is excluded, read or unreadable.
@@ -147,6 +152,7 @@ impl From<Searched> for SearchPage {
 
 fn found(found: v1::SampleMatch) -> SearchMatch {
     let omitted_members = found.omitted_members;
+    let shared_strings = (!found.shared_strings.is_empty()).then(|| found.shared_strings.clone());
     let RuleTestMatch { corpus, host, path, member, sha256, bytes, member_sha256, member_bytes, patterns, .. } =
         test_report::found(found);
     SearchMatch {
@@ -161,5 +167,6 @@ fn found(found: v1::SampleMatch) -> SearchMatch {
         omitted_members,
         occurrences: patterns,
         findings: None,
+        shared_strings,
     }
 }

@@ -63,6 +63,7 @@ mod rules;
 pub mod samples;
 pub mod scan;
 pub mod search;
+mod similar;
 pub mod site;
 mod status;
 pub mod storage;

@@ -15,7 +15,7 @@ use crate::{Cluster, Error, Result, rules::message};
 ///
 /// It allows for waiting for a worker and compiling. It is also long enough for the test itself if the request relies
 /// on the default time limit.
-const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
+pub(crate) const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 /// Further time for looking up and scanning chosen files, named samples and findings.
 const LISTED_FILES_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest random sample that shares a request with such files. A router ends each call after 120 s.

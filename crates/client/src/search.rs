@@ -35,7 +35,7 @@ pub struct Searched {
 pub fn pattern(query: String, [hex, wide, nocase, exact]: [bool; 4]) -> v1::SearchPattern {
     let plain = (!hex && !exact).then(|| indicators::refang(&query).into_owned());
     let refanged = plain.filter(|plain| *plain != query && plain.len() >= MIN_PATTERN_BYTES).unwrap_or_default();
-    v1::SearchPattern { query, hex, wide, nocase, refanged, related: None }
+    v1::SearchPattern { query, hex, wide, nocase, refanged, ..Default::default() }
 }
 
 impl Cluster {
@@ -74,10 +74,12 @@ impl Cluster {
     }
 }
 
-/// Replaces the error of a leader of release 0.4, which reads a search for related files as an empty text.
+/// Replaces the error of an older leader, which reads a search for related or similar files as an empty text.
 fn explain_older_release(error: Error, pattern: &v1::SearchPattern) -> Error {
-    if pattern.related.is_some() && error_chain(&error).contains(&PatternError::TooShort.to_string()) {
-        return Error::Unsupported { operation: "search for related files".to_owned() };
+    let files = if pattern.strings.is_empty() { "related" } else { "similar" };
+    let has_text = pattern.related.is_none() && pattern.strings.is_empty();
+    if !has_text && error_chain(&error).contains(&PatternError::TooShort.to_string()) {
+        return Error::Unsupported { operation: format!("search for {files} files") };
     }
     error
 }

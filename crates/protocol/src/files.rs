@@ -81,7 +81,7 @@ impl v1::Inspection {
         member(&self.member_sha256)
     }
 
-    /// Validates the archive member's digest and the requested byte ranges.
+    /// Validates the archive member's digest, and the requested byte ranges and strings.
     pub fn validate(&self) -> Result<(), ConvertError> {
         if self.windows.len() > MAX_WINDOWS {
             return Err(ConvertError::TooHigh { field: "windows", max: MAX_WINDOWS as u64 });
@@ -89,7 +89,17 @@ impl v1::Inspection {
         if self.windows.iter().any(|window| window.length > MAX_WINDOW_BYTES) {
             return Err(ConvertError::TooHigh { field: "windows.length", max: MAX_WINDOW_BYTES.into() });
         }
+        crate::similar::validate(&self.wanted_strings).map_err(|error| ConvertError::Invalid(error.to_string()))?;
         self.member().map(drop)
+    }
+
+    /// Returns the kind of order that a worker must support for this inspection.
+    pub fn order_kind(&self) -> v1::OrderKind {
+        if self.candidates() == v1::StringScope::Unspecified && self.wanted_strings.is_empty() {
+            v1::OrderKind::ReadFile
+        } else {
+            v1::OrderKind::SimilarFiles
+        }
     }
 }
 

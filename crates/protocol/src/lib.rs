@@ -33,6 +33,7 @@ pub mod probe;
 pub mod schema;
 pub mod search;
 mod secret;
+pub mod similar;
 mod stalls;
 pub mod text;
 mod unary;

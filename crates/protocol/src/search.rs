@@ -2,7 +2,10 @@
 
 use types::{Digest, FileTrait};
 
-use crate::v1::{self, file_trait::Value};
+use crate::{
+    similar::{self, MAX_CANDIDATES, MAX_CHARS, MAX_STRINGS, MIN_CHARS, MIN_STRINGS},
+    v1::{self, file_trait::Value},
+};
 
 /// Minimum number of non-wildcard bytes in a search pattern. A shorter pattern would match nearly every file.
 pub const MIN_PATTERN_BYTES: usize = 2;
@@ -36,15 +39,34 @@ pub enum PatternError {
     Serial,
     #[error("a PDB path has 1 to {} bytes, none of which is 0", FileTrait::MAX_PDB_PATH_BYTES)]
     PdbPath,
+    #[error("a search for similar files takes strings, and no other pattern")]
+    Similar,
+    #[error("a search for similar files takes {MIN_STRINGS} to {MAX_STRINGS} strings")]
+    StringCount,
+    #[error("1 to {MAX_CANDIDATES} strings can be compared at once")]
+    CandidateCount,
+    #[error("each string must have {MIN_CHARS} to {MAX_CHARS} printable ASCII characters")]
+    StringText,
+    #[error("a string is listed twice; remove one")]
+    RepeatedString,
 }
 
 impl v1::SearchPattern {
     /// Returns the source of a YARA rule that searches for the pattern. A query cannot inject YARA syntax: text is
     /// fully escaped, and hex is limited to digits and `?`.
     pub fn to_rule(&self) -> Result<String, PatternError> {
+        let has_text = !self.query.is_empty() || self.hex || self.wide || self.nocase;
+        if !self.strings.is_empty() {
+            if has_text || self.related.is_some() {
+                return Err(PatternError::Similar);
+            }
+            return similar::rule("search", &[], &self.strings);
+        }
         if let Some(related) = &self.related {
-            let has_text = !self.query.is_empty() || self.hex || self.wide || self.nocase;
-            return related_rule(related.value.as_ref().filter(|_| !has_text).ok_or(PatternError::Related)?);
+            return match &related.value {
+                Some(value) if !has_text => related_rule(value),
+                Some(_) | None => Err(PatternError::Related),
+            };
         }
         let mut strings = if self.hex { self.hex_string()? } else { self.text_strings(&self.query, ["text", "wide"])? };
         if !self.refanged.is_empty() {
@@ -53,8 +75,11 @@ impl v1::SearchPattern {
         Ok(format!("rule search {{ strings: {strings} condition: any of them }}"))
     }
 
-    /// Returns the SHA-256 of the text, hash or path that the pattern searches for.
+    /// Returns the SHA-256 of the text, hash, path or strings that the pattern searches for.
     pub fn digest(&self) -> Digest {
+        if !self.strings.is_empty() {
+            return similar::digest(&self.strings);
+        }
         Digest::of(match self.related.as_ref().and_then(|related| related.value.as_ref()) {
             None => self.query.as_bytes(),
             Some(Value::Imphash(hash)) => hash.as_bytes(),
@@ -66,7 +91,9 @@ impl v1::SearchPattern {
     /// Returns the kind of order that a worker must support to search for the pattern. Related files and refanged texts
     /// came with the same release.
     pub fn order_kind(&self) -> v1::OrderKind {
-        if self.related.is_some() || !self.refanged.is_empty() {
+        if !self.strings.is_empty() {
+            v1::OrderKind::SimilarFiles
+        } else if self.related.is_some() || !self.refanged.is_empty() {
             v1::OrderKind::SearchRelated
         } else {
             v1::OrderKind::Search

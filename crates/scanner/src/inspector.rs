@@ -67,6 +67,10 @@ pub struct Request {
     pub format: bool,
     /// The offset from which to report a page of strings, if any.
     pub strings_from: Option<u64>,
+    /// The strings among which to choose [`Candidates`], if any.
+    pub candidates: Option<StringScope>,
+    /// The strings to look for.
+    pub wanted_strings: Vec<StringPattern>,
     pub windows: Vec<Range<u64>>,
     /// `None` if archives are not opened.
     pub archives: Option<ArchiveLimits>,
@@ -108,6 +112,35 @@ pub struct Report {
     pub details: Option<Details>,
     pub format: Option<FileFormat>,
     pub strings: Option<FileStrings>,
+    pub candidates: Option<Candidates>,
+    /// For each of [`Request::wanted_strings`], whether the content has it.
+    pub has_wanted_strings: Vec<bool>,
+}
+
+/// The strings of a file among which candidates are chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StringScope {
+    /// The first page of [`FileStrings`].
+    FirstPage,
+    All,
+}
+
+/// Printable ASCII text, which files store as single bytes or as UTF-16LE.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StringPattern {
+    pub text: String,
+    pub wide: bool,
+}
+
+/// A sample of a file's strings that could identify its variants.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Candidates {
+    /// In the order of their hashes.
+    pub items: Vec<StringPattern>,
+    /// Whether the file has strings outside the [`StringScope`].
+    pub is_restricted: bool,
+    /// Whether the file is a UPX-packed program.
+    pub is_packed: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]

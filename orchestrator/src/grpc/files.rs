@@ -44,14 +44,17 @@ impl files_server::Files for Service {
         request: Request<v1::InspectFileRequest>,
     ) -> Result<Response<v1::InspectFileResponse>, Status> {
         let (caller, v1::InspectFileRequest { tenant, file, inspection }) = admit(request)?;
-        let inspection = inspection.unwrap_or_default();
+        let mut inspection = inspection.unwrap_or_default();
         inspection.validate()?;
+        if inspection.candidates() == v1::StringScope::All && !match_windows::may_read_files(&caller) {
+            inspection.set_candidates(v1::StringScope::FirstPage);
+        }
         let action = caller.audit_action("Files/Inspect");
         let read = Read::prepare(&self.0, action, &tenant, file.clone(), Action::Inspect(inspection.clone())).await?;
         let (file, (_, state)) = (file.unwrap_or_default(), self.0.replica.view.clone_state());
         Box::pin(match_windows::check(&self.0, &state, &caller, &read.tenant, &file, &inspection)).await?;
         drop(state);
-        read.inspect(&self.0, OrderKind::ReadFile).await.map(Response::new)
+        read.inspect(&self.0, inspection.order_kind()).await.map(Response::new)
     }
 
     async fn read(

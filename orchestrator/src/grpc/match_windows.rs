@@ -18,6 +18,11 @@ use crate::{auth::Caller, node::Node};
 /// The size of a large findings object. A check holds one at a time.
 const OBJECT_BYTES: usize = 16 << 20;
 
+/// Returns whether the caller may read any bytes and strings of a file.
+pub(super) fn may_read_files(caller: &Caller) -> bool {
+    matches!(caller.role(), None | Some(Role::Curator | Role::Admin))
+}
+
 /// Fails unless the caller may read any bytes, or each window is at the start of the content or around a match in it.
 pub(super) async fn check(
     node: &Node,
@@ -28,7 +33,7 @@ pub(super) async fn check(
     inspection: &v1::Inspection,
 ) -> Result<(), Status> {
     let mut unmatched: Vec<_> = inspection.windows.iter().filter(|window| !HEAD.contains(window)).copied().collect();
-    if unmatched.is_empty() || matches!(caller.role(), None | Some(Role::Curator | Role::Admin)) {
+    if unmatched.is_empty() || may_read_files(caller) {
         return Ok(());
     }
     let (sha256, member) = (file.digest()?, inspection.member()?);

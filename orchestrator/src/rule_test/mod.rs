@@ -27,6 +27,8 @@ const BYTES_PER_SECOND: u64 = 1 << 30;
 /// Extra time that is added to a rule test's time limit. It lets the worker compile thousands of rules and finish
 /// scanning its last files.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The seed of the sample in which strings are counted. It is fixed, so that a repeated draft has the same strings.
+pub(crate) const STRINGS_SEED: u32 = 0;
 
 /// The rules to test.
 pub(crate) struct Rules {
@@ -50,20 +52,48 @@ pub(crate) async fn run(
 ) -> Result<v1::TestRulesResponse, Status> {
     let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT + protocol::ruleset_allowance(artifact.len());
     let order = scan_order::Part::TestRules(v1::TestRulesOrder {
-        storage_url: store.url().to_owned(),
-        storage_marker: store.marker().unwrap_or_default().to_owned(),
-        tenant: tenant.to_string(),
         artifact,
-        samples,
-        time_limit_ms: u64::from(seconds) * 1000,
-        max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
-        seed,
         disabled: v1::RuleRef::entries_of(&disabled),
-        ..Default::default()
+        ..sampling_order(store, tenant, samples, seconds, seed)
     });
     let kind = orders::kind_for_support(types::RuleSupport::needed_by(engine, conventions))
         .unwrap_or(v1::OrderKind::TestRules);
     send(dispatcher, tenant, kind, order, timeout).await
+}
+
+/// Counts the contents in `samples` that have each string, for at most `seconds`.
+pub(crate) async fn count_strings(
+    dispatcher: &Dispatcher,
+    store: &Store,
+    tenant: &Tenant,
+    counted_strings: Vec<v1::StringPattern>,
+    samples: Vec<v1::CorpusSample>,
+    seconds: u32,
+) -> Result<Vec<v1::SampleResult>, Status> {
+    let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT;
+    let order = v1::TestRulesOrder { counted_strings, ..sampling_order(store, tenant, samples, seconds, STRINGS_SEED) };
+    let order = scan_order::Part::TestRules(order);
+    Ok(send(dispatcher, tenant, v1::OrderKind::SimilarFiles, order, timeout).await?.samples)
+}
+
+/// Returns an order to scan `samples`, without rules.
+fn sampling_order(
+    store: &Store,
+    tenant: &Tenant,
+    samples: Vec<v1::CorpusSample>,
+    seconds: u32,
+    seed: u32,
+) -> v1::TestRulesOrder {
+    v1::TestRulesOrder {
+        storage_url: store.url().to_owned(),
+        storage_marker: store.marker().unwrap_or_default().to_owned(),
+        tenant: tenant.to_string(),
+        samples,
+        time_limit_ms: u64::from(seconds) * 1000,
+        max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
+        seed,
+        ..Default::default()
+    }
 }
 
 /// Runs a test's order on a worker. Fails with `INVALID_ARGUMENT` if the worker cannot run the rules.

@@ -149,6 +149,7 @@ async fn reads(cell: &Cluster) -> Replies {
             ReportsClient::new(channel(cell)).get_report(v1::GetReportRequest { key: Some(key("one")) }),
         "Queries/ListQueries" => QueriesClient::new(channel(cell)).list_queries(of_tenant!(ListQueriesRequest)),
         "Queries/GetQuery" => QueriesClient::new(channel(cell)).get_query(v1::GetQueryRequest { key: Some(key("one")) }),
+        "Search/CountStrings" => SearchClient::new(channel(cell)).count_strings(of_tenant!(CountStringsRequest)),
         "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Search/LookUp" => SearchClient::new(channel(cell)).look_up(look_up),
         "Search/GetVerdict" => SearchClient::new(channel(cell))

@@ -58,6 +58,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::CompileFeed,
     v1::OrderKind::Search,
     v1::OrderKind::SearchRelated,
+    v1::OrderKind::SimilarFiles,
     v1::OrderKind::YaraX,
     v1::OrderKind::Conventions,
     v1::OrderKind::LookUpFiles,

@@ -110,17 +110,26 @@ struct Parts {
     skipped_members: u64,
     format: bool,
     strings_from: Option<u64>,
+    candidates: Option<inspector::StringScope>,
+    wanted_strings: Vec<inspector::StringPattern>,
     windows: Vec<Range<u64>>,
 }
 
 impl Parts {
     fn of_inspection(inspection: &v1::Inspection) -> Result<Self, String> {
+        let wanted = |v1::StringPattern { text, wide }| inspector::StringPattern { text, wide };
         Ok(Self {
             member: inspection.member().map_err(|error| chain(&error))?,
             details: inspection.details,
             skipped_members: inspection.skipped_members,
             format: inspection.format,
             strings_from: inspection.strings.then_some(0),
+            candidates: match inspection.candidates() {
+                v1::StringScope::Unspecified => None,
+                v1::StringScope::FirstPage => Some(inspector::StringScope::FirstPage),
+                v1::StringScope::All => Some(inspector::StringScope::All),
+            },
+            wanted_strings: inspection.wanted_strings.iter().cloned().map(wanted).collect(),
             windows: inspection.windows.iter().map(|range| window(range.offset, range.length)).collect(),
         })
     }
@@ -132,6 +141,8 @@ impl Parts {
             skipped_members: 0,
             format: false,
             strings_from: range.strings.then_some(range.offset),
+            candidates: None,
+            wanted_strings: Vec::new(),
             windows: (!range.strings).then(|| window(range.offset, range.length)).into_iter().collect(),
         })
     }
@@ -220,7 +231,8 @@ impl OpenFile {
     }
 
     fn request(&self, runner: &Runner, launcher: &Launcher, parts: Parts) -> inspector::Request {
-        let Parts { member, details, skipped_members, format, strings_from, windows } = parts;
+        let Parts { member, details, skipped_members, format, strings_from, candidates, wanted_strings, windows } =
+            parts;
         let name = self.entry.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         inspector::Request {
             sha256: self.sha256,
@@ -232,6 +244,8 @@ impl OpenFile {
             skipped_members,
             format,
             strings_from,
+            candidates,
+            wanted_strings,
             windows,
             archives: self.corpus.archives,
             max_member_bytes: self.corpus.max_file_bytes,
@@ -397,11 +411,23 @@ impl Content {
     }
 }
 
-fn response(
-    inspector::Report { size, windows, details, format, strings }: inspector::Report,
-) -> v1::InspectFileResponse {
-    let (format, strings) = (format.map(Into::into), strings.map(Into::into));
-    let response = v1::InspectFileResponse { size, windows, format, strings, ..Default::default() };
+fn candidate_strings(candidates: inspector::Candidates) -> v1::CandidateStrings {
+    let inspector::Candidates { items, is_restricted, is_packed } = candidates;
+    let items = items.into_iter().map(|inspector::StringPattern { text, wide }| v1::StringPattern { text, wide });
+    v1::CandidateStrings { items: items.collect(), is_restricted, is_packed }
+}
+
+fn response(report: inspector::Report) -> v1::InspectFileResponse {
+    let inspector::Report { size, windows, details, format, strings, candidates, has_wanted_strings } = report;
+    let response = v1::InspectFileResponse {
+        size,
+        windows,
+        format: format.map(Into::into),
+        strings: strings.map(Into::into),
+        candidates: candidates.map(candidate_strings),
+        has_wanted_strings,
+        ..Default::default()
+    };
     let Some(inspector::Details { md5, sha1, archive, members, has_more_members, packed_programs }) = details else {
         return response;
     };

@@ -160,6 +160,8 @@ const ROUTES: &[(&str, &str, Bound)] = &[
     ("POST", "search", SEARCH),
     ("GET", "search/export", Stream(8 * MIB)),
     ("POST", "search/related", SEARCH),
+    ("POST", "search/similar", SEARCH),
+    ("POST", "search/similar/draft", SEARCH),
     ("GET", "sightings", Request(16 * MIB)),
     ("GET", "suppressions", FINDINGS),
     ("POST", "suppressions", CHANGE),

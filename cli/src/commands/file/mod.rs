@@ -1,12 +1,15 @@
-//! `dragnet file`: shows a stored file's type, headers, strings and bytes, and finds related files.
+//! `dragnet file`: shows a stored file's type, headers, strings and bytes, and finds related and similar files.
 
 mod content;
+mod matches;
 mod related;
 mod show;
 pub(super) mod sightings;
+mod similar;
 
 use anyhow::Result;
 use clap::Subcommand;
+use client::{Cluster, locate::Located};
 use types::FileHash;
 
 use super::Context;
@@ -75,30 +78,59 @@ Examples:
         #[command(flatten)]
         options: related::Options,
     },
+    /// List the files that share a file's rare strings, or print a YARA rule for them
+    #[command(after_help = "\
+Works for any format, and for archive members. Chooses up to 32 rare strings among those that your role may read, and \
+searches for the files that have a third of them. Packed files cannot be compared. Exits with 4 if the file has too few \
+rare strings, or if a file that may be similar could not be read.
+
+Examples:
+  dragnet file similar 44d88612fea8a8f36de82e1278abb02f --known-good clean-os
+  dragnet file similar 44d88612fea8a8f36de82e1278abb02f --not 69630e4574ec6798239b091cda43dca0
+  dragnet file similar 44d88612fea8a8f36de82e1278abb02f --rule > rules/variants.yar")]
+    Similar(similar::Options),
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
-    let (Command::Show { hash }
-    | Command::Strings { hash, .. }
-    | Command::Hex { hash, .. }
-    | Command::Related { hash, .. }) = command;
-    let located = ctx.cluster.locate(hash).await;
-    let is_absent = matches!(located, Err(client::Error::NoSuchFile(_) | client::Error::Inconclusive(_)));
-    if is_absent && matches!(command, Command::Show { .. }) && !ctx.out.is_json() {
-        Box::pin(show::print_recorded(hash, ctx)).await?;
-    }
-    let file = match located {
-        Err(client::Error::Inconclusive(message)) => {
-            return Err(CheckFailed { exit_code: EXIT_UNKNOWN, message }.into());
-        }
-        located => located?,
-    };
     match command {
-        Command::Show { .. } => Box::pin(show::run(&file, ctx)).await,
-        Command::Strings { all: false, .. } => Box::pin(content::first_strings(&file, ctx)).await,
-        Command::Strings { all: true, .. } => Box::pin(content::all_strings(&file, ctx)).await,
-        Command::Hex { offset, length, .. } => Box::pin(content::hex(&file, offset, length, ctx)).await,
-        Command::Related { options, .. } => Box::pin(related::run(&file, options, ctx)).await,
+        Command::Show { hash } => {
+            let located = ctx.cluster.locate(hash).await;
+            let is_absent = matches!(located, Err(client::Error::NoSuchFile(_) | client::Error::Inconclusive(_)));
+            if is_absent && !ctx.out.is_json() {
+                Box::pin(show::print_recorded(hash, ctx)).await?;
+            }
+            let file = located.map_err(unknown_if_inconclusive)?;
+            Box::pin(show::run(&file, ctx)).await
+        }
+        Command::Strings { hash, all } => {
+            let file = locate(&ctx.cluster, hash).await?;
+            if all {
+                Box::pin(content::all_strings(&file, ctx)).await
+            } else {
+                Box::pin(content::first_strings(&file, ctx)).await
+            }
+        }
+        Command::Hex { hash, offset, length } => {
+            let file = locate(&ctx.cluster, hash).await?;
+            Box::pin(content::hex(&file, offset, length, ctx)).await
+        }
+        Command::Related { hash, options } => {
+            let file = locate(&ctx.cluster, hash).await?;
+            Box::pin(related::run(&file, options, ctx)).await
+        }
+        Command::Similar(options) => Box::pin(similar::run(options, ctx)).await,
+    }
+}
+
+async fn locate(cluster: &Cluster, hash: FileHash) -> Result<Located> {
+    cluster.locate(hash).await.map_err(unknown_if_inconclusive)
+}
+
+/// Gives the exit code for an unknown answer to the error for a file that a gap may hide.
+fn unknown_if_inconclusive(error: client::Error) -> anyhow::Error {
+    match error {
+        client::Error::Inconclusive(message) => CheckFailed { exit_code: EXIT_UNKNOWN, message }.into(),
+        error => error.into(),
     }
 }
 

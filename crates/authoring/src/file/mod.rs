@@ -113,7 +113,7 @@ impl FileDetails {
                 windows: vec![protocol::files::HEAD],
                 format: true,
                 strings: true,
-                skipped_members: 0,
+                ..Default::default()
             };
             cluster.inspect_file(file, inspection)
         };

@@ -18,7 +18,7 @@ use scanner::{
 use tokio::time::Instant;
 use types::{ArchiveProblem, ArchiveReport, ContentEncoding, ContentHashes, Digest, FileFormat, Member};
 
-use super::strings;
+use super::{candidates, strings};
 use crate::spill::SpillFile;
 
 /// Maximum number of listed members.
@@ -88,6 +88,8 @@ impl Examiner<'_> {
             details: self.request.details.then(|| self.details(content, name, encoding, hashes)),
             format: self.request.format.then(|| self.format(content)),
             strings: self.request.strings_from.map(|offset| strings::page(content, offset)),
+            candidates: self.request.candidates.map(|scope| candidates::choose(content, scope)),
+            has_wanted_strings: candidates::find(content, &self.request.wanted_strings),
         }))
     }
 
@@ -177,6 +179,8 @@ mod tests {
             skipped_members: 0,
             format: false,
             strings_from: None,
+            candidates: None,
+            wanted_strings: Vec::new(),
             windows: vec![1..2, 2..9, u64::MAX - 1..u64::MAX],
             archives: Some(ArchiveLimits::DEFAULT),
             max_member_bytes: 1 << 20,

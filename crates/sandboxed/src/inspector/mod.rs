@@ -1,5 +1,6 @@
 //! The inspector process, which answers one request from [`scanner::inspector`].
 
+mod candidates;
 mod examine;
 mod strings;
 

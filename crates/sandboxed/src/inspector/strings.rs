@@ -2,27 +2,46 @@
 
 use types::{FileString, FileStrings};
 
+/// A run of at least [`FileString::MIN_CHARS`] printable characters.
+pub(super) struct Run<'c> {
+    offset: usize,
+    bytes: &'c [u8],
+    pub(super) wide: bool,
+}
+
+impl Run<'_> {
+    pub(super) fn chars(&self) -> impl ExactSizeIterator<Item = u8> {
+        self.bytes.iter().step_by(if self.wide { 2 } else { 1 }).copied()
+    }
+}
+
 /// Returns the page of strings that starts at byte `from`. Runs in linear time.
 pub(super) fn page(content: &[u8], from: u64) -> FileStrings {
-    let (mut items, mut text_bytes) = (Vec::new(), 0);
-    let mut at = usize::try_from(from).unwrap_or(usize::MAX);
-    while at < content.len() {
-        let Some((string, bytes)) = string_at(content, at) else {
-            at += 1;
-            continue;
-        };
-        text_bytes += string.text.len();
+    let mut items = Vec::new();
+    let mut text_bytes = 0;
+    for run in runs(content, usize::try_from(from).unwrap_or(usize::MAX)) {
+        let offset = run.offset as u64;
+        let text: String = run.chars().take(FileString::MAX_CHARS).map(char::from).collect();
+        text_bytes += text.len();
         if items.len() == FileStrings::MAX_ITEMS || text_bytes > FileStrings::MAX_TEXT_BYTES {
-            return FileStrings { items, next_offset: Some(string.offset) };
+            return FileStrings { items, next_offset: Some(offset) };
         }
-        items.push(string);
-        at += bytes;
+        items.push(FileString { offset, text, wide: run.wide, truncated: run.chars().len() > FileString::MAX_CHARS });
     }
     FileStrings { items, next_offset: None }
 }
 
-/// Returns the string that starts at `offset`, and the length of its whole run in bytes.
-fn string_at(content: &[u8], offset: usize) -> Option<(FileString, usize)> {
+/// Returns the runs from byte `at` on, in order.
+pub(super) fn runs(content: &[u8], mut at: usize) -> impl Iterator<Item = Run<'_>> {
+    std::iter::from_fn(move || {
+        let run = (at..content.len()).find_map(|offset| run_at(content, offset))?;
+        at = run.offset + run.bytes.len();
+        Some(run)
+    })
+}
+
+/// Returns the run that starts at `offset`.
+fn run_at(content: &[u8], offset: usize) -> Option<Run<'_>> {
     let rest = &content[offset..];
     if !is_printable(rest[0]) {
         return None;
@@ -31,10 +50,7 @@ fn string_at(content: &[u8], offset: usize) -> Option<(FileString, usize)> {
     let width = if wide { 2 } else { 1 };
     let is_char = |unit: &&[u8]| is_printable(unit[0]) && (!wide || unit[1] == 0);
     let chars = rest.chunks_exact(width).take_while(is_char).count();
-    (chars >= FileString::MIN_CHARS).then(|| {
-        let text = rest.iter().step_by(width).take(chars.min(FileString::MAX_CHARS)).copied().map(char::from).collect();
-        (FileString { offset: offset as u64, text, wide, truncated: chars > FileString::MAX_CHARS }, chars * width)
-    })
+    (chars >= FileString::MIN_CHARS).then(|| Run { offset, bytes: &rest[..chars * width], wide })
 }
 
 fn is_printable(byte: u8) -> bool {

@@ -89,6 +89,8 @@ pub(super) fn assert_inspector_finds_a_spilled_member_with_any_hint() {
             details: false,
             format: false,
             strings_from: None,
+            candidates: None,
+            wanted_strings: Vec::new(),
             windows: vec![0..2, 2..9],
             archives: Some(LIMITS),
             max_member_bytes: MAX_MEMBER_BYTES,

@@ -167,6 +167,8 @@ fn inspect(launcher: &Launcher, content: &[u8]) -> inspector::Report {
         details: true,
         format: true,
         strings_from: Some(0),
+        candidates: None,
+        wanted_strings: Vec::new(),
         windows: Vec::new(),
         archives: None,
         max_member_bytes: 0,

@@ -1,6 +1,7 @@
 //! Answers `Rules/Test`: runs a draft on a random sample, on chosen files, and on the findings that it would replace.
 
 mod locate;
+mod strings;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -11,6 +12,7 @@ use tonic::Status;
 use types::{CorpusId, Name, RulesetArtifact, RulesetKey, Tenant};
 
 use self::locate::Locator;
+pub(super) use self::strings::count_strings;
 use super::{coverage, gate, hosts::PathHosts, rules::parse_name};
 use crate::{
     auth::Caller,

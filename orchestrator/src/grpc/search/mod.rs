@@ -218,6 +218,14 @@ impl search_server::Search for Service {
         Ok(Response::new(v1::SearchResponse { gaps: Some(gaps), ..response }))
     }
 
+    async fn count_strings(
+        &self,
+        request: Request<v1::CountStringsRequest>,
+    ) -> Result<Response<v1::CountStringsResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        Box::pin(super::rule_tests::count_strings(&self.node, &caller, request)).await.map(Response::new)
+    }
+
     async fn look_up(
         &self,
         request: Request<v1::LookUpFilesRequest>,
@@ -363,6 +371,7 @@ fn describe(pattern: &v1::SearchPattern) -> String {
         Some(v1::file_trait::Value::Imphash(_)) => "imphash",
         Some(v1::file_trait::Value::Signer(_)) => "signer",
         Some(v1::file_trait::Value::PdbPath(_)) => "PDB path",
+        None if !pattern.strings.is_empty() => "similar files",
         None if pattern.hex => "hex",
         None => "text",
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::v1;
-use types::{Digest, DisabledRules, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
+use types::{Digest, DisabledRules, RulesetId, RulesetKey, RulesetSource, RulesetVersion, SegmentArchives, Tenant};
 
 use crate::{
     job::{Target, analysis, merge::Prior, prepare::PreparedTarget, request::Version},
@@ -28,9 +28,16 @@ impl Draft {
         Ok(Self::new(tenant, digest, program))
     }
 
+    /// Wraps a generated rule. It holds its user's input only as string literals, so it needs no sandbox.
+    pub(in crate::job) fn generated(tenant: Tenant, text: String) -> Self {
+        let digest = Digest::of(text.as_bytes());
+        let artifact = rules::split(vec![RulesetSource { namespace: "search".to_owned(), text }]);
+        Self::new(tenant, digest, rules::program(&artifact, None))
+    }
+
     /// Wraps analyzed rules. Scanners cache programs by `digest`, so it must differ from that of a pushed version with
     /// the same sources.
-    pub(in crate::job) fn new(tenant: Tenant, digest: Digest, program: rules::Program) -> Self {
+    fn new(tenant: Tenant, digest: Digest, program: rules::Program) -> Self {
         let part = AnalyzedRules::new(NAME.to_owned(), None, digest, program);
         let target = Target {
             id: RulesetId(0),

@@ -1,13 +1,14 @@
 //! Tests draft rules on samples of corpora. A test needs no lease and writes nothing to storage.
 //!
 //! Each sample is scanned in random order and in short rounds, so it stays a random sample even if the budget runs out.
-//! An order can list files instead, and then gets a result for each.
+//! An order can list files instead, and then gets a result for each. It can also have strings to count instead of rules.
 
 mod budget;
 mod draft;
 mod files;
 mod index;
 mod listed;
+mod strings;
 mod tally;
 
 use std::{sync::Arc, time::Duration};
@@ -24,6 +25,7 @@ pub(super) use self::{
     budget::RoundSize,
     draft::Draft,
     files::SampledFile,
+    strings::shared_strings,
     tally::{incomplete_files, sample_match},
 };
 use self::{
@@ -84,13 +86,19 @@ impl Runner {
             disabled,
             files,
             with_patterns,
+            counted_strings,
             ..
         } = order;
         let tenant: Tenant = tenant.parse().map_err(environment)?;
-        let draft =
-            tokio::task::spawn_blocking(move || Draft::analyze(tenant, &artifact, disabled.into_iter().collect()))
-                .await
-                .map_err(environment)?;
+        let mut tally = Tally::new(counted_strings.len());
+        let counts_strings = !counted_strings.is_empty();
+        let counting_rule = counts_strings.then(|| protocol::similar::counting_rule(&counted_strings));
+        let counting_rule = counting_rule.transpose().map_err(|error| Failure::Rules(chain(&error)))?;
+        let prepare = move || match counting_rule {
+            Some(rule) => Ok(Draft::generated(tenant, rule)),
+            None => Draft::analyze(tenant, &artifact, disabled.into_iter().collect()),
+        };
+        let draft = tokio::task::spawn_blocking(prepare).await.map_err(environment)?;
         let draft = draft
             .map_err(|error| if error.is_transient() { environment(error) } else { Failure::Rules(chain(&error)) })?;
         self.compile(&draft).await?;
@@ -101,13 +109,14 @@ impl Runner {
         }
 
         let mut budget = Budget::new(Duration::from_millis(time_limit_ms), max_bytes, &mut samples);
-        let (mut tally, mut results, mut indexed) = (Tally::default(), Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut indexed = Vec::new();
         let hunts_hashes = required_hashes(&draft.units()).is_some();
         for sample in samples {
             let v1::CorpusSample { corpus, known_good, files, bytes, segments } = sample;
             let has_index = corpus.as_ref().is_some_and(|corpus| corpus.index_percent > 0);
             let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(environment)?;
-            if (has_index || hunts_hashes) && !known_good {
+            if (has_index || hunts_hashes) && !known_good && !counts_strings {
                 let (corpus, segments) = (corpus.clone(), segments.clone());
                 indexed.push(IndexedSample { position: results.len(), corpus, segments });
             }

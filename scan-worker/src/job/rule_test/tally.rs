@@ -10,7 +10,7 @@ use findings::{Finding, Match};
 use protocol::v1;
 use types::{MEMBER_SEPARATOR, Name};
 
-use super::files::SampledFile;
+use super::{files::SampledFile, strings::StringCounts};
 use crate::{job::merge::Merged, origin::Origin};
 
 const MAX_LISTED: usize = 200;
@@ -29,6 +29,10 @@ pub(super) struct Tally {
     matches: Listed,
     false_positives: Listed,
     exceptions: Vec<v1::SampleException>,
+    /// The number of strings whose matches are counted instead of listed. 0 in a rule test.
+    counted_strings: usize,
+    /// Their counts in the corpus being scanned.
+    string_counts: Option<StringCounts>,
 }
 
 /// The matches to report, keyed by `(n, arrival order)` for a rule's nth match in a corpus.
@@ -38,16 +42,24 @@ pub(super) struct Tally {
 type Listed = BTreeMap<(u64, u64), v1::SampleMatch>;
 
 impl Tally {
+    pub(super) fn new(counted_strings: usize) -> Self {
+        Self { counted_strings, ..Self::default() }
+    }
+
     /// Starts counting for a corpus.
     pub(super) fn start(&mut self, corpus: &Name, known_good: bool, files: u64, bytes: u64) {
         self.current = v1::SampleResult { corpus: corpus.to_string(), known_good, files, bytes, ..Default::default() };
+        if self.counted_strings > 0 {
+            self.string_counts = Some(StringCounts::new(self.counted_strings, known_good));
+        }
     }
 
     /// Returns the result of the corpus that was started last.
     pub(super) fn finish(&mut self, error: String) -> v1::SampleResult {
         let findings = mem::take(&mut self.findings).into_iter();
         let findings = findings.map(|((namespace, rule), findings)| v1::RuleFindings { namespace, rule, findings });
-        v1::SampleResult { findings: findings.collect(), error, ..mem::take(&mut self.current) }
+        let string_counts = self.string_counts.take().map(StringCounts::into_counts).unwrap_or_default();
+        v1::SampleResult { findings: findings.collect(), error, string_counts, ..mem::take(&mut self.current) }
     }
 
     pub(super) fn scanned_bytes(&self) -> u64 {
@@ -84,6 +96,9 @@ impl Tally {
     }
 
     fn add_finding(&mut self, finding: Finding) {
+        if let Some(counts) = &mut self.string_counts {
+            return counts.add(&finding);
+        }
         let count = self.findings.entry((finding.namespace.clone(), finding.rule.clone())).or_default();
         *count += 1;
         let listed = if self.current.known_good { &mut self.false_positives } else { &mut self.matches };
@@ -144,5 +159,6 @@ pub(in crate::job) fn sample_match(corpus: &str, finding: Finding) -> v1::Sample
         member_bytes,
         omitted_members: 0,
         host: String::new(),
+        shared_strings: Vec::new(),
     }
 }

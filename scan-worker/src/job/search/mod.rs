@@ -1,4 +1,4 @@
-//! Searches stored files for a string, a byte sequence or a header value, one page of results at a time.
+//! Searches stored files for a string, a byte sequence, a header value or a set of strings, one page at a time.
 //!
 //! The search pattern is converted to a temporary YARA rule. The content index selects the files that may match. The
 //! sandboxed scanner then reads those files, including archive members. A search needs no lease and writes nothing to
@@ -16,7 +16,7 @@ use tokio::{
     sync::mpsc,
     time::{Instant, timeout_at},
 };
-use types::{FileOrdinal, RulesetSource, Tenant};
+use types::FileOrdinal;
 
 use self::page::Page;
 use super::{
@@ -64,7 +64,8 @@ impl Runner {
         let corpus = corpus.unwrap_or_default();
         let has_index = corpus.index_percent > 0;
         let corpus = Corpus::from_wire(corpus).map_err(|error| chain(&error))?;
-        let draft = draft(corpus.key.tenant.clone(), &pattern.unwrap_or_default())?;
+        let rule = pattern.unwrap_or_default().to_rule().map_err(|error| chain(&error))?;
+        let draft = Draft::generated(corpus.key.tenant.clone(), rule);
         self.compile(&draft).await.map_err(Failure::into_reason)?;
 
         let mut page = Page::new(&corpus.key.name);
@@ -81,14 +82,6 @@ impl Runner {
         }
         Ok(page.into_report())
     }
-}
-
-/// Builds the rule for a search. The rule is generated and holds the pattern only as bytes, so it needs no sandbox.
-fn draft(tenant: Tenant, pattern: &v1::SearchPattern) -> Result<Draft, String> {
-    let text = pattern.to_rule().map_err(|error| chain(&error))?;
-    let digest = types::Digest::of(text.as_bytes());
-    let artifact = rules::split(vec![RulesetSource { namespace: "search".to_owned(), text }]);
-    Ok(Draft::new(tenant, digest, rules::program(&artifact, None)))
 }
 
 impl Search<'_> {

@@ -8,7 +8,7 @@ use types::{Name, SegmentArchives};
 use crate::{
     job::{
         merge::Merged,
-        rule_test::{SampledFile, incomplete_files, sample_match},
+        rule_test::{SampledFile, incomplete_files, sample_match, shared_strings},
     },
     origin::Origin,
 };
@@ -60,7 +60,12 @@ impl Page {
                 self.add_unreadable(source, file, exception);
             }
         }
-        self.add_matches(merged.rows.into_iter().map(|finding| sample_match(&self.corpus, finding)).collect());
+        let describe = |finding| {
+            let shared_strings = shared_strings(&finding);
+            v1::SampleMatch { shared_strings, ..sample_match(&self.corpus, finding) }
+        };
+        let matches = merged.rows.into_iter().map(describe).collect();
+        self.add_matches(matches);
     }
 
     /// Lists at least one match of each file, and counts those that do not fit.

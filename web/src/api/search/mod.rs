@@ -1,7 +1,8 @@
-//! Searches stored files for a string, a byte sequence or a header value.
+//! Searches stored files for a string, a byte sequence, a header value or the rare strings of another file.
 
 mod export;
 mod related;
+mod similar;
 
 use authoring::search::SearchPage;
 use client::{coverage::Verdict, hints::Term};
@@ -18,6 +19,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
         .routes(routes!(search))
         .routes(routes!(export::export_search))
         .routes(routes!(related::search_related))
+        .routes(routes!(similar::draft_similar_rule))
+        .routes(routes!(similar::search_similar))
 }
 
 #[derive(Deserialize, ToSchema)]

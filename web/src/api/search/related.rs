@@ -31,7 +31,7 @@ pub(super) struct SearchRelated {
     cursor: Option<String>,
 }
 
-/// One page of a search for related files. Each item has `findings`.
+/// One page of a search for related or similar files. Each item has `findings`.
 #[derive(Serialize, ToSchema)]
 pub(super) struct RelatedPage {
     #[serde(flatten)]
@@ -56,15 +56,27 @@ pub(super) async fn search_related(
     Json(request): Json<SearchRelated>,
 ) -> Result<Json<RelatedPage>, ApiError> {
     let SearchRelated { by, value, serial, corpora, cursor } = request;
-    let corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
-    let request = v1::SearchRequest {
-        tenant: scope.tenant().to_string(),
-        pattern: Some(by.pattern(&value, serial.as_deref())),
-        corpora: corpora.clone(),
-        cursor: cursor.unwrap_or_default(),
-        ..v1::SearchRequest::default()
-    };
-    let mut search = SearchPage::from(scope.cluster().search(request).await?);
-    let findings_coverage = Box::pin(findings::attach_to_matches(&scope, corpora, &mut search.items)).await?;
-    Ok(Json(RelatedPage { search, findings_coverage }))
+    RelatedPage::search(&scope, by.pattern(&value, serial.as_deref()), &corpora, cursor).await.map(Json)
+}
+
+impl RelatedPage {
+    /// Searches the page at `cursor`, and adds the findings of its matches.
+    pub(super) async fn search(
+        scope: &Scope,
+        pattern: v1::SearchPattern,
+        corpora: &[Name],
+        cursor: Option<String>,
+    ) -> Result<Self, ApiError> {
+        let corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
+        let request = v1::SearchRequest {
+            tenant: scope.tenant().to_string(),
+            pattern: Some(pattern),
+            corpora: corpora.clone(),
+            cursor: cursor.unwrap_or_default(),
+            ..v1::SearchRequest::default()
+        };
+        let mut search = SearchPage::from(scope.cluster().search(request).await?);
+        let findings_coverage = Box::pin(findings::attach_to_matches(scope, corpora, &mut search.items)).await?;
+        Ok(Self { search, findings_coverage })
+    }
 }

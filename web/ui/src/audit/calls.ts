@@ -23,6 +23,7 @@ export const CALLS = new Map([
   ["Policy/SetDefaultSeverity", "Change a default severity"],
   ["OnDemand/ScanFile", "Scan or upload file"],
   ["Search/Find", "Search files"],
+  ["Search/CountStrings", "Draft a rule for similar files"],
   ["Search/LookUp", "Look up hashes or paths"],
   ["Search/ListHosts", "List hosts"],
   ["Search/PreviewHosts", "Preview hosts"],

@@ -185,6 +185,7 @@ fn check_file_commands(user: &User<'_>) -> Result<()> {
     user.expect_output(&format!("file strings {sha256}"), "ascii")?;
     user.expect_output(&format!("file hex {sha256}"), "0x00000000")?;
     user.expect_error(&format!("file related {sha256}"), "only PE files")?;
+    user.expect_error(&format!("file similar {sha256} --not {sha256}"), "both a sample and rejected")?;
     check_report_commands(user, sha256)?;
     let added = user.objects(&format!("suppression add --sha256 {sha256} --reason known"))?;
     let id = added[0]["id"].as_str().context("the suppression has no ID")?;

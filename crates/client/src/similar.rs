@@ -1,0 +1,71 @@
+//! The requests with which a client chooses a file's rare strings.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use protocol::{
+    ConvertError,
+    v1::{self, search_client::SearchClient},
+};
+
+use crate::{
+    Cluster, Error, Result,
+    locate::{Located, member_sha256, read_first},
+    rule_tests::TEST_SETUP_TIMEOUT,
+};
+
+const OPERATION: &str = "search for similar files";
+
+impl Cluster {
+    /// Returns the candidates among the strings of `file` that the caller's role may read.
+    pub fn candidate_strings<'a>(&'a self, file: &'a Located) -> BoxFuture<'a, Result<v1::CandidateStrings>> {
+        Box::pin(async move {
+            let inspection = v1::Inspection { candidates: v1::StringScope::All.into(), ..Default::default() };
+            self.inspect_located(file, inspection).await?.candidates.ok_or_else(unsupported)
+        })
+    }
+
+    /// Returns for each of the `strings` whether `file` has it.
+    pub fn has_strings<'a>(
+        &'a self,
+        file: &'a Located,
+        strings: &'a [v1::StringPattern],
+    ) -> BoxFuture<'a, Result<Vec<bool>>> {
+        Box::pin(async move {
+            let inspection = v1::Inspection { wanted_strings: strings.to_vec(), ..Default::default() };
+            let answers = self.inspect_located(file, inspection).await?.has_wanted_strings;
+            if answers.len() == strings.len() { Ok(answers) } else { Err(unsupported()) }
+        })
+    }
+
+    /// Counts the contents that have each string in a random sample. Returns one result for each corpus.
+    pub fn count_strings(&self, request: v1::CountStringsRequest) -> BoxFuture<'_, Result<Vec<v1::SampleResult>>> {
+        Box::pin(async move {
+            let strings = request.strings.len();
+            let timeout = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
+            let count = |channel, request: v1::CountStringsRequest| async move {
+                SearchClient::new(channel).count_strings(request).await
+            };
+            let response: v1::CountStringsResponse =
+                self.call_new_service_with_timeout(timeout, OPERATION, request, count).await?;
+            if response.samples.iter().any(|sample| sample.sampled_files > 0 && sample.string_counts.len() != strings) {
+                return Err(ConvertError::Missing { field: "string_counts" }.into());
+            }
+            Ok(response.samples)
+        })
+    }
+
+    async fn inspect_located(&self, content: &Located, inspection: v1::Inspection) -> Result<v1::InspectFileResponse> {
+        let inspect = |file: v1::StoredFile| {
+            let member_sha256 = member_sha256(&file, content.sha256);
+            self.inspect_file(file, v1::Inspection { member_sha256, ..inspection.clone() })
+        };
+        let (_, response) = read_first(content.candidates(), inspect).await?;
+        Ok(response)
+    }
+}
+
+/// Returns the error for a leader of release 0.6, which ignores the fields that it does not know.
+fn unsupported() -> Error {
+    Error::Unsupported { operation: OPERATION.to_owned() }
+}

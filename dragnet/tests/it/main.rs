@@ -71,6 +71,7 @@ mod scan_buckets;
 mod scan_start;
 mod search;
 mod shadow;
+mod similar;
 mod sql;
 mod storage;
 mod systemd;

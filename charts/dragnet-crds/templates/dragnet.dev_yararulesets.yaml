@@ -752,7 +752,7 @@ spec:
                 nullable: true
                 type: string
               rules:
-                description: Number of rules in the active version.
+                description: Number of rules in the active version. A file whose rules cannot run separately counts once.
                 format: int64
                 nullable: true
                 type: integer

@@ -169,8 +169,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
         ("matched", right),
         ("findings", right),
         ("exceptions", right),
-        ("new units", right),
-        ("reused", right),
+        ("rules", left),
         ("eta", left),
     ]);
     for hunt in &hunts {
@@ -186,8 +185,7 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             count(receipt.outcomes.matched),
             count(receipt.findings),
             count(receipt.exceptions()),
-            count(units_new.into()),
-            count(units_carried.into()),
+            describe_new_rules(units_new, units_carried).to_owned(),
             estimator.estimate(hunt).map_or("-".to_owned(), |eta| eta.text()),
         ]);
     }
@@ -245,6 +243,16 @@ fn state(hunt: &v1::Hunt) -> String {
         _ if hunt.awaits_approval() => "held".to_owned(),
         (state, _) if has_overdue_listing(hunt) => format!("{}, listing overdue", state_name(state).replace('_', " ")),
         (state, _) => state_name(state).replace('_', " "),
+    }
+}
+
+/// Describes which rules of a version are new. It gives no numbers, because a unit can have several rules.
+fn describe_new_rules(units_new: u32, units_carried: u32) -> &'static str {
+    match (units_new, units_carried) {
+        (0, 0) => "-",
+        (0, _) => "none new",
+        (_, 0) => "all new",
+        _ => "some new",
     }
 }
 

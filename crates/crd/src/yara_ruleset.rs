@@ -224,7 +224,7 @@ pub struct YaraRulesetStatus {
     /// Digest of the active version's rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Number of rules in the active version.
+    /// Number of rules in the active version. A file whose rules cannot run separately counts once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<i64>,
     /// Number of rules that are new or changed since the previous version. Only these run again.

@@ -388,7 +388,7 @@ fn failure_to_write_findings_is_reported_without_an_eta() {
     assert!(waiting["done_in_s"].is_null(), "{waiting}");
     let text = cluster.ok(&["hunt", "list"]);
     let line = "words in files: 1 segment will be retried; last error: failed to write findings";
-    assert!(text.contains(line), "{text}");
+    assert!(text.contains(line) && text.contains("  all new  "), "{text}");
 
     fs::remove_file(findings).unwrap();
     eventually("the hunt catches up", || hunt()["state"] == "caught_up");

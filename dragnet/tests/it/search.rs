@@ -185,7 +185,7 @@ fn selective_rules_are_pushed_first(web: &Web) {
     let pushed = cluster.run(&["rules", "push", both, "--selective-first"]);
     assert!(stderr(&pushed).contains("pushed both version 1 without 1 rule: broad\n"), "{pushed:?}");
     assert!(
-        stdout(&pushed).contains("both version 2") && stdout(&pushed).contains("1 unit new, 1 reused"),
+        stdout(&pushed).contains("both version 2") && stdout(&pushed).contains("1 rule new, 1 reused"),
         "{pushed:?}"
     );
     let repeated = cluster.run(&["rules", "push", both, "--selective-first"]);

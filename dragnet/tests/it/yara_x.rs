@@ -65,7 +65,7 @@ fn rulesets_of_both_engines_hunt_together_and_switch_only_on_request() {
     assert_eq!((&again["engine"], &again["created"]), (&json!("yara-x"), &json!(false)));
 
     let text = fixture.ok(&["rules", "push", "classic.yar", "--engine", "yara-x"]);
-    assert!(text.contains("1 unit new, 0 reused\nthe engine changes from libyara to yara-x"), "{text}");
+    assert!(text.contains("1 rule new, 0 reused\nthe engine changes from libyara to yara-x"), "{text}");
     assert_eq!(findings(&fixture, "classic"), json!([["match", "yara-x"]]));
     let shown = fixture.objects(&["rules", "show", "classic"]).remove(0);
     assert_eq!((&shown["engine"], &shown["versions"][0]["engine"]), (&json!("yara-x"), &json!("libyara")));

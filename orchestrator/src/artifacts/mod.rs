@@ -178,7 +178,7 @@ impl Artifacts {
     /// fails. The next push then retries it.
     async fn rescan_hunts_using(&self, digest: Digest) -> bool {
         let hunts = self.replica.view.read(|state| hunts_with(state, digest));
-        tracing::warn!(%digest, hunts = hunts.len(), "stored ruleset has incorrect units; rescanning its hunts");
+        tracing::warn!(%digest, hunts = hunts.len(), "stored ruleset was split into rules incorrectly; rescanning its hunts");
         if hunts.is_empty() {
             return true;
         }

@@ -145,7 +145,7 @@ fn costs_of(units: &[Digest], costs: &Bytes) -> Vec<v1::UnitCost> {
     let known: BTreeMap<Digest, StoredCost> = match serde_json::from_slice::<UnitCosts>(costs) {
         Ok(costs) if costs.format == UnitCosts::FORMAT => costs.units,
         Ok(_) | Err(_) => {
-            tracing::warn!(object = keys::UNIT_COSTS, "ignoring unreadable unit costs");
+            tracing::warn!(object = keys::UNIT_COSTS, "ignoring unreadable rule costs");
             return Vec::new();
         }
     };

@@ -128,7 +128,7 @@ impl Runner {
     /// Widens the scan if the earlier results, `prior`, do not cover what the leader assumes.
     async fn adjust_to_prior(&self, target: &mut Target, prior: &Prior, reused: &[Digest]) -> Result<(), InputError> {
         if !self.inputs.has_all_units(target, prior, reused).await? {
-            warn!(ruleset = %target.key, "previous findings refer to unknown units; running a full scan");
+            warn!(ruleset = %target.key, "previous findings refer to unknown rules; running a full scan");
             scan_in_full(target);
         } else if target.from == Some(target.to) {
             // This is a rescan with the same version. The leader lists only the files with no result, so add the files

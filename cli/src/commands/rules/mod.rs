@@ -36,7 +36,7 @@ use types::{Name, RuleRef};
 pub use self::{
     check::compile,
     compile::Options,
-    push::{Priority, default_name, put},
+    push::{Priority, default_name, describe_reuse, put, rule_count},
 };
 pub(super) use self::{
     check::{compile_for_scanners, compile_with_program},

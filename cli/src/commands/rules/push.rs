@@ -193,7 +193,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     let mut corpora: Vec<String> = corpora.iter().map(ToString::to_string).collect();
     corpora.sort();
     corpora.dedup();
-    let lines = describe_changes(&name, &version_ref, before, &pushed, &corpora, priority);
+    let lines = describe_changes(&name, &version_ref, before, &pushed, &artifact, &corpora, priority);
     for line in severity_note.into_iter().chain(lines) {
         ctx.out.line(line)?;
     }
@@ -306,6 +306,7 @@ fn describe_changes(
     version: &str,
     before: Option<&v1::Ruleset>,
     pushed: &v1::PutRulesetResponse,
+    artifact: &RulesetArtifact,
     corpora: &[String],
     priority: Priority,
 ) -> Vec<String> {
@@ -321,8 +322,7 @@ fn describe_changes(
     let priority_changed = before.filter(|before| priority_name(before.priority()) != priority_name(priority.into()));
     let mut lines = Vec::new();
     lines.push(if pushed.created {
-        let (new, carried) = (plural(pushed.units_new.into(), "unit"), count(pushed.units_carried.into()));
-        format!("{name} {version}: {new} new, {carried} reused{corpora_note}")
+        format!("{name} {version}: {}{corpora_note}", describe_reuse(pushed, artifact))
     } else if corpora_changed.is_none() && reactivated.is_none() && priority_changed.is_none() {
         format!("{name} already has these sources as {version}; nothing changed")
     } else {
@@ -335,6 +335,28 @@ fn describe_changes(
         reactivated.map(|before| format!("the ruleset was {} and is active again", state_name(before.state()))),
     );
     lines
+}
+
+/// Counts the new and the reused rules of the version that `artifact` became, as in `2 rules new, 10 reused`.
+pub fn describe_reuse(pushed: &v1::PutRulesetResponse, artifact: &RulesetArtifact) -> String {
+    let rules = rule_count(artifact);
+    let new = u64::from(pushed.units_new);
+    let reused = u64::from(pushed.units_carried);
+    if reused == 0 {
+        format!("{} new, 0 reused", plural(rules, "rule"))
+    } else if new == 0 {
+        format!("0 rules new, {} reused", count(rules))
+    } else if new + reused == rules {
+        format!("{} new, {} reused", plural(new, "rule"), count(reused))
+    } else {
+        // The leader counts units, and does not say whether those with several rules are among the new ones.
+        format!("{}, of which at least {} new and {} reused", plural(rules, "rule"), count(new), count(reused))
+    }
+}
+
+/// Counts the rules of an artifact. A source that cannot be split is one unit with several rules.
+pub fn rule_count(artifact: &RulesetArtifact) -> u64 {
+    artifact.units.iter().map(|unit| unit.rules.len() as u64).sum()
 }
 
 /// Pushes a compiled ruleset to the cluster. Unless `allow_changes` is set, the leader refuses to return the ruleset
@@ -383,13 +405,32 @@ fn sanitize_name(text: &str) -> String {
 mod tests {
     use super::*;
 
+    fn artifact_of(text: &str) -> RulesetArtifact {
+        rules::split(vec![types::RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }])
+    }
+
+    #[test]
+    fn counts_stay_true_if_a_unit_has_several_rules() {
+        let describe = |artifact: &RulesetArtifact, units_new: u32, units_carried: u32| {
+            let pushed = v1::PutRulesetResponse { units_new, units_carried, ..v1::PutRulesetResponse::default() };
+            describe_reuse(&pushed, artifact)
+        };
+        let mut artifact = artifact_of("rule a { condition: true } rule b { condition: false }");
+        assert_eq!(describe(&artifact, 1, 1), "1 rule new, 1 reused");
+        artifact.units[0].rules.push("c".to_owned());
+        assert_eq!(describe(&artifact, 2, 0), "3 rules new, 0 reused");
+        assert_eq!(describe(&artifact, 0, 2), "0 rules new, 3 reused");
+        assert_eq!(describe(&artifact, 1, 1), "3 rules, of which at least 1 new and 1 reused");
+    }
+
     #[test]
     fn push_reports_what_changed() {
+        let artifact = artifact_of("rule a { condition: true }");
         let name: Name = "web".parse().unwrap();
         let describe = |before: Option<&v1::Ruleset>, created, corpora: &[&str]| {
             let pushed = v1::PutRulesetResponse { created, units_new: 1, ..v1::PutRulesetResponse::default() };
             let corpora: Vec<_> = corpora.iter().map(ToString::to_string).collect();
-            describe_changes(&name, "version 2 (ab)", before, &pushed, &corpora, Priority::Sweep)
+            describe_changes(&name, "version 2 (ab)", before, &pushed, &artifact, &corpora, Priority::Sweep)
         };
         let ruleset = |state: v1::RulesetState, corpora: &[&str]| v1::Ruleset {
             state: state.into(),
@@ -398,7 +439,7 @@ mod tests {
         };
         let active = ruleset(v1::RulesetState::Active, &["b", "a"]);
         let retired = ruleset(v1::RulesetState::Retired, &[]);
-        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 unit new, 0 reused"]);
+        assert_eq!(describe(None, true, &[]), ["web version 2 (ab): 1 rule new, 0 reused"]);
         let unchanged = ["web already has these sources as version 2 (ab); nothing changed"];
         assert_eq!(describe(Some(&active), false, &["a", "b"]), unchanged);
         let corpora_note = ["web: same sources as version 2 (ab); now hunts in all corpora (was b, a)"];

@@ -71,7 +71,8 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
         return ctx.out.line("no rulesets yet; push one: dragnet rules push my-rules/");
     }
     let (left, right) = (Align::Left, Align::Right);
-    let columns = [("name", left), ("version", right), ("digest", left), ("units", right), ("sources", right)];
+    // The leader counts units, and a source that cannot be split is one unit with several rules.
+    let columns = [("name", left), ("version", right), ("digest", left), ("min. rules", right), ("sources", right)];
     let more = [("state", left), ("priority", left), ("pushed", left), ("engine", left), ("hunts in", left)];
     let mut table = Table::new(&[columns, more].concat());
     for ruleset in &rulesets {
@@ -130,7 +131,7 @@ fn version_table(versions: &[VersionRow]) -> Table {
     let mut columns = vec![
         ("version", right),
         ("pushed", Align::Left),
-        ("new units", right),
+        ("new", right),
         ("reused", right),
         ("dropped", right),
         ("disabled", right),

@@ -59,7 +59,7 @@ const EXIT_NO_SANDBOX: u8 = 4;
 pub enum Task {
     /// Check whether the rules compile
     Compile,
-    /// Split the rules into independently scannable units
+    /// Split the sources into rules that can run separately
     Split,
 }
 

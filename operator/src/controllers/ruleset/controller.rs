@@ -389,9 +389,9 @@ async fn sync(
         Some(Step::Push) => {
             let pushed = push(ruleset, key, report, client, ctx, shared).await?;
             let number = pushed.version.as_ref().map_or(0, |version| version.number);
-            let v1::PutRulesetResponse { created, units_new, units_carried, .. } = pushed;
+            let v1::PutRulesetResponse { created, units_carried, .. } = pushed;
             let note = match created {
-                true => format!("version {number} is active: {units_new} rules are new, {units_carried} are unchanged"),
+                true => format!("version {number} is active; only new and changed rules run again"),
                 false => format!("version {number} now applies to the corpora in the spec"),
             };
             ctx.event(ruleset, "Pushed", note).await;

@@ -47,7 +47,7 @@ use self::{
     steps::{Demo, Summary},
 };
 use crate::up::{
-    self, StatusCallback,
+    self, ChosenPorts, StatusCallback,
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, Settings},
@@ -110,9 +110,16 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     let layout = Layout::create(&root)?;
     let lock = layout.lock()?;
+    let chosen_ports = ChosenPorts { web: web.port(), metrics: None };
     // Include the ports of the key-value servers, although their dataset is not built yet.
-    let offsets = if packages::has_dpkg() { up::kv::port_offsets(package_dataset::SHARDS) } else { Vec::new() };
-    let port = up::choose_base(port, 3, &offsets).await?;
+    let kv_ports = |base: u16| {
+        if packages::has_dpkg() {
+            up::kv::planned_ports(base, package_dataset::SHARDS, chosen_ports)
+        } else {
+            Vec::new()
+        }
+    };
+    let port = up::choose_base(port, 3, chosen_ports, kv_ports).await?;
     if is_default_dir {
         layout.clear(&lock)?;
     }
@@ -122,6 +129,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     let settings = Settings::merge(None, Some(port), Some(3))?.with_group(group, no_group);
     up::prepare(&layout, &settings, &KvConfig::default()).await?;
+    let cluster_ports = [settings.member_ports(), kv_ports(port)].concat();
 
     let (notices, receive_notices) = sync_channel(MAX_NOTICES);
     let on_status: StatusCallback = Arc::new(move |line: &str| {
@@ -148,12 +156,13 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         cluster: &cluster,
         examples: &examples,
         dir_selection,
+        chosen_ports,
         memory: &memory,
         notices: receive_notices,
         started,
     };
     let run = async {
-        let web_url = web.start(local.config()).await;
+        let web_url = web.start(local.config(), &cluster_ports).await;
         local.set_web_url(web_url);
         Box::pin(demo.run(&mut local, &web)).await
     };

@@ -131,7 +131,7 @@ async fn serving_version(admin: &str) -> Option<String> {
 
 /// Reads the lookup counters from the worker's metrics.
 pub(super) async fn lookups(kv: &KvConfig) -> Result<Lookups> {
-    let port = kv.metrics_port().context("the worker has no metrics port")?;
+    let port = kv.metrics_port(0).context("the worker has no metrics port")?;
     let text = get(&format!("127.0.0.1:{port}"), "/metrics").await?;
     let sum = |name: &str| -> u64 {
         let is_match = |line: &&str| line.starts_with(&format!("dragnet_enrichment_{name}_total{{"));

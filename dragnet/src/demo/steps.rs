@@ -36,7 +36,7 @@ use super::{
     results::{self, FindingsSummary},
     scope, sweep,
 };
-use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout, web::LocalWeb};
+use crate::up::{ChosenPorts, cluster::LocalCluster, kv::KvConfig, layout::Layout, web::LocalWeb};
 
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
@@ -56,6 +56,7 @@ pub(super) struct Demo<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) examples: &'a Examples,
     pub(super) dir_selection: DirSelection,
+    pub(super) chosen_ports: ChosenPorts,
     pub(super) memory: &'a MemoryTracker,
     /// Notices about processes that exited and were restarted.
     pub(super) notices: Receiver<String>,
@@ -200,7 +201,7 @@ impl Demo<'_> {
         let mut settings = local.config().settings.clone();
         settings =
             settings.with_datasets(vec![dataset.url().to_owned()], Vec::new(), Some(package_dataset::SHARDS), false);
-        let kv = KvConfig::from_settings(&settings).await?.with_own_shards();
+        let kv = KvConfig::from_settings(&settings, self.chosen_ports).await?.with_own_shards();
         local.set_datasets(settings, kv);
         Ok(Some((dataset, version)))
     }

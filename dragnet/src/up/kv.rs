@@ -15,22 +15,26 @@ use dataset::Repository;
 use serde_json::json;
 use types::Name;
 
-use super::layout::{Layout, Settings};
+use super::{
+    layout::{Layout, Settings},
+    ports::ChosenPorts,
+};
 
 pub(crate) const MAX_SERVERS: u16 = 8;
 /// Offset of the first key-value server's client port. All port offsets in this module are relative to the first
-/// orchestrator's port.
+/// orchestrator's port. Each starts a range of 10 ports: up to 8 for servers or cells, and 2 for [`ChosenPorts`].
 const CLIENT_PORT_OFFSET: u16 = 20;
 const ADMIN_PORT_OFFSET: u16 = 40;
 const METRICS_PORT_OFFSET: u16 = 10;
 /// Timeout for reading a dataset's announcement, which is one small object.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the ports that the worker and the key-value servers need. Each port is given as an offset from the first
-/// orchestrator's port.
-pub(crate) fn port_offsets(servers: u16) -> Vec<u16> {
-    let servers = (0..servers).flat_map(|server| [CLIENT_PORT_OFFSET + server, ADMIN_PORT_OFFSET + server]);
-    servers.chain([METRICS_PORT_OFFSET]).collect()
+/// Returns the ports that the worker and the key-value servers will need once they have a dataset. `port` is the first
+/// orchestrator's.
+pub(crate) fn planned_ports(port: u16, servers: u16, chosen: ChosenPorts) -> Vec<u16> {
+    let config = KvConfig { port, chosen, ..KvConfig::default() };
+    let servers = (0..servers).flat_map(|server| [config.client_port(server), config.admin_port(server)]);
+    servers.chain([config.port_in_range(METRICS_PORT_OFFSET, 0)]).collect()
 }
 
 /// A locally served dataset.
@@ -54,11 +58,12 @@ pub(crate) struct KvConfig {
     /// per server.
     own_shards: bool,
     port: u16,
+    chosen: ChosenPorts,
 }
 
 impl KvConfig {
     /// Reads the name and key prefix of each dataset in `settings`, and assigns database numbers.
-    pub(crate) async fn from_settings(settings: &Settings) -> Result<Self> {
+    pub(crate) async fn from_settings(settings: &Settings, chosen: ChosenPorts) -> Result<Self> {
         let mut datasets: Vec<LocalDataset> = Vec::new();
         for url in &settings.datasets {
             let dataset = resolve(url).await.with_context(|| {
@@ -69,7 +74,7 @@ impl KvConfig {
         let servers = settings.kv_servers.max(1);
         assign_databases(&mut datasets, servers)?;
         let external = settings.kv.clone();
-        Ok(Self { datasets, external, servers, own_shards: false, port: settings.port })
+        Ok(Self { datasets, external, servers, own_shards: false, port: settings.port, chosen })
     }
 
     /// Makes each server fetch only the shard for its own hash slots. Every dataset version must have one shard per
@@ -87,12 +92,13 @@ impl KvConfig {
     /// Returns all required ports other than the orchestrators'.
     pub(crate) fn ports(&self) -> Vec<u16> {
         let servers = (0..self.servers()).flat_map(|server| [self.client_port(server), self.admin_port(server)]);
-        servers.chain(self.metrics_port()).collect()
+        servers.chain(self.metrics_port(0)).collect()
     }
 
-    /// Returns the first worker's metrics port, which is opened only if datasets are configured.
-    pub(crate) fn metrics_port(&self) -> Option<u16> {
-        (!self.datasets.is_empty() || !self.external.is_empty()).then_some(self.port + METRICS_PORT_OFFSET)
+    /// Returns a worker's metrics port, which is opened only if datasets are configured. `worker` counts from 0.
+    pub(crate) fn metrics_port(&self, worker: u16) -> Option<u16> {
+        let has_datasets = !self.datasets.is_empty() || !self.external.is_empty();
+        has_datasets.then(|| self.port_in_range(METRICS_PORT_OFFSET, worker))
     }
 
     /// Returns the address of each server's HTTP admin endpoint.
@@ -101,11 +107,15 @@ impl KvConfig {
     }
 
     fn client_port(&self, server: u16) -> u16 {
-        self.port + CLIENT_PORT_OFFSET + server
+        self.port_in_range(CLIENT_PORT_OFFSET, server)
     }
 
     fn admin_port(&self, server: u16) -> u16 {
-        self.port + ADMIN_PORT_OFFSET + server
+        self.port_in_range(ADMIN_PORT_OFFSET, server)
+    }
+
+    fn port_in_range(&self, offset: u16, index: u16) -> u16 {
+        self.chosen.nth_other(self.port + offset, index)
     }
 
     /// Returns the worker's additional arguments for datasets.
@@ -255,6 +265,20 @@ mod tests {
 
     fn joined(args: Vec<OsString>) -> String {
         args.into_iter().map(|arg| arg.into_string().unwrap()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn ports_skip_those_that_the_user_chose() {
+        let unchanged = kv(vec![dataset("packages", "")], 2);
+        assert_eq!(unchanged.ports(), [7621, 7641, 7622, 7642, 7611]);
+        let chosen = ChosenPorts { web: Some(7611), metrics: Some(7622) };
+        let moved = KvConfig { chosen, ..unchanged };
+        assert_eq!(moved.ports(), [7621, 7641, 7623, 7642, 7612]);
+        assert_eq!(moved.ports(), planned_ports(7601, 2, chosen));
+
+        // The last cell's worker stays below the first server.
+        let chosen = ChosenPorts { web: Some(7611), metrics: Some(7612) };
+        assert_eq!(KvConfig { chosen, ..moved }.metrics_port(crate::up::site::MAX_CELLS - 1), Some(7620));
     }
 
     #[test]

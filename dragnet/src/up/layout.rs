@@ -207,9 +207,14 @@ impl Settings {
         Self { retention_ms: given.or(self.retention_ms).filter(|ms| *ms > 0), ..self }
     }
 
+    /// Returns the port of each member, or of a site's router.
+    pub(crate) fn member_ports(&self) -> Vec<u16> {
+        (0..self.orchestrators).map(|member| self.port + member).collect()
+    }
+
     /// Returns the `HOST:PORT` of each member, or of a site's router.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        (0..self.orchestrators).map(|member| format!("127.0.0.1:{}", self.port + member)).collect()
+        self.member_ports().into_iter().map(|port| format!("127.0.0.1:{port}")).collect()
     }
 }
 

@@ -39,7 +39,7 @@ use cli::{
 };
 use outbound::Keyring;
 
-pub(crate) use ports::choose_base;
+pub(crate) use ports::{ChosenPorts, choose_base};
 pub(crate) use process::StatusCallback;
 
 use self::{
@@ -221,8 +221,11 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = settings.with_storage_profiles(storage_profiles, no_storage_profiles)?;
     let settings = settings.with_retention(retention);
     let mut settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
-    let kv = KvConfig::from_settings(&settings).await?;
+    let chosen = ChosenPorts { web: web.port(), metrics: metrics.port() };
+    let kv = KvConfig::from_settings(&settings, chosen).await?;
     settings.dark_reads.check(&kv)?;
+    let cluster_ports = [settings.member_ports(), other_ports(&settings, &kv)].concat();
+    chosen.check_metrics(&cluster_ports)?;
     let mut metrics = MetricsServer::new(metrics, &layout)?;
     let is_new_storage = settings.storage != remembered_storage && restore.is_none();
     if let Some(backup) = &restore {
@@ -246,7 +249,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let mut cluster = LocalCluster::new(config, Arc::new(print_status));
     let mut web = LocalWeb::new(web, Arc::new(print_status));
     let start = async {
-        let web_url = web.start(cluster.config()).await;
+        let web_url = web.start(cluster.config(), &cluster_ports).await;
         cluster.set_web_url(web_url);
         cluster.start().await?;
         let metrics_address = metrics.start([cluster.metrics_targets(), web.metrics_targets()].concat())?;
@@ -285,11 +288,16 @@ async fn check_storage(settings: &Settings, is_new: bool) -> Result<()> {
 pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
-    let others = [kv.ports(), site::ports(settings, kv)].concat();
+    let others = other_ports(settings, kv);
     ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped).await?;
     permissions::create_dirs(layout, settings)?;
     Keyring::create(&layout.keyring())?;
     metrics::create_token(layout)
+}
+
+/// Returns the ports that a cluster needs besides those of its members or its router.
+fn other_ports(settings: &Settings, kv: &KvConfig) -> Vec<u16> {
+    [kv.ports(), site::ports(settings, kv)].concat()
 }
 
 /// Flushes the output, and waits for a signal or for the cluster to fail.
@@ -335,7 +343,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: Socke
         let dir = layout.root().to_string_lossy();
         let mut summary = serde_json::json!({
             "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
-            "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port().map(|port| format!("127.0.0.1:{port}"))
+            "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port(0).map(|port| format!("127.0.0.1:{port}"))
         });
         summary["all_metrics"] = metrics.to_string().into();
         if let Some(url) = &settings.storage {

@@ -1,8 +1,9 @@
-//! Checks ports before any process starts, so that a conflict gives a clear error instead of a log entry.
+//! Keeps a cluster's ports apart, and checks them before any process starts, so that a conflict gives a clear error
+//! instead of a log entry.
 
 use std::{io::ErrorKind, net::TcpListener, time::Duration};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use cli::report::UsageError;
 use tokio::time::{Instant, sleep};
 
@@ -11,22 +12,73 @@ use super::{DEFAULT_PORT, print_status};
 /// Distance between candidate base ports when searching for free ports. The first orchestrator listens on the base
 /// port.
 const STEP: u16 = 10;
+/// Maximum number of base ports that a search tries.
+const MAX_BASES: usize = 200;
+const UNAVAILABLE: &str = "the required ports are not available";
 
-/// Returns the base port for a new cluster. Fails if `given` cannot be used. Without it, avoids and reports a conflict
-/// at the default ports.
-pub(crate) async fn choose_base(given: Option<u16>, members: u16, offsets: &[u16]) -> Result<u16> {
-    if let Some(base) = given {
-        let others: Vec<_> = offsets.iter().map(|offset| base + offset).collect();
-        return check_free(base, members, &others, Duration::ZERO, false).await.map(|()| base);
+/// The ports that the user chose with `--web-port` and `--metrics-listen`. Ports that follow from `--port` skip them,
+/// except those of orchestrators, which identify each other by address.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ChosenPorts {
+    pub(crate) web: Option<u16>,
+    pub(crate) metrics: Option<u16>,
+}
+
+impl ChosenPorts {
+    fn contains(self, port: u16) -> bool {
+        self.web == Some(port) || self.metrics == Some(port)
     }
-    let Some(taken) = first_taken(required(DEFAULT_PORT, members, offsets))? else { return Ok(DEFAULT_PORT) };
-    let base =
-        free_base(DEFAULT_PORT, members, offsets).context("failed to find free ports; choose them with --port")?;
-    print_status(&format!(
-        "port {taken} on 127.0.0.1 is in use by another program, so the cluster uses ports from {base}; choose others \
-         with --port"
-    ));
-    Ok(base)
+
+    /// Returns the port at `index` among those from `first` up that the user did not choose.
+    pub(super) fn nth_other(self, first: u16, index: u16) -> u16 {
+        let mut others = (first..=u16::MAX).filter(|port| !self.contains(*port));
+        others.nth(usize::from(index)).expect("--port leaves room for the ports that follow from it")
+    }
+
+    /// Fails if `--metrics-listen` names one of the cluster's ports. Unlike the web server, it has no fallback.
+    pub(super) fn check_metrics(self, cluster_ports: &[u16]) -> Result<()> {
+        let Some(port) = self.metrics.filter(|port| cluster_ports.contains(port)) else { return Ok(()) };
+        let error = anyhow!("the cluster itself needs port {port}; choose another one with --metrics-listen");
+        Err(error.context(UsageError(UNAVAILABLE.to_owned())))
+    }
+}
+
+/// Returns the base port for a new cluster. Fails if `given` cannot be used. Without it, avoids the `chosen` ports, and
+/// avoids and reports a conflict at the default ports.
+///
+/// `others` returns the ports that a cluster with a certain base port needs besides its members'.
+pub(crate) async fn choose_base(
+    given: Option<u16>,
+    members: u16,
+    chosen: ChosenPorts,
+    others: impl Fn(u16) -> Vec<u16>,
+) -> Result<u16> {
+    if let Some(base) = given {
+        return check_free(base, members, &others(base), Duration::ZERO, false).await.map(|()| base);
+    }
+    let mut conflict = None;
+    for base in (DEFAULT_PORT..u16::MAX).step_by(STEP.into()).take(MAX_BASES) {
+        if (base..base + members).any(|port| chosen.contains(port)) {
+            continue;
+        }
+        if let Some(taken) = first_taken((base..base + members).chain(others(base)))? {
+            conflict = conflict.or(Some(taken));
+            continue;
+        }
+        if let Some(taken) = conflict {
+            print_status(&format!(
+                "port {taken} on 127.0.0.1 is in use by another program, so the cluster uses ports from {base}; choose \
+                 others with --port"
+            ));
+        }
+        return Ok(base);
+    }
+    bail!("failed to find free ports; choose them with --port");
+}
+
+/// Occupies `ports` until the listeners are dropped. Skips those that are in use, which the caller has checked.
+pub(super) fn hold(ports: &[u16]) -> Vec<TcpListener> {
+    ports.iter().filter_map(|port| TcpListener::bind(("127.0.0.1", *port)).ok()).collect()
 }
 
 /// Fails if a required port is in use. The error names the port and suggests a fix.
@@ -35,7 +87,7 @@ pub(crate) async fn choose_base(given: Option<u16>, members: u16, offsets: &[u16
 /// reports the conflict at once. `fixed` is true if the cluster already exists and cannot change its ports.
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     let free = wait_until_free(first, members, others, timeout, fixed).await;
-    free.context(UsageError("the required ports are not available".to_owned()))
+    free.context(UsageError(UNAVAILABLE.to_owned()))
 }
 
 async fn wait_until_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
@@ -74,7 +126,7 @@ async fn wait_until_free(first: u16, members: u16, others: &[u16], timeout: Dura
 fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());
-    bases.take(200).find(|base| matches!(first_taken(required(*base, members, offsets)), Ok(None)))
+    bases.take(MAX_BASES).find(|base| matches!(first_taken(required(*base, members, offsets)), Ok(None)))
 }
 
 /// Returns the ports `base..base + members`, and `base + offset` for each of `offsets`.
@@ -96,6 +148,14 @@ fn first_taken(ports: impl Iterator<Item = u16>) -> Result<Option<u16>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn metrics_cannot_have_a_port_of_the_cluster() {
+        let chosen = ChosenPorts { web: Some(7601), metrics: Some(7602) };
+        chosen.check_metrics(&[7601]).unwrap();
+        let error = format!("{:#}", chosen.check_metrics(&[7601, 7602]).unwrap_err());
+        assert!(error.contains("needs port 7602; choose another one with --metrics-listen"), "{error}");
+    }
 
     #[tokio::test]
     async fn port_conflict_error_suggests_a_fix() {

@@ -112,8 +112,8 @@ pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> Result<Proce
     if let Some(path) = &settings.storage_profiles {
         flag("--storage-profiles", path.into());
     }
-    let metrics = if let Some(port) = kv.metrics_port() {
-        let address = format!("127.0.0.1:{}", port + index);
+    let metrics = if let Some(port) = kv.metrics_port(index) {
+        let address = format!("127.0.0.1:{port}");
         flag("--metrics-listen", address.as_str().into());
         flag("--local-auth", layout.objects().into());
         MetricsPort::public(address)

@@ -17,6 +17,7 @@ use super::{
     group::ProcessGroup,
     layout::Layout,
     metrics::{MetricsPort, Targets},
+    ports,
     process::{ProcessSpec, StatusCallback},
 };
 
@@ -36,6 +37,13 @@ pub(crate) struct Args {
     /// Do not start the web server
     #[arg(long, conflicts_with = "web_port")]
     no_web: bool,
+}
+
+impl Args {
+    /// Returns the port that the user chose.
+    pub(crate) fn port(self) -> Option<u16> {
+        self.web_port.filter(|port| *port != 0)
+    }
 }
 
 /// The web server's process. It is supervised separately from the cluster's processes.
@@ -61,15 +69,15 @@ impl LocalWeb {
     /// fails to start.
     ///
     /// Call this before starting the orchestrators, which need the URL. The URL is not known in advance, because the
-    /// server picks another port if the requested port is in use.
-    pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<Url> {
+    /// server picks another port if the requested port is in use. It never gets one of `cluster_ports`.
+    pub(crate) async fn start(&mut self, config: &ClusterConfig, cluster_ports: &[u16]) -> Option<Url> {
         let dir = StateDir::of_local_cluster(config.layout.root());
         // Remove the URL file of an earlier run, so that its URL is not mistaken for the new server's.
         _ = fs::remove_file(dir.url_file());
         if self.args.no_web {
             return None;
         }
-        match self.try_start(config, &dir).await {
+        match self.try_start(config, &dir, cluster_ports).await {
             Ok(url) => self.url = Some(url),
             Err(error) => {
                 self.processes.kill_all().await;
@@ -94,15 +102,18 @@ impl LocalWeb {
         self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
     }
 
-    async fn try_start(&mut self, config: &ClusterConfig, dir: &StateDir) -> Result<Url> {
+    async fn try_start(&mut self, config: &ClusterConfig, dir: &StateDir, cluster_ports: &[u16]) -> Result<Url> {
+        // The other processes start later, so their ports would look free to the server.
+        let _held = ports::hold(cluster_ports);
         let port = self.args.web_port.unwrap_or(DEFAULT_PORT);
         self.processes.spawn(spec(config, dir, port)?);
         let url = timeout(START_TIMEOUT, self.processes.wait_for(wait_url(dir), NAME)).await.with_context(|| {
             let log = config.layout.log(NAME);
             format!("the web server did not start within {} s; its log is {}", START_TIMEOUT.as_secs(), log.display())
         })??;
-        if self.args.web_port.is_some_and(|port| port != 0 && url.port_or_known_default() != Some(port)) {
-            self.processes.report(&format!("warning: the web UI is at {url}, and not on port {port}"));
+        if self.args.port().is_some() && url.port_or_known_default() != Some(port) {
+            let reason = if cluster_ports.contains(&port) { ", which the cluster itself needs" } else { "" };
+            self.processes.report(&format!("warning: the web UI is at {url}, and not on port {port}{reason}"));
         }
         Ok(url)
     }

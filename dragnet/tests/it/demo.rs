@@ -29,8 +29,11 @@ fn demo_scans_a_sample_by_default_and_says_so() {
 /// Runs the demo, checks that it shows every step, and returns its output.
 fn run_and_check(args: &[&str]) -> String {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = dragnet(&["up", "--demo", "--scanners", "1", "--web-port", "0"]);
-    command.args(args).arg("--port").arg(free_ports(PORTS).to_string()).arg("--dir").arg(dir.path().join("demo"));
+    let port = free_ports(PORTS);
+    // By default, the worker's metrics would have this port.
+    let web_port = (port + 10).to_string();
+    let mut command = dragnet(&["up", "--demo", "--scanners", "1", "--web-port", &web_port]);
+    command.args(args).arg("--port").arg(port.to_string()).arg("--dir").arg(dir.path().join("demo"));
     let mut demo = Process::spawn(&mut command);
     let status = Wait { timeout: 3 * TIMEOUT, ..Wait::DEFAULT }.until("the demo ends", || demo.try_wait()).unwrap();
     let reported = demo.log();

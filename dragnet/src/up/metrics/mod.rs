@@ -43,6 +43,14 @@ pub(crate) struct Args {
     auth: MetricsAuthArgs,
 }
 
+impl Args {
+    /// Returns the port that the user chose, unless its address cannot conflict with 127.0.0.1.
+    pub(super) fn port(&self) -> Option<u16> {
+        let overlaps = |address: &SocketAddr| address.ip() == Ipv4Addr::LOCALHOST || address.ip().is_unspecified();
+        self.metrics_listen.filter(overlaps).map(|address| address.port())
+    }
+}
+
 /// The port for the merged metrics.
 pub(super) struct MetricsServer {
     /// The listener for `--metrics-listen`, until the server starts.

@@ -133,7 +133,7 @@ pub(super) async fn stop(config: &ClusterConfig, processes: &ProcessGroup) {
 
 /// Returns the ports of the cells' orchestrators and workers.
 pub(super) fn ports(settings: &Settings, kv: &KvConfig) -> Vec<u16> {
-    let ports = |cell: LocalCell| [Some(cell.port), kv.metrics_port().map(|first| first + cell.index)];
+    let ports = |cell: LocalCell| [Some(cell.port), kv.metrics_port(cell.index)];
     settings.local_cells().into_iter().flat_map(ports).flatten().collect()
 }
 

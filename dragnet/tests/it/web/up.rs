@@ -31,6 +31,17 @@ fn busy_port_is_avoided_and_sessions_survive_a_restart() {
 }
 
 #[test]
+fn web_server_leaves_an_orchestrator_its_port() {
+    // The web server tries the 9 following ports.
+    let mut cluster = Cluster::unstarted(testkit::free_ports(10));
+    let port = cluster.port.to_string();
+    cluster.up(&["--port", &port, "--web-port", &port, "--scanners", "1", "--orchestrators", "1"]);
+    let warning = format!("not on port {port}, which the cluster itself needs");
+    assert!(cluster.up_output().contains(&warning), "{}", cluster.up_output());
+    assert_eq!(summary(&cluster)["web"], format!("http://127.0.0.1:{}", cluster.port + 1));
+}
+
+#[test]
 fn cluster_runs_without_the_web_server() {
     let mut cluster = Cluster::start_in(&["--orchestrators", "1", "--web-port", "0"], |dir| {
         fs::create_dir_all(dir.join("data/web")).unwrap();

@@ -1,4 +1,4 @@
-//! Progress bars for hunts and local scans.
+//! Progress bars for hunts and local scans, and a status line for other work.
 
 use std::collections::BTreeMap;
 
@@ -127,6 +127,33 @@ impl Default for ScanBar {
 impl Drop for ScanBar {
     fn drop(&mut self) {
         self.bar.bar.finish_and_clear();
+    }
+}
+
+/// A line of text that is redrawn in place, and removed when it is dropped.
+#[derive(Debug)]
+pub struct StatusLine(ProgressBar);
+
+impl StatusLine {
+    pub fn new() -> Self {
+        let style = ProgressStyle::with_template("  {wide_msg}").expect("the template is a constant");
+        Self(ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout_with_hz(10)).with_style(style))
+    }
+
+    pub fn update(&self, text: String) {
+        self.0.set_message(text);
+    }
+}
+
+impl Default for StatusLine {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
     }
 }
 

@@ -17,7 +17,7 @@ mod shell_quote;
 pub mod skipped;
 mod table;
 
-pub use bar::{HuntBars, ScanBar};
+pub use bar::{HuntBars, ScanBar, StatusLine};
 pub use bytes::hex_dump;
 pub use client::text::{count, escape_bytes, file_name, plural};
 pub use diff::unified_diffs;

@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::post,
 };
-use cli::render::{Out, count, one_line, plural};
+use cli::render::{Out, one_line, plural};
 use client::{
     Cluster,
     alerts::{DestinationReceipt, DestinationSettings, PutDestination, Secret},
@@ -48,7 +48,7 @@ struct Request {
 impl Webhook {
     /// Starts a webhook receiver and registers it as an alert destination. It receives alerts for new findings in
     /// `corpus`.
-    pub(super) async fn add(cluster: &Cluster, corpus: &str, out: &mut Out) -> Result<Self> {
+    pub(super) async fn add(cluster: &Cluster, corpus: &str) -> Result<Self> {
         let listener =
             TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the webhook receiver")?;
         let url = format!("http://{}/alerts", listener.local_addr()?);
@@ -66,7 +66,6 @@ impl Webhook {
         let put = PutDestination { url: Some(Secret::new(&url)), ..PutDestination::new(settings) };
         let secret = cluster.put_destination(&name, put).await?.generated_secret.context("no secret was generated")?;
         let key = SigningKey::new(&outbound::Secret::new(secret.expose()))?;
-        out.line(format!("  dragnet alerts add {NAME} --url {url} --corpus {corpus} --batch-size 1"))?;
         Ok(Self { name, key, requests, _server: server })
     }
 
@@ -91,12 +90,8 @@ impl Webhook {
             due == findings && delivered == due,
             "expected {findings} alerts, one per new finding, but {due} were due and {delivered} delivered"
         );
-        out.line(format!(
-            "  {} arrived with valid signatures, one for each new finding: {} due, {} delivered, {pending} pending",
-            plural(findings, "alert"),
-            count(due),
-            count(delivered)
-        ))?;
+        let alerts = plural(findings, "alert");
+        out.line(format!("  {alerts} arrived with valid signatures, one for each new finding; {pending} pending"))?;
         cluster.delete_destination(&self.name).await?;
         out.flush()
     }
@@ -127,11 +122,13 @@ impl Request {
 
     fn print(&self, out: &mut Out) -> Result<()> {
         let body: Value = serde_json::from_slice(&self.body).context("an alert is not JSON")?;
-        let headers = ["webhook-id", "webhook-signature"].map(|name| (name, Some(self.header(name))));
-        let fields = ["ruleset", "rule", "severity", "path", "discovery", "url"];
-        let fields = fields.map(|name| (name, body["data"][name].as_str()));
-        out.line("  an excerpt from the first request:")?;
-        let mut lines = headers.into_iter().chain(fields).filter_map(|(name, value)| Some((name, value?)));
-        lines.try_for_each(|(name, value)| out.line(format!("    {name:>17}: {}", one_line(value))))
+        let field = |name: &str| one_line(body["data"][name].as_str().unwrap_or("-"));
+        let rule = format!("{}/{}", field("ruleset"), field("rule"));
+        out.line(format!("  first alert: {rule}  [{}]  discovery: {}", field("severity"), field("discovery")))?;
+        // An alert has no link if the web server is off.
+        if let Some(url) = body["data"]["url"].as_str() {
+            out.line(format!("    {}", one_line(url)))?;
+        }
+        Ok(())
     }
 }

@@ -18,8 +18,7 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Failover {
     /// The number of the killed member, counting from 1.
-    pub(super) killed: u16,
-    pub(super) election: Duration,
+    killed: u16,
     killed_at: Instant,
 }
 
@@ -39,7 +38,7 @@ pub(super) async fn kill_leader(local: &LocalCluster, out: &mut Out) -> Result<F
         elapsed(election)
     ))?;
     out.flush()?;
-    Ok(Failover { killed, election, killed_at })
+    Ok(Failover { killed, killed_at })
 }
 
 /// Waits until the killed member is ready again and has caught up with the log. Returns a description of its state.
@@ -53,16 +52,12 @@ pub(super) async fn wait_for_rejoin(local: &LocalCluster, failover: &Failover) -
             && has_rejoined(&own, &leader, &address)
         {
             let state = if own.applied_index == leader.applied_index {
-                "the same state as the leader"
+                "with the same state as the leader"
             } else {
-                "almost caught up"
+                "and has almost caught up"
             };
-            let description = format!(
-                "{name} rejoined as node {}, {} after it was killed; log index {}, {state}",
-                own.node_id,
-                elapsed(failover.killed_at.elapsed()),
-                own.applied_index
-            );
+            let description =
+                format!("{name} rejoined {} after it was killed, {state}", elapsed(failover.killed_at.elapsed()));
             // A member omits its digest if it computed one very recently.
             let have_digests = !own.state_digest.is_empty() && !leader.state_digest.is_empty();
             let is_same_index = own.applied_index == leader.applied_index;

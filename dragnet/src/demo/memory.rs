@@ -1,6 +1,6 @@
 //! Tracks the peak memory of the demo's processes, as reported by the kernel.
 
-use std::{cell::RefCell, collections::BTreeMap, fs, time::Duration};
+use std::{cell::Cell, collections::BTreeMap, fs, time::Duration};
 
 use tokio::time::sleep;
 
@@ -13,17 +13,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Peak memory use since the start of the demo.
 #[derive(Debug, Default)]
 pub(super) struct MemoryTracker {
-    state: RefCell<State>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    /// Two values for each program: the peak memory of its largest process, and its highest number of concurrent
-    /// processes.
-    by_program: BTreeMap<&'static str, (u64, usize)>,
     /// An upper bound on total memory use: the most that the running processes would have used if they had all peaked
     /// at once.
-    total: u64,
+    total: Cell<u64>,
 }
 
 impl MemoryTracker {
@@ -36,36 +28,17 @@ impl MemoryTracker {
     }
 
     fn sample(&self, pids: &BTreeMap<String, u32>) {
-        let mut found: Vec<(&'static str, u32)> = Vec::new();
-        for (name, pid) in pids {
-            let kinds = ["orchestrator", "kv-server"];
-            let kind = kinds.into_iter().find(|kind| name.starts_with(kind)).unwrap_or("scan-worker");
-            found.push((kind, *pid));
-            found.extend(children(*pid).into_iter().map(|pid| ("scanner", pid)));
+        let mut processes = vec![std::process::id()];
+        for pid in pids.values() {
+            processes.push(*pid);
+            processes.extend(children(*pid));
         }
-        found.push(("dragnet", std::process::id()));
-        let peaks: Vec<_> = found.into_iter().filter_map(|(kind, pid)| Some((kind, peak(pid)?))).collect();
-        let mut state = self.state.borrow_mut();
-        state.total = state.total.max(peaks.iter().map(|(_, bytes)| bytes).sum());
-        let mut by_kind: BTreeMap<&'static str, (u64, usize)> = BTreeMap::new();
-        for (kind, bytes) in peaks {
-            let entry = by_kind.entry(kind).or_default();
-            *entry = (entry.0.max(bytes), entry.1 + 1);
-        }
-        for (kind, (bytes, processes)) in by_kind {
-            let entry = state.by_program.entry(kind).or_default();
-            *entry = (entry.0.max(bytes), entry.1.max(processes));
-        }
-    }
-
-    /// Returns two values for each program: the peak memory of its largest process, and its highest number of
-    /// concurrent processes.
-    pub(super) fn by_program(&self) -> BTreeMap<&'static str, (u64, usize)> {
-        self.state.borrow().by_program.clone()
+        let sum: u64 = processes.into_iter().filter_map(peak).sum();
+        self.total.set(self.total.get().max(sum));
     }
 
     pub(super) fn total(&self) -> u64 {
-        self.state.borrow().total
+        self.total.get()
     }
 }
 

@@ -1,12 +1,14 @@
 //! `dragnet up --demo`: a scripted tour that runs a local cluster with its web UI on real files.
 //!
 //! ```text
-//! sample ──► dataset of packages ──► start ──► corpora ──► rules ──► scan ──► findings, receipts ──► next version
-//!   ──► new files ──► alerts ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary
+//! 1 hunt       sample ──► dataset of packages ──► start ──► corpora ──► rules ──► scan
+//! 2 findings ──► 3 next version ──► 4 new files, alerts ──► 5 sweep, while the leader and the dataset are replaced
 //! ```
 //!
 //! Nothing is simulated: the demo runs the same processes as `up` and reads its numbers from the cluster. It verifies
 //! what it claims, and exits with code 1 if a check fails.
+//!
+//! The link to the UI and the first findings must fit on a screen of 24 lines and 100 columns.
 
 mod alerts;
 mod corpus_dirs;
@@ -40,12 +42,7 @@ use client::Cluster;
 use tokio::time::Instant;
 use types::Tenant;
 
-use self::{
-    corpus_dirs::DirSelection,
-    inputs::Examples,
-    memory::MemoryTracker,
-    steps::{Demo, Summary},
-};
+use self::{corpus_dirs::DirSelection, inputs::Examples, memory::MemoryTracker, steps::Demo};
 use crate::up::{
     self, ChosenPorts, StatusCallback,
     cluster::{ClusterConfig, LocalCluster},
@@ -172,7 +169,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     drop(demo);
     let result = match result {
-        Ok(summary) => finish(summary, &local, &web, &mut stop, out).await,
+        Ok(()) => finish(&local, &web, &mut stop, out).await,
         Err(error) => Err(error.context(format!("the demo failed; logs are in {}", layout.logs().display()))),
     };
     let flushed = out.flush();
@@ -180,22 +177,14 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     result.and(flushed)
 }
 
-/// Prints the summary and a login link. In a terminal, serves the web UI until a signal arrives.
-async fn finish(
-    summary: Summary,
-    local: &LocalCluster,
-    web: &LocalWeb,
-    stop: &mut StopSignals,
-    out: &mut Out,
-) -> Result<()> {
+/// Prints a login link. In a terminal, serves the web UI until a signal arrives.
+async fn finish(local: &LocalCluster, web: &LocalWeb, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
     let layout = &local.config().layout;
-    summary.print(out, layout)?;
-    out.flush()?;
     let Some(access) = web.access(layout) else { return Ok(()) };
     out.line("")?;
     access.print(layout, out)?;
     if !out.is_terminal() || !stdin().is_terminal() {
-        return out.line("\nThis is not a terminal, so the demo stops now. Restart its cluster to use the link.");
+        return out.line("This is not a terminal, so the demo stops now. Restart its cluster to use the link.");
     }
     out.line("\nCtrl-C stops the demo.")?;
     up::serve(local, web, stop, out).await

@@ -102,23 +102,22 @@ impl Dataset {
     }
 }
 
-/// Waits until every server serves `version`. Returns the time that each server took, in server order.
-pub(super) async fn wait_until_served(kv: &KvConfig, version: VersionId) -> Result<Vec<Duration>> {
+/// Waits until every server serves `version`.
+pub(super) async fn wait_until_served(kv: &KvConfig, version: VersionId) -> Result<()> {
     let started = Instant::now();
     let expected = version.to_string();
-    let mut duration: Vec<Option<Duration>> = vec![None; kv.admin_addresses().len()];
-    while duration.iter().any(Option::is_none) {
-        for (admin, duration) in kv.admin_addresses().iter().zip(&mut duration) {
-            if duration.is_none() && serving_version(admin).await.is_some_and(|serving| serving == expected) {
-                *duration = Some(started.elapsed());
+    for admin in kv.admin_addresses() {
+        while serving_version(&admin).await.as_ref() != Some(&expected) {
+            if started.elapsed() > SWITCH_TIMEOUT {
+                bail!(
+                    "version {expected} of {NAME} was not served by all servers within {} s",
+                    SWITCH_TIMEOUT.as_secs()
+                );
             }
+            sleep(Duration::from_millis(20)).await;
         }
-        if started.elapsed() > SWITCH_TIMEOUT {
-            bail!("version {expected} of {NAME} was not served by all servers within {} s", SWITCH_TIMEOUT.as_secs());
-        }
-        sleep(Duration::from_millis(20)).await;
     }
-    Ok(duration.into_iter().flatten().collect())
+    Ok(())
 }
 
 /// Returns the version that a server is serving, or `None` while it starts.

@@ -45,9 +45,6 @@ pub(super) struct Packages {
     rows: BTreeMap<[u8; 32], Row>,
     pub(super) packages: usize,
     pub(super) files: u64,
-    pub(super) bytes: u64,
-    /// Number of recorded files that are missing, unreadable or modified.
-    pub(super) skipped: u64,
 }
 
 /// The progress of [`Packages::read`], which another thread can display.
@@ -117,14 +114,14 @@ impl Packages {
         })?;
         let mut found: Vec<_> = read.into_iter().flatten().collect();
         // Sort, so that the result does not depend on thread scheduling.
-        found.sort_unstable_by_key(|(number, ..)| *number);
-        let mut all = Self { skipped: (recorded.len() - found.len()) as u64, ..Self::default() };
+        found.sort_unstable_by_key(|(number, _)| *number);
+        let mut all = Self::default();
         let mut seen = BTreeSet::new();
-        for (number, sha256, bytes) in found {
+        for (number, sha256) in found {
             let index = recorded[number].package;
             let Package { name, version, arch } = &packages[index];
             seen.insert(index);
-            (all.files, all.bytes) = (all.files + 1, all.bytes + bytes);
+            all.files += 1;
             let row = all.rows.entry(sha256).or_insert_with(|| Row {
                 sha256: types::Digest::from_bytes(sha256).to_string(),
                 package: name.clone(),
@@ -137,10 +134,6 @@ impl Packages {
         }
         all.packages = seen.len();
         Ok(all)
-    }
-
-    pub(super) fn unique_contents(&self) -> usize {
-        self.rows.len()
     }
 
     /// Writes the rows as JSON Lines, ordered by digest. If `prevalence` is true, the rows include the prevalence
@@ -218,8 +211,8 @@ fn is_below(path: &Path, root: &Path, paths: &BTreeSet<PathBuf>) -> bool {
     is_covered(path) || merged.as_deref().is_some_and(is_covered)
 }
 
-/// Hashes files from the shared list until none is left. Returns the index, SHA-256 and size of each unmodified file.
-fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize, progress: &HashProgress) -> Vec<(usize, [u8; 32], u64)> {
+/// Hashes files from the shared list until none is left. Returns the index and SHA-256 of each unmodified file.
+fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize, progress: &HashProgress) -> Vec<(usize, [u8; 32])> {
     let mut found = Vec::new();
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -229,7 +222,7 @@ fn hash_files(recorded: &[PackagedFile], next: &AtomicUsize, progress: &HashProg
         if let Ok((md5, sha256, bytes)) = digests(&file.path, &mut buffer) {
             progress.bytes_done.fetch_add(bytes, Ordering::Relaxed);
             if md5 == file.md5 {
-                found.push((number, sha256, bytes));
+                found.push((number, sha256));
             }
         }
         progress.files_done.fetch_add(1, Ordering::Relaxed);
@@ -302,7 +295,7 @@ mod tests {
         assert_eq!(progress.to_string(), "reading the dpkg database");
         let packages = Packages::read_from(&root.join("dpkg"), root, &[root.join("usr")].into(), &progress).unwrap();
         assert_eq!(progress.to_string(), "hashed 4/4 files  35 B");
-        assert_eq!((packages.packages, packages.files, packages.skipped, packages.unique_contents()), (1, 2, 2, 1));
+        assert_eq!((packages.packages, packages.files, packages.rows.len()), (1, 2, 1));
         let sha256 = hex(&Sha256::digest("as installed"));
         let row = packages.rows.values().next().unwrap();
         assert_eq!(

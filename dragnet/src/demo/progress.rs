@@ -3,33 +3,30 @@
 use std::{fmt::Display, pin::pin, sync::mpsc::Receiver, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
-use cli::render::{HuntBars, Out, Progress, Speed, plural};
+use cli::render::{Out, Progress, Speed, StatusLine, plural};
 use client::{Cluster, receipt::is_caught_up};
 use futures::{StreamExt as _, future::LocalBoxFuture};
 use protocol::v1;
-use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// Time after which work other than a hunt gets its first progress line.
-const FIRST_LINE_DELAY: Duration = Duration::from_secs(1);
-/// Interval between progress lines.
-const LINE_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval between progress lines if the output is not a terminal. Most steps end before their first line.
+const LINE_INTERVAL: Duration = Duration::from_secs(20);
 const TICK: Duration = Duration::from_millis(250);
 /// Timeout for one wait. Far longer than any demo step on a healthy machine.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Waits for `work`, and prints `status` periodically if that takes more than a moment.
+/// Waits for `work`, and shows `status` meanwhile.
 pub(super) async fn during<T>(
     out: &mut Out,
     status: &dyn Display,
     mut work: LocalBoxFuture<'_, Result<T>>,
 ) -> Result<T> {
-    let started = Instant::now();
-    let mut tick = interval_at(started + FIRST_LINE_DELAY, LINE_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut view = View::new();
+    let mut tick = ticks();
     loop {
         tokio::select! {
             result = &mut work => return result,
-            _ = tick.tick() => print_line(out, started, status)?,
+            _ = tick.tick() => view.show(status, out)?,
         }
     }
 }
@@ -44,11 +41,6 @@ pub(super) async fn during_blocking<T: Send + 'static>(
     during(out, status, Box::pin(async { task.await.context("a background task failed")? })).await
 }
 
-fn print_line(out: &mut Out, started: Instant, status: &dyn Display) -> Result<()> {
-    out.line(format!("  [{:>3} s] {status}", started.elapsed().as_secs()))?;
-    out.flush()
-}
-
 /// Shows the progress of the hunts that match `filter` until the callback `done` returns true. Returns the final state
 /// of those hunts.
 pub(super) async fn follow(
@@ -58,11 +50,10 @@ pub(super) async fn follow(
     filter: impl Fn(&v1::Hunt) -> bool,
     done: impl Fn(&[v1::Hunt]) -> bool,
 ) -> Result<Vec<v1::Hunt>> {
-    let started = Instant::now();
-    let mut view = View::new(out.has_bars());
+    let mut view = View::new();
+    let mut speed = Speed::default();
     let mut watch = pin!(cluster.watch_hunts().changes());
-    let mut tick = interval(TICK);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut tick = ticks();
     let mut hunts: Vec<v1::Hunt> = Vec::new();
     loop {
         tokio::select! {
@@ -70,69 +61,64 @@ pub(super) async fn follow(
                 hunts = update?;
                 hunts.retain(&filter);
                 if !hunts.is_empty() && done(&hunts) {
-                    view.show(&hunts, started, out, true)?;
-                    view.clear();
                     return Ok(hunts);
                 }
             }
-            _ = tick.tick() => view.show(&hunts, started, out, false)?,
+            _ = tick.tick() => {
+                if !hunts.is_empty() {
+                    speed.sample_hunts(Instant::now(), &hunts);
+                    view.show(&describe(&hunts, &speed), out)?;
+                }
+            }
         }
         for notice in notices.try_iter() {
             view.print(&format!("  ! {notice}"), out)?;
         }
-        if started.elapsed() > TIMEOUT {
-            view.clear();
+        if view.started.elapsed() > TIMEOUT {
             let left = hunts.iter().filter(|hunt| !is_caught_up(hunt)).count();
             bail!("{left} of {} have not caught up within {} s", plural(hunts.len() as u64, "hunt"), TIMEOUT.as_secs());
         }
     }
 }
 
-enum View {
-    Bars(HuntBars),
-    Lines { last: Option<Instant>, speed: Speed },
+fn describe(hunts: &[v1::Hunt], speed: &Speed) -> String {
+    format!("scanning: {}  {}", Progress::sum(hunts).amounts("results"), speed.text())
+}
+
+fn ticks() -> Interval {
+    let mut ticks = interval_at(Instant::now() + TICK, TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
+}
+
+/// The progress of one wait. A terminal shows it in a single line, which disappears at the end.
+struct View {
+    started: Instant,
+    last_printed: Instant,
+    status_line: Option<StatusLine>,
 }
 
 impl View {
-    fn new(bars: bool) -> Self {
-        if bars { Self::Bars(HuntBars::new()) } else { Self::Lines { last: None, speed: Speed::default() } }
+    fn new() -> Self {
+        let now = Instant::now();
+        Self { started: now, last_printed: now, status_line: None }
     }
 
-    fn show(&mut self, hunts: &[v1::Hunt], started: Instant, out: &mut Out, force: bool) -> Result<()> {
-        if hunts.is_empty() {
-            return Ok(());
-        }
-        let now = Instant::now();
-        match self {
-            Self::Bars(bars) => bars.update(hunts, now),
-            Self::Lines { last, speed } => {
-                let progress = Progress::sum(hunts);
-                speed.sample_hunts(now, hunts);
-                let due = last.is_none_or(|last| now.duration_since(last) >= LINE_INTERVAL);
-                if !due && !force {
-                    return Ok(());
-                }
-                *last = Some(now);
-                let caught_up = hunts.iter().filter(|hunt| is_caught_up(hunt)).count();
-                let hunts = plural(hunts.len() as u64, "hunt");
-                let (amounts, speed) = (progress.amounts("results"), speed.text());
-                print_line(out, started, &format!("{hunts}, {caught_up} caught up: {amounts}  {speed}"))?;
-            }
+    fn show(&mut self, status: &dyn Display, out: &mut Out) -> Result<()> {
+        let text = format!("[{:>3} s] {status}", self.started.elapsed().as_secs());
+        if out.has_bars() {
+            self.status_line.get_or_insert_with(StatusLine::new).update(text);
+        } else if self.last_printed.elapsed() >= LINE_INTERVAL {
+            self.print(&format!("  {text}"), out)?;
         }
         Ok(())
     }
 
-    fn print(&self, line: &str, out: &mut Out) -> Result<()> {
-        if let Self::Bars(bars) = self {
-            bars.hide();
-        }
+    /// Prints a line that stays.
+    fn print(&mut self, line: &str, out: &mut Out) -> Result<()> {
+        self.status_line = None;
+        self.last_printed = Instant::now();
         out.line(line)?;
         out.flush()
-    }
-
-    fn clear(&self) {
-        if let Self::Bars(bars) = self {
-            bars.clear();
-        }
     }
 }

@@ -10,20 +10,22 @@ use crate::cluster::{dragnet, stderr};
 const PACKAGED: &str = "/usr/sbin";
 /// Number of consecutive ports that cover all those of the demo.
 const PORTS: u16 = 42;
+const SCREEN_ROWS: usize = 24;
+const SCREEN_COLUMNS: usize = 100;
+const MAX_LINES: usize = 60;
 
 #[test]
 fn demo_runs_every_step_and_passes_its_checks() {
     let reported = run_and_check(&["--corpus-dir", PACKAGED]);
-    assert!(!reported.contains("not a full scan") && !reported.contains("only a sample"), "{reported}");
+    assert!(!reported.contains("not a full scan"), "{reported}");
 }
 
 #[test]
 #[ignore = "needs a minute on 2 cores"]
 fn demo_scans_a_sample_by_default_and_says_so() {
     let reported = run_and_check(&[]);
-    let (before, after) = reported.split_once("1/9").unwrap();
-    assert!(before.contains("not a full scan") && before.contains("--corpus-dir /usr`"), "{reported}");
-    assert!(after.contains("copies of ") && after.contains("only a sample"), "{reported}");
+    let (before, after) = reported.split_once("1/5").unwrap();
+    assert!(before.contains("not a full scan") && after.contains("--corpus-dir /usr"), "{reported}");
 }
 
 /// Runs the demo, checks that it shows every step, and returns its output.
@@ -40,8 +42,18 @@ fn run_and_check(args: &[&str]) -> String {
     let logs = logs(&dir.path().join("demo/logs"));
     assert!(status.success(), "the demo failed with {status}:\n{reported}\n{logs}");
 
-    let (start, rest) = reported.split_once("3/9").unwrap();
-    assert!(start.contains("/login#") && rest.contains("/login#"), "a login link is missing in\n{reported}");
+    // The number of progress and status lines depends on the machine's speed.
+    let is_lasting = |line: &&str| !line.starts_with("  [") && !line.starts_with("dragnet up: ");
+    let lines: Vec<&str> = reported.lines().filter(is_lasting).collect();
+    assert!(lines.len() <= MAX_LINES, "{reported}");
+    let (screen, rest) = lines.split_at(lines_on_first_screen(&lines));
+    let link = format!("http://127.0.0.1:{web_port}/login#");
+    assert!(screen.iter().any(|line| line.contains(&link)), "the first screen has no link:\n{reported}");
+    assert!(
+        screen.iter().any(|line| line.contains("[high]  incoming/")),
+        "the first screen has no finding:\n{reported}"
+    );
+    assert!(rest.iter().any(|line| line.contains(&link)), "the second link is missing:\n{reported}");
     let is_dev_build = env!("DRAGNET_BUILD_PROFILE") == "debug";
     assert_eq!(reported.contains("only partly optimized; `make install`"), is_dev_build, "{reported}");
     let assert_line = |description: &str, words: &[&str]| {
@@ -51,35 +63,41 @@ fn run_and_check(args: &[&str]) -> String {
     let assert_absent = |description: &str, words: &str| {
         assert!(!reported.contains(words), "{description}: {words:?} is in\n{reported}")
     };
-    assert_line("each hunt's receipt adds up", &["incoming", " yes "]);
-    assert_absent("each hunt's receipt adds up", " NO ");
+    assert_line("the receipts add up", &["receipts add up: ", " matched + "]);
     assert_line("a sample is found in an encrypted ZIP file", &["test_eicar", "incoming/sample.zip!/eicar.com"]);
-    assert_line("only changed rules are rescanned", &["version 2: ", "reused"]);
-    assert_line("new files are scanned", &["had scanned all of them"]);
-    assert_line("an alert is signed", &["webhook-signature: v1,"]);
+    assert_line("only changed rules are rescanned", &["version 2: 2 rules new, ", "reused"]);
+    assert_line("new files are scanned", &["were all scanned after"]);
     assert_line("an alert is live", &["discovery: live"]);
-    assert_line("an alert links to the UI", &["url: http://127.0.0.1:", "/findings?tenant=default&finding="]);
+    assert_line("an alert links to the UI", &["http://127.0.0.1:", "/findings?tenant=default&finding="]);
     assert_line("every new finding alerts", &["arrived with valid signatures", "0 pending"]);
     assert_line("the leader is killed", &["kill -9", ", the leader"]);
     assert_line("a new leader is elected", &[" is the leader after "]);
     assert_line("the sweep completes", &["the sweep finished after", "nothing lost"]);
-    assert_line("the killed member rejoins", &["rejoined as node"]);
-    assert_line("a summary is printed", &["total time"]);
-    assert_line("a login link is printed", &["http://127.0.0.1:", "/login#"]);
+    assert_line("the killed member rejoins", &[" rejoined ", "after it was killed"]);
+    assert_line("a summary is printed", &["Done in ", "of memory"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
-        assert_line("a dataset is built from this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
-        assert_line("findings include package data", &["/usr/", "  packages: "]);
-        assert_absent("findings include package data", "of these, 0 are in unmodified files");
-        assert_line("the version is switched during the sweep", &["packages 000002-", "the servers switched to"]);
-        assert_line("no lookup fails during the switch", &["looked up during the sweep", ", 0 lookups failed"]);
-        assert_line("a rule uses the dataset", &["demo-sweep/unpackaged_program matched "]);
-        assert_line("lookups use the new version", &["versions of packages used for these lookups", "000002-"]);
-        assert_line("the rule matches unpackaged programs", &["unpackaged_program", "packages: -"]);
+        assert_line("a dataset is built from this machine's packages", &["a dataset lists ", "unmodified files"]);
+        assert_line("findings include package data", &["usr/", "  packages: "]);
+        assert_absent("findings include package data", "they have 0 findings");
+        assert_line("no lookup fails during the switch", &["switched to version 2", "none of ", "lookups failed"]);
+        assert_line("a rule uses the dataset", &["a rule that uses the dataset matched "]);
         assert_absent("no step is skipped", "NOT SHOWN");
     } else {
         assert_line("skipped steps are reported", &["NOT SHOWN", "no dpkg"]);
     }
     reported
+}
+
+/// Returns how many of `lines` fit on the screen, where long lines wrap.
+fn lines_on_first_screen(lines: &[&str]) -> usize {
+    let mut rows = 0;
+    for (index, line) in lines.iter().enumerate() {
+        rows += line.chars().count().div_ceil(SCREEN_COLUMNS).max(1);
+        if rows > SCREEN_ROWS {
+            return index;
+        }
+    }
+    lines.len()
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! A test cluster: runs `dragnet up` in a temporary directory until the test ends.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Output},
+    time::UNIX_EPOCH,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -11,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 pub(crate) use testkit::eventually;
 use testkit::{Process, free_ports};
+use types::Timestamp;
 
 /// Number of consecutive ports that `up` needs if it runs KV servers or cells.
 pub(crate) const ALL_PORTS: u16 = 60;
@@ -147,6 +150,31 @@ impl Cluster {
         output.status.success().then(|| lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 
+    /// Waits until a corpus has stored the current version of each of its files, and no other. The corpus must be the
+    /// flat subdirectory of the test directory that has its name.
+    ///
+    /// Listings and a caught-up hunt do not prove this, because the rescans of a file back off after 4 changes.
+    #[track_caller]
+    pub(crate) fn wait_until_stored(&self, corpus: &str) {
+        let mut current = BTreeSet::new();
+        for entry in fs::read_dir(self.dir.path().join(corpus)).unwrap() {
+            let entry = entry.unwrap();
+            current.insert((entry.file_name().into_string().unwrap(), modified_at(&entry.path())));
+        }
+        let dir = format!("/{corpus}/");
+        let args = ["lookup", "--corpus", corpus, "--path", &dir, "--no-members", "--max-places", "0"];
+        eventually("the current version of each file is stored", || {
+            let lines = self.try_objects(&args).ok_or_else(|| "the look-up failed".to_owned())?;
+            let mut stored = BTreeSet::new();
+            for place in lines.iter().map(|line| &line["place"]).filter(|place| place["gone"] == false) {
+                let name = place["path"].as_str().unwrap().rsplit('/').next().unwrap();
+                stored.insert((name.to_owned(), place["modified_at"].to_string()));
+            }
+            let differing: Vec<_> = stored.symmetric_difference(&current).collect();
+            if differing.is_empty() { Ok(()) } else { Err(format!("these versions differ: {differing:?}")) }
+        });
+    }
+
     /// Sends SIGINT to `up` and waits for it to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.up.as_mut().unwrap().stop(Signal::INT)
@@ -225,6 +253,13 @@ pub(crate) fn write_atomically(path: impl AsRef<Path>, content: impl AsRef<[u8]>
     let staged = dir.path().join("staged");
     fs::write(&staged, content).unwrap();
     fs::rename(staged, path).unwrap();
+}
+
+/// Returns a file's modification time as the JSON text that a look-up prints.
+fn modified_at(path: &Path) -> String {
+    let since_epoch = fs::metadata(path).unwrap().modified().unwrap().duration_since(UNIX_EPOCH).unwrap();
+    let time = Timestamp(u64::try_from(since_epoch.as_millis()).unwrap());
+    client::text::serialize_time(&Some(time), serde_json::value::Serializer).unwrap().to_string()
 }
 
 /// Returns whether a process exists and is not a zombie.

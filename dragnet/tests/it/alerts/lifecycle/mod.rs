@@ -59,6 +59,8 @@ impl Fixture {
     }
 
     /// Waits until all earlier changes are listed and scanned, and their alerts are delivered.
+    ///
+    /// Use [`Self::settle_after_backoff`] if a file may have changed more than 4 times.
     fn settle(&self) {
         // The first listing to end may have started before the changes.
         let mut times = BTreeSet::new();
@@ -70,6 +72,13 @@ impl Fixture {
             self.cluster.try_objects(&["receipt"]).is_some_and(|hunts| hunts[0]["state"] == "caught_up")
         });
         self.wait_until("hook", |shown| shown["receipt"]["uncounted_results"] == 0 && shown["receipt"]["pending"] == 0);
+    }
+
+    /// Like [`Self::settle`], but also waits for the versions that the backoff of changing files has postponed. The
+    /// next change would replace such a version before any scan has seen it.
+    fn settle_after_backoff(&self) {
+        self.cluster.wait_until_stored("files");
+        self.settle();
     }
 
     /// Returns the findings that `dragnet findings` selects with `options`, sorted by file. Adds the fields `name`,

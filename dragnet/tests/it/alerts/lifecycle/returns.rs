@@ -82,6 +82,34 @@ fn triage_of_a_moved_rule_applies_to_returning_files_also_after_retention() {
 }
 
 #[test]
+fn backed_off_false_positive_that_returns_after_retention_reopens_when_it_changes() {
+    let (fixture, receiver) = start(&[("tool", "needle")]);
+    let change = |content: &str| {
+        fixture.put("tool", content);
+        fixture.settle_after_backoff();
+    };
+    let [item] = fixture.current_ids();
+    // The fourth change starts the backoff.
+    for content in ["needle 1", "needle 2", "needle 3", "needle 4"] {
+        change(content);
+    }
+    let [trusted] = fixture.current_ids();
+    fixture.ok(&format!("triage set false_positive {trusted}"));
+    change("hay");
+    eventually("retention has dropped the earlier versions", || {
+        fixture.ok("cluster gc --older-than 1ms");
+        fixture.corpus_field("files") == 2
+    });
+
+    // The return causes no alert, but only its finding connects the next version to the item.
+    change("needle 4");
+    assert_eq!(fixture.table("", &["/id", "/triage/state"]), json!([[trusted, "false_positive"]]));
+    change("needle 4 and a payload");
+    let ids = expect_alerts(&receiver, "tool", &["opened", "reopened"]);
+    assert_eq!(fixture.table("--open", &["/id", "/item_id"]), json!([[ids[1], item]]));
+}
+
+#[test]
 fn return_that_cannot_be_scanned_at_first_reopens_when_it_is() {
     let content = format!("{:500}", "needle");
     let (fixture, receiver) = start(&[("shell", &content)]);

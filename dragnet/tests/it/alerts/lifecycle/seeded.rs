@@ -93,7 +93,7 @@ impl World {
 
     /// Compares the alerts and the inbox with the model, and returns the inbox without the probes.
     fn check(&self) -> Vec<Value> {
-        self.fixture.settle();
+        self.fixture.settle_after_backoff();
         let mut expected = Vec::new();
         for item in &self.items {
             let ids = expect_alerts(&self.receiver, &item.name, &item.alerts);
@@ -165,7 +165,7 @@ impl World {
     }
 
     fn move_rules(&mut self) {
-        self.fixture.settle();
+        self.fixture.settle_after_backoff();
         self.names += 1;
         self.namespace = format!("moved{}", self.names);
         self.push();
@@ -194,7 +194,7 @@ impl World {
 
     /// Pushes the rules, and writes a probe that `matches` of them match.
     fn create_probe(&self, name: String, matches: usize) -> Probe {
-        self.fixture.settle();
+        self.fixture.settle_after_backoff();
         self.push();
         self.fixture.put(&name, &name);
         self.fixture.settle();

@@ -80,6 +80,7 @@ impl World {
             let before = self.corpus("last_listed_at_ms");
             eventually("a listing", || self.corpus("last_listed_at_ms") != before);
         }
+        self.cluster.wait_until_stored("files");
         checks::look_ups(&self.cluster, &self.model, false);
         checks::inbox(&self.cluster, &self.model, false);
         self.cluster.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "120s"]);

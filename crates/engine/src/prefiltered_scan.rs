@@ -3,7 +3,7 @@
 use std::{fs::File, time::Duration};
 
 use prefilter::{HashTriggers, Locator, Prefilter, Search};
-use types::FileHash;
+use types::{ContentHashes, FileHash};
 
 use crate::{
     FalseNegative, FileVars, Hit, Program, Reporting, RuleFailure, ScanError, Scanner, TimeLimit, UnitCost, bytes,
@@ -126,6 +126,19 @@ impl<'p> ProgramScanner<'p> {
     /// Returns the index of the units that test only the hashes of a whole file, even if the prefilter is off.
     pub fn hash_triggers(&self) -> &'p HashTriggers {
         self.program.hash_triggers()
+    }
+
+    /// Returns the units that test only hashes and may match a file with `hashes`, in ascending order.
+    ///
+    /// A unit that has failed a self-check is always included, because its listed hashes are not trusted. `hashes` may
+    /// be `None` if there are no [triggers](Self::hash_triggers).
+    pub fn hash_rules_for(&self, hashes: Option<ContentHashes>) -> Vec<usize> {
+        let mut units = self.program.unfiltered_hash_rules.clone();
+        if let Some(hashes) = hashes {
+            units.extend(self.hash_triggers().units_listing(hashes));
+        }
+        units.sort_unstable();
+        units
     }
 
     /// Like [`Self::scan_mem_within`], with `units` as the only candidates. They must be sorted.

@@ -102,6 +102,8 @@ pub struct Program {
     pub(crate) prefilter: Option<Prefilter>,
     /// Empty if there is a prefilter, which has its own.
     hash_triggers: HashTriggers,
+    /// The [hash rules without a precondition](Units::is_unfiltered_hash_rule), in ascending order.
+    pub(crate) unfiltered_hash_rules: Vec<usize>,
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
@@ -156,6 +158,12 @@ impl Program {
         let (cache, groups) = (UnitProgramCache::default(), Groups::default());
         let is_yara_x = |unit: &usize| parts[unit_indexes[*unit].0].units.engine() == Engine::YaraX;
         let yara_x_units = (0..unit_indexes.len()).filter(is_yara_x).collect();
+        let is_unfiltered_hash_rule = |unit: &usize| {
+            let (part, position) = unit_indexes[*unit];
+            let units = &parts[part].units;
+            units.is_unfiltered_hash_rule(units.get(position))
+        };
+        let unfiltered_hash_rules = (0..unit_indexes.len()).filter(is_unfiltered_hash_rule).collect();
         let (is_short_of_time, self_check) = (Cell::new(false), SelfCheck::new(mode));
         Self {
             search_methods: vec![OnceCell::new(); parts.len()],
@@ -167,6 +175,7 @@ impl Program {
             candidates_compile_time,
             prefilter,
             hash_triggers,
+            unfiltered_hash_rules,
             full,
             cache,
             groups,

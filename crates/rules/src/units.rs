@@ -55,6 +55,9 @@ pub struct Units {
     /// See [`EncodedUnits::with_undefined_names`].
     #[serde(default)]
     has_undefined_names: bool,
+    /// See [`Units::is_unfiltered_hash_rule`].
+    #[serde(default)]
+    unfiltered_hash_rules: BTreeSet<Digest>,
 }
 
 pub(crate) fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
@@ -259,11 +262,12 @@ impl Units {
     #[must_use]
     pub fn without_preconditions_for(&self, digests: &BTreeSet<Digest>) -> Self {
         let mut units = self.clone();
-        units
-            .units
-            .iter_mut()
-            .filter(|unit| digests.contains(&unit.digest))
-            .for_each(|unit| unit.precondition = Precondition::Always);
+        for unit in units.units.iter_mut().filter(|unit| digests.contains(&unit.digest)) {
+            if !unit.is_private && unit.precondition.tests_only_hashes() {
+                units.unfiltered_hash_rules.insert(unit.digest);
+            }
+            unit.precondition = Precondition::Always;
+        }
         units.unfiltered.extend(digests);
         units
     }
@@ -271,6 +275,12 @@ impl Units {
     /// Returns whether `unit` bypasses the prefilter because of [`Self::without_preconditions_for`].
     pub fn is_unfiltered(&self, unit: &Unit) -> bool {
         self.unfiltered.contains(&unit.digest)
+    }
+
+    /// Returns whether a public `unit` [tested only hashes](Precondition::tests_only_hashes) before it
+    /// [lost its precondition](Self::without_preconditions_for).
+    pub fn is_unfiltered_hash_rule(&self, unit: &Unit) -> bool {
+        self.unfiltered_hash_rules.contains(&unit.digest)
     }
 
     /// Frees the preconditions, for callers that have already built a prefilter from them.

@@ -1,9 +1,13 @@
 //! Tests containers that exceed the size limit for files.
 
+use std::collections::BTreeSet;
+
 use protocol::v1::{self, FileException};
+use scan_worker::job::false_negatives::{FalseNegative, FalseNegatives};
+use store::keys;
 use testbucket::s3::{ReadFault, S3};
 use types::{
-    ArchiveLimits, ArchiveProblem, FileOrdinal, RulesetVersion, SegmentOrdinal,
+    ArchiveLimits, ArchiveProblem, FileOrdinal, RulesetSource, RulesetVersion, SegmentOrdinal,
     lifecycle::{Comparison, Ending, Fate, key_hash},
 };
 
@@ -201,6 +205,44 @@ async fn hash_list_finds_the_containers_themselves() {
 #[tokio::test]
 async fn hash_list_finds_the_containers_themselves_without_the_prefilter() {
     assert_containers_are_found_by_hash(&["--min-free-temp", "1KiB", "--no-prefilter"]).await;
+}
+
+#[tokio::test]
+async fn hash_rule_that_failed_a_self_check_finds_the_containers_themselves() {
+    let fixture = Fixture::new(&["--min-free-temp", "1KiB"]).await;
+    container(&fixture);
+    fixture.write("container", pack(fixture.dir.path(), "tar cf outer.tar c.zip; cat outer.tar"));
+    let sums = pack(fixture.dir.path(), "sha256sum outer.tar c.zip | cut -d ' ' -f 1");
+    let list = rules::HashList::parse(&sums).unwrap().unwrap().to_rules();
+    let text = format!("{list} rule any_file {{ condition: filesize > 4KB }}");
+    let mut stored = FalseNegatives::default();
+    for unit in rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.clone() }]).units {
+        stored.units.insert(unit.digest, FalseNegative { found_at_ms: 7, rescanned: BTreeSet::new() });
+    }
+    fixture.store.put(keys::PREFILTER_MISSES, serde_json::to_vec(&stored).unwrap().into()).await.unwrap();
+
+    let segment = fixture.segment(0).await;
+    let (lease, _) = run(&fixture, job(&fixture, &segment, target(1, &fixture.rules(1, &text).await))).await;
+
+    assert_eq!(fixture.leader.state().rescans.len(), 1, "the worker must know that the rules failed");
+    let rows = fixture.rows(1, 1, lease).await;
+    assert!(rows.iter().all(|row| row.rule.starts_with("sha256")), "other rules must not run: {rows:?}");
+    let nested: BTreeSet<_> = rows.iter().map(|row| row.member.is_some()).collect();
+    assert_eq!(nested, [false, true].into());
+}
+
+#[tokio::test]
+async fn container_is_not_clean_for_a_rule_that_needs_its_hash_and_its_size() {
+    let fixture = Fixture::new(&["--min-free-temp", "1KiB"]).await;
+    let bytes = container(&fixture);
+    let condition = format!("filesize > 4KB and hash.sha256(0, filesize) == \"{}\"", types::Digest::of(&bytes));
+    fixture.write("container", bytes);
+    let rules = fixture.rules(1, &format!("import \"hash\" rule sized {{ condition: {condition} }}")).await;
+    let segment = fixture.segment(0).await;
+    let (_, results) = run(&fixture, job(&fixture, &segment, target(1, &rules))).await;
+
+    assert_eq!(results.excepted(1, &segment), [("container".to_owned(), FileException::TooLarge)].into());
+    assert_eq!(totals(&results).problems, [(ArchiveProblem::ContainerBytes, 1)].into());
 }
 
 #[tokio::test]

@@ -110,7 +110,16 @@ impl From<DecodedUnits> for Units {
 impl Units {
     pub fn encode(&self) -> EncodedUnits {
         let (sources, unfiltered, disabled) = (self.sources.clone(), self.unfiltered.clone(), self.disabled.clone());
-        let rest = Self { sources, unfiltered, disabled, units: Vec::new(), literals: Vec::new(), ..*self };
+        let unfiltered_hash_rules = self.unfiltered_hash_rules.clone();
+        let rest = Self {
+            sources,
+            unfiltered,
+            unfiltered_hash_rules,
+            disabled,
+            units: Vec::new(),
+            literals: Vec::new(),
+            ..*self
+        };
         let bytes = rmp_serde::to_vec(&(rest, (&self.units, &self.literals))).expect(INFALLIBLE);
         EncodedUnits { engine: self.engine, bytes: Arc::new(bytes) }
     }

@@ -187,15 +187,15 @@ impl FileScan<'_> {
         Ok(scanned(size, hashes, results, unpacked, None, None))
     }
 
-    /// Returns the units that list a hash of the container in `bytes`. Hashes it only if the rules list any hashes.
+    /// Returns the hash rules that may match the container in `bytes`. Hashes it only if the rules list any hashes.
     fn units_listing(&self, scanner: &ProgramScanner<'_>, bytes: &[u8]) -> Vec<usize> {
         let triggers = scanner.hash_triggers();
         if triggers.is_empty() {
-            return Vec::new();
+            return scanner.hash_rules_for(None);
         }
         let hashes = OnePass::hash(bytes, triggers.needs_all_hashes(), &|| (self.send_position)(0));
         self.limit.restart();
-        triggers.units_listing(hashes)
+        scanner.hash_rules_for(Some(hashes))
     }
 
     fn vars(&self, size: u64) -> FileVars {

@@ -248,7 +248,7 @@ impl MemberScan<'_> {
         let triggers = scanner.hash_triggers();
         let all = triggers.needs_all_hashes() || (unpack.list_members.applies(false) && hasher.policy.applies(false));
         let hashes = OnePass::hash(member.content, all, &|| clock.report());
-        let listing = triggers.units_listing(hashes);
+        let listing = scanner.hash_rules_for(Some(hashes));
         if !listing.is_empty() {
             return self.visit(scanner, member, Scope::Units(&listing));
         }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use content_index::Unpacking;
-use corpus::{Ctimes, Hashes, Manifest};
+use corpus::{Ctime, CtimeAge, Ctimes, Hashes, Manifest};
 use scanner::{
     driver::WatchedFile,
     wire::{EnrichmentVars, HashPolicy, Unpack},
@@ -67,7 +67,7 @@ pub struct SegmentFiles {
     pub listed_archives: BTreeSet<FileOrdinal>,
     /// The files whose stored identity lacks nothing. They get no MD5 or SHA-1, even if they match.
     pub identified: BTreeSet<FileOrdinal>,
-    /// The files whose stored identity has their own MD5 and SHA-1, even if it lacks members.
+    /// The files whose stored identity has their own MD5 and SHA-1, even if it lacks members. Empty in a full rescan.
     pub with_all_hashes: BTreeSet<FileOrdinal>,
     /// The files in which an earlier scan found no archive. Empty unless the job only updates results.
     pub plain_files: BTreeSet<FileOrdinal>,
@@ -303,7 +303,9 @@ impl SegmentFiles {
     /// Hashing such a file again would take longer than scanning it with a few new rules.
     pub(super) fn keeps_stored_hashes(&self, file: FileOrdinal) -> bool {
         let is_change_noticed = match self.source {
-            Origin::Directory(_) => self.ctimes.as_ref().is_some_and(|ctimes| ctimes.get(file).is_some()),
+            Origin::Directory(_) => {
+                self.ctimes.as_ref().and_then(|ctimes| ctimes.recorded(file)).is_some_and(shows_every_write)
+            }
             Origin::Bucket(_) => true,
             Origin::Uploaded(_) => false,
         };
@@ -322,4 +324,12 @@ impl SegmentFiles {
             (true, true) => HashPolicy::Always,
         }
     }
+}
+
+/// Returns whether any later write would have moved a recorded change time.
+///
+/// A recent time can hide a write until a listing has compared the content. Whole seconds suggest a file system that
+/// reports a constant or the modification time, which a writer can set back.
+fn shows_every_write(ctime: Ctime) -> bool {
+    ctime.age == CtimeAge::Settled && ctime.ns % 1_000_000_000 != 0
 }

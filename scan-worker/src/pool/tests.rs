@@ -1,6 +1,6 @@
 //! Tests how files are distributed to scanners and thieves. The tests act as the scanner threads.
 
-use corpus::{FileEntry, Manifest, Source};
+use corpus::{Ctime, CtimeAge, Ctimes, FileEntry, Manifest, Source};
 use download::Downloader;
 use futures::{FutureExt as _, StreamExt as _};
 use object_store::{
@@ -371,6 +371,16 @@ fn large_file_keeps_its_stored_hashes_only_if_a_change_would_be_noticed() {
     assert!(files.keeps_stored_hashes(file));
     assert!(!SegmentFiles { ctimes: None, ..files.clone() }.keeps_stored_hashes(file));
     assert!(!SegmentFiles { max_file_bytes: 2 * FILE_BYTES, ..files.clone() }.keeps_stored_hashes(file));
+    let distrusted = [
+        (5, CtimeAge::Recent),
+        (1_000_000_000, CtimeAge::SameTick),
+        (1_000_000_000, CtimeAge::Settled),
+        (0, CtimeAge::Settled),
+    ];
+    for (ns, age) in distrusted {
+        let ctimes = Some(Arc::new(Ctimes::listed(vec![Ctime { ns, age, ..Ctime::default() }])));
+        assert!(!SegmentFiles { ctimes, ..files.clone() }.keeps_stored_hashes(file), "{ns} ns, {age:?}");
+    }
     files.with_all_hashes.clear();
     assert!(!files.keeps_stored_hashes(file));
 }

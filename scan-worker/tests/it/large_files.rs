@@ -4,7 +4,7 @@
 
 use std::{fs, os::unix::fs::MetadataExt as _};
 
-use corpus::{Contents, Ctimes, Hashes, Identity};
+use corpus::{Contents, Ctime, CtimeAge, Ctimes, Hashes, Identity};
 use findings::Finding;
 use protocol::v1::{self, FileException};
 use store::keys;
@@ -16,9 +16,18 @@ use crate::{
     identities::{self, ALL_HASHES},
 };
 
+/// A reason to read a file again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    None,
+    Touched,
+    RecentlyWritten,
+    FullRescan,
+}
+
 /// Scans a large file with an embedded archive, edits its stored identity, and adds a rule that matches everything.
 /// Returns the update's findings, and the file's exception.
-async fn update(is_touched: bool, edit: fn(&mut Identity)) -> (Vec<Finding>, Option<FileException>) {
+async fn update(doubt: Doubt, edit: fn(&mut Identity)) -> (Vec<Finding>, Option<FileException>) {
     let fixture = Fixture::new(&["--min-free-temp", "1KiB"]).await;
     let script = "zip -q inner.zip text; head -c 5000 /dev/zero; cat inner.zip; head -c 70000 /dev/zero";
     fixture.write("large", pack(fixture.dir.path(), script));
@@ -43,31 +52,36 @@ async fn update(is_touched: bool, edit: fn(&mut Identity)) -> (Vec<Finding>, Opt
     fixture.store.put(&identities::key(&segment), stored.encode(&manifest)).await.unwrap();
 
     let metadata = fs::metadata(fixture.path("large")).unwrap();
-    let listed_seconds = metadata.ctime() - i64::from(is_touched);
-    let ctimes: Ctimes = [listed_seconds * 1_000_000_000 + metadata.ctime_nsec()].into_iter().collect();
+    let listed_seconds = metadata.ctime() - i64::from(doubt == Doubt::Touched);
+    let ns = listed_seconds * 1_000_000_000 + metadata.ctime_nsec();
+    let age = if doubt == Doubt::RecentlyWritten { CtimeAge::Recent } else { CtimeAge::Settled };
+    let ctimes = Ctimes::listed(vec![Ctime { ns, age, ..Ctime::default() }]);
     fixture.store.put(&keys::ctimes(&manifest), ctimes.encode()).await.unwrap();
 
     let second = fixture.rules(2, "rule any_file { condition: filesize > 0 }").await;
-    let (lease, results) = run(&fixture, job(delta(1, &first, &second, None))).await;
+    let is_full_rescan = doubt == Doubt::FullRescan;
+    let (lease, results) = run(&fixture, v1::ScanJob { is_full_rescan, ..job(delta(1, &first, &second, None)) }).await;
     (fixture.rows(1, 2, lease).await, results.excepted(1, &segment).remove("large"))
 }
 
 #[tokio::test]
-async fn update_hashes_a_large_file_only_if_its_change_time_has_moved() {
+async fn update_hashes_a_large_file_only_if_it_may_have_changed() {
     let edit = |identity: &mut Identity| identity.hashes.sha256 = Digest::of(b"other");
 
-    let (rows, exception) = update(false, edit).await;
+    let (rows, exception) = update(Doubt::None, edit).await;
     let own = rows.iter().find(|row| row.member.is_none()).unwrap();
     assert_eq!((own.sha256, exception), (Digest::of(b"other"), None));
 
-    assert_eq!(update(true, edit).await, (Vec::new(), Some(FileException::Gone)));
+    for doubt in [Doubt::Touched, Doubt::FullRescan] {
+        assert_eq!(update(doubt, edit).await, (Vec::new(), Some(FileException::Gone)));
+    }
 }
 
 #[tokio::test]
-async fn update_searches_a_plain_large_file_for_archives_only_if_its_change_time_has_moved() {
-    for is_touched in [false, true] {
-        let (rows, exception) = update(is_touched, |identity| identity.contents = Contents::NOT_ARCHIVE).await;
+async fn update_searches_a_plain_large_file_for_archives_only_if_it_may_have_changed() {
+    for doubt in [Doubt::None, Doubt::Touched, Doubt::RecentlyWritten] {
+        let (rows, exception) = update(doubt, |identity| identity.contents = Contents::NOT_ARCHIVE).await;
         assert!(rows.iter().any(|row| row.member.is_none()), "{exception:?}");
-        assert_eq!(rows.iter().any(|row| row.member.is_some()), is_touched);
+        assert_eq!(rows.iter().any(|row| row.member.is_some()), doubt != Doubt::None);
     }
 }

@@ -131,7 +131,10 @@ impl SegmentIdentities {
             let identity = files.hashes.as_ref().and_then(|hashes| hashes.get(*file)).and(self.known.get(*file));
             identity.is_some_and(|identity| identity.hashes.is_complete())
         };
-        files.with_all_hashes = files.ordinals().filter(has_all_hashes).collect();
+        // A full rescan is the remedy for a write that neither a time nor an ETag shows.
+        if !job.is_full_rescan {
+            files.with_all_hashes = files.ordinals().filter(has_all_hashes).collect();
+        }
         let hunts_weak_hashes = || prepared.iter().any(|it| it.parts.delta.units.snapshot().needs_all_hashes());
         if files.identifies && (job.corpus.identity_level.contains(IdentityLevel::ALL_HASHES) || hunts_weak_hashes()) {
             files.fully_hashed =

@@ -153,7 +153,9 @@ fn scan_input(
     let space = batch.space.of(file);
     let mut unpack = files.unpack(file, encoding).map(|unpack| space.restrict(unpack));
     if let Some(unpack) = &mut unpack {
-        unpack.skips_own_hashes = !is_touched && files.keeps_stored_hashes(file);
+        // Many FUSE and SMB servers report the modification time as the change time.
+        unpack.skips_own_hashes =
+            !is_touched && files.keeps_stored_hashes(file) && batch.task.is_page_cached(file, &open.file);
         unpack.is_known_plain = unpack.skips_own_hashes && files.plain_files.contains(&file) && !encoding.is_encoded();
     }
     let context = InFlight {

@@ -31,9 +31,11 @@ impl Task {
 
     /// Returns whether the hashes of `file`, which is open as `open`, may be computed in a second read. It may block.
     pub(in crate::pool) fn may_defer_hashes(&self, file: FileOrdinal, open: &File) -> bool {
-        if self.deferral.is_live.load(Relaxed) {
-            return false;
-        }
+        !self.deferral.is_live.load(Relaxed) && self.is_page_cached(file, open)
+    }
+
+    /// Returns whether `file`, which is open as `open`, is on neither a FUSE nor an SMB mount. It may block.
+    pub(in crate::pool) fn is_page_cached(&self, file: FileOrdinal, open: &File) -> bool {
         if let Some(is_cached) = self.deferral.is_cached.get() {
             return *is_cached;
         }

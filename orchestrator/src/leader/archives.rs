@@ -40,6 +40,22 @@ pub(super) fn limit_texts(state: &State, command: &mut Command) {
     }
 }
 
+/// Removes results from the end of a scan's report until it fits in `max_bytes`, or only one is left.
+///
+/// Their rulesets become pending again without a failure. A rejected report would be as large after every retry.
+pub(super) fn limit_results(command: &mut Command, max_bytes: usize) {
+    loop {
+        let bytes = command.estimated_size();
+        let Command::SettleAttempt { results, .. } = &mut *command else { return };
+        if bytes <= max_bytes || results.len() <= 1 {
+            return;
+        }
+        // The results have similar sizes, because they describe the same files.
+        let fitting = results.len() * max_bytes / bytes;
+        results.truncate(fitting.max(1));
+    }
+}
+
 /// Removes the searched and skipped bytes and the packed programs from a scan's results until every member can read
 /// them. Both were added in the same log format.
 pub(super) fn downgrade(state: &State, command: &mut Command) {
@@ -91,6 +107,28 @@ mod tests {
             downgrade(&state, &mut logged);
             assert_eq!(logged, expected);
             assert!(logged.format() <= state.format());
+        }
+    }
+
+    #[test]
+    fn oversized_report_keeps_the_first_results_that_fit() {
+        let settle = |rulesets: u8| {
+            let excepted = (0..4096).map(|file| (FileOrdinal(file), Exception::Unreadable)).collect();
+            let outcome = AttemptResult::Done(ScanDone { excepted, ..ScanDone::default() });
+            let result = |id: u8| RulesetResult {
+                ruleset: RulesetId(id.into()),
+                to: RulesetVersion(1),
+                outcome: outcome.clone(),
+            };
+            Command::SettleAttempt {
+                lease: LeaseId { index: 1, slot: 0 },
+                results: (0..rulesets).map(result).collect(),
+            }
+        };
+        for (max_bytes, kept) in [(settle(10).estimated_size(), 10), (settle(4).estimated_size(), 4), (1, 1)] {
+            let mut command = settle(10);
+            limit_results(&mut command, max_bytes);
+            assert_eq!(command, settle(kept));
         }
     }
 

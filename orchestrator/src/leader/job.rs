@@ -122,8 +122,25 @@ pub(super) fn is_allowed_for(state: &State, lease: LeaseId, tenant: Option<&Tena
     tenant.is_none() || tenant_of(state, lease) == tenant
 }
 
+/// Returns the first `targets` whose records of archives fit in one message. The job has no result for the others, so
+/// they become pending again.
+fn fitting_targets<'t>(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &'t [Target]) -> &'t [Target] {
+    /// A record takes about 70 bytes.
+    const MAX_RECORDS: usize = 1 << 19;
+    let mut records = 0;
+    for (position, target) in targets.iter().enumerate() {
+        let archives = state.coverage(id, target.ruleset).and_then(|coverage| coverage.archives_of(segment));
+        records += archives.map_or(0, |archives| archives.listed.len());
+        if records > MAX_RECORDS {
+            return &targets[..position];
+        }
+    }
+    targets
+}
+
 fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]) -> Option<v1::ScanJob> {
     let corpus = state.corpus(id)?;
+    let targets = fitting_targets(state, id, segment, targets);
     let mut coverages = targets.iter().filter_map(|target| state.coverage(id, target.ruleset));
     let is_full_rescan = coverages.any(|coverage| coverage.is_in_full_rescan(segment));
     let packed = known_packed(state, id, segment);

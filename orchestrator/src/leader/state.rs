@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use types::{CorpusId, LeaseId, Name, SessionId};
 
 use super::{
-    Attached, Config, Error, KeyCheck, Registration, ToWorker,
+    Attached, Config, Error, KeyCheck, Registration, ToWorker, archives,
     changes::ChangedFiles,
     events::{Events, HintReply, Notice, Sender, has_look_ups},
     hints::{Changes, HintError},
@@ -336,7 +336,8 @@ impl LeaderState {
     fn enqueue_request(&mut self, view: &StateView, from: Attached, request: wire::Request) {
         let wire::Request { number, credits: _, cost_ms, command } = request;
         let applied = view.last_applied().map_or(0, |id| id.index);
-        let checked = command.and_then(|(lease, command)| {
+        let checked = command.and_then(|(lease, mut command)| {
+            archives::limit_results(&mut command, MAX_COMMAND_BYTES);
             // Reject leases that do not exist yet. Lease IDs are predictable, and this ID could be granted to another
             // worker before the command is applied.
             if lease.index > view.read(|state| state.lease_index(applied)) {

@@ -74,7 +74,7 @@ use crate::{
 use output::Unwritten;
 use prepare::{LoadedSegment, PreparedTarget, false_negative_count};
 use scan::{ScanError, plan_passes};
-use verdict::{ruleset_result, transient_failure};
+use verdict::{limit_report, ruleset_result, transient_failure};
 
 /// Runs scan jobs.
 #[derive(Debug)]
@@ -92,8 +92,8 @@ pub struct Runner {
 impl Runner {
     /// Scans the segment and writes its findings.
     ///
-    /// Returns one result per ruleset, or no results if the job was cancelled. Failures are reported within those
-    /// results.
+    /// Returns one result per ruleset, as far as they fit in one report, or no results if the job was cancelled.
+    /// Failures are reported within those results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let mut stopwatch = Stopwatch::start();
         let store = self.inputs.store();
@@ -133,6 +133,7 @@ impl Runner {
         let verdicts = Box::pin(self.write_all(job, prepared, unwritten)).await;
         stopwatch.finish("write output");
         results.extend(verdicts.into_iter().map(|(target, verdict)| ruleset_result(&target, verdict)));
+        limit_report(&mut results);
         bucket_reads::charge(&source, &mut results);
         reasons::report_hung_files(&manifest, &mut results);
         results

@@ -56,4 +56,4 @@ pub use list::{ListedObject, ObjectInfo};
 pub use outage::OutageRetries;
 pub use read_activity::ReadActivity;
 pub use store::{Limited, Store};
-pub use version::{Version, opaque as opaque_etag};
+pub use version::{Version, is_strong as is_strong_etag, opaque as opaque_etag};

@@ -78,7 +78,7 @@ pub(crate) fn etag_of(object: &ObjectMeta) -> String {
 }
 
 /// Returns whether `etag` can be sent in `If-Match`, which never accepts a weak, empty or synthetic one.
-pub(crate) fn is_strong(etag: &str) -> bool {
+pub fn is_strong(etag: &str) -> bool {
     !etag.starts_with("W/") && !etag.starts_with(SYNTHETIC_ETAG_PREFIX) && !opaque(etag).is_empty()
 }
 

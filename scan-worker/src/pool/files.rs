@@ -306,7 +306,8 @@ impl SegmentFiles {
             Origin::Directory(_) => {
                 self.ctimes.as_ref().and_then(|ctimes| ctimes.recorded(file)).is_some_and(shows_every_write)
             }
-            Origin::Bucket(_) => true,
+            // Weak and synthetic ETags usually stand for a size and a time in whole seconds.
+            Origin::Bucket(_) => store::is_strong_etag(&self.manifest.files[file.0 as usize].etag),
             Origin::Uploaded(_) => false,
         };
         is_change_noticed && self.scans_large_files() && self.is_oversized(file) && self.with_all_hashes.contains(&file)

@@ -359,6 +359,21 @@ fn container(index: u64) -> Arc<Task> {
     Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default()).0
 }
 
+#[tokio::test]
+async fn large_object_keeps_its_stored_hashes_only_with_a_strong_etag() {
+    let file = FileOrdinal(0);
+    let store = Store::with_backend("s3://bucket", Box::new(InMemory::new()));
+    let mut files = SegmentFiles::clone(&container(1).files);
+    files.source = Origin::Bucket(Bucket::new(Downloader::new(store)));
+    files.with_all_hashes.insert(file);
+    files.unpack.as_mut().unwrap().limits.scan_large_files = true;
+    for (etag, is_kept) in [("\"abc\"", true), ("W/\"abc\"", false), ("modified 1000000 2097152", false)] {
+        let entry = FileEntry { etag: etag.to_owned(), ..files.manifest.files[0].clone() };
+        files.manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
+        assert_eq!(files.keeps_stored_hashes(file), is_kept, "{etag}");
+    }
+}
+
 #[test]
 fn large_file_keeps_its_stored_hashes_only_if_a_change_would_be_noticed() {
     let file = FileOrdinal(0);

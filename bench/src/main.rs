@@ -14,6 +14,7 @@
 //! report ──► cluster, one rule with the same strings (the peer) ──────► report ──► table, target/bench/report.json
 //! query ──► cluster, yara (the peer) ──► measure ─────────────────────► report ──► table, target/bench/query.json
 //! losses ──► cluster, yara before and after an edit (the peer) ───────► report ──► table, target/bench/losses.json
+//! similar ──► cluster, TLSH and yara (peers) ──► score ───────────────► report ──► table, target/bench/similar.json
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
 //! verdicts ──► cluster, MinIO, counting proxy ──► receiver ───────────► report ──► table, target/bench/verdicts.json
@@ -57,6 +58,7 @@ mod report;
 mod scale;
 mod scan;
 mod scheduler;
+mod similar;
 mod statsd;
 mod sweep;
 mod synthetic;
@@ -98,6 +100,8 @@ enum Bench {
     Losses(losses::Args),
     /// Measure the time from a rule to its first match as a query in 200,000 files, and compare the whole query with yara
     Query(query::Args),
+    /// Compare `dragnet file similar` with TLSH at finding other versions of public programs
+    Similar(similar::Args),
     /// Compare the delivery of alerts with a plain HTTP client, and measure the memory use of a backlog
     Alerts(alerts::Args),
     /// Measure hunts over files that arrived one by one, before and after compaction, against bulk-loaded files
@@ -143,6 +147,7 @@ fn main() -> ExitCode {
         Bench::HashHunt(args) => hash_hunt::run(&args),
         Bench::Report(args) => threat_report::run(&args),
         Bench::Query(args) => query::run(&args),
+        Bench::Similar(args) => similar::run(&args),
         Bench::Losses(args) => losses::run(&args),
         Bench::Alerts(args) => alerts::run(&args),
         Bench::Compaction(args) => compaction::run(&args),

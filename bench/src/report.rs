@@ -69,6 +69,11 @@ impl Row {
         Self { target: Some(format!("ours >= {min}")), met: Some(met), ..self }
     }
 
+    pub(crate) fn with_ours_at_most(self, max: f64) -> Self {
+        let met = self.ours.is_some_and(|ours| ours <= max);
+        Self { target: Some(format!("ours <= {max}")), met: Some(met), ..self }
+    }
+
     pub(crate) fn with_ours_below(self, limit: f64) -> Self {
         let met = self.ours.is_some_and(|ours| ours < limit);
         Self { target: Some(format!("ours < {limit}")), met: Some(met), ..self }

@@ -12,20 +12,23 @@ const SCHEMATHESIS: &str = "web/tests/schemathesis";
 const VALIDATORS: &str = "crates/formats/tests/validators";
 const MOTO: &str = "dragnet/tests/moto";
 const E2E: &str = "e2e";
+const FAMILIES: &str = "bench/families";
 
-/// Runs ruff on all Python code, and mypy on the Spark module and the schemathesis runner.
+/// Runs ruff on all Python code, and mypy on the Spark module, the schemathesis runner and the download script.
 pub(crate) fn check() -> Result<()> {
-    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
-    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
+    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()?;
+    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()?;
     let mypy_cache = path(&cache()?.join("tools/python/mypy-cache"))?;
-    let sources = [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py")];
-    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1]])?.run()
+    let sources =
+        [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py"), format!("{FAMILIES}/fetch.py")];
+    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1], &sources[2]])?.run()
 }
 
 /// Applies ruff's fixes and formatting.
 pub(crate) fn fix() -> Result<()> {
-    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
-    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()
+    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?
+        .run()?;
+    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E, FAMILIES])?.run()
 }
 
 /// Runs the Spark module's tests with PySpark and the `dragnet` binary that the build step produced.

@@ -10,9 +10,11 @@ const ANALYST_SECTIONS = [
   "Alerts",
   "Rules",
   "Feeds",
+  "Corpora",
   "Hunts",
   "Search",
   "Scan",
+  "Cluster",
   "API tokens",
 ];
 const IMPLANT_PAGE = `/files/${sha256(IMPLANT)}`;
@@ -24,7 +26,9 @@ test("a viewer cannot open findings", async ({ page, signIn }) => {
     "Alerts",
     "Rules",
     "Feeds",
+    "Corpora",
     "Hunts",
+    "Cluster",
     "API tokens",
   ]);
   await expect(page.getByText("Your role cannot open this page")).toBeVisible();

@@ -50,7 +50,7 @@ test("goes from a pasted report to a deployed rule", async ({ page, cluster, sig
   await page.goto("/findings");
   await expect(page.getByRole("row", { name: `sha256_${sha256(kept)}` })).toContainText("kept.txt");
 
-  await page.goto("/");
+  await page.goto("/corpora");
   await page.getByRole("button", { name: "Settings of files" }).click();
   await page.getByLabel("Record MD5 and SHA-1 for every file").check();
   await page.getByRole("button", { name: "Save" }).click();

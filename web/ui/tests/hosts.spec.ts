@@ -105,7 +105,7 @@ test("layouts are combined and previewed before a corpus is added", async ({
   const preview = dialog.getByRole("group", { name: "Preview" });
 
   await test.step("an analyst cannot list an unapproved location", async () => {
-    await signIn({ role: "analyst", tenant, path: "/?add=corpus" });
+    await signIn({ role: "analyst", tenant, path: "/corpora?add=corpus" });
     await dialog.getByLabel("KAPE").check();
     await dialog.getByLabel("Location").fill(cluster.dir);
     await dialog.getByLabel("Location").fill(directory);
@@ -115,7 +115,7 @@ test("layouts are combined and previewed before a corpus is added", async ({
     expect(listed).toEqual([directory]);
   });
 
-  await signIn({ role: "curator", tenant, path: "/?add=corpus" });
+  await signIn({ role: "curator", tenant, path: "/corpora?add=corpus" });
   await dialog.getByLabel("Location").fill(directory);
   for (const layout of ["A directory per host", "Velociraptor", "KAPE", "UAC"]) {
     await dialog.getByLabel(layout).check();

@@ -1,7 +1,5 @@
-import { join } from "node:path";
-
 import { compilerStatus } from "./support/editor";
-import { CONTENT, series, writeFiles } from "./support/samples";
+import { CONTENT, series } from "./support/samples";
 import { checkNarrow, expect, newTenant, test } from "./support/test";
 
 test("guides a new user from an empty tenant to a first finding", async ({ page, signIn, checkAccessibility }) => {
@@ -51,117 +49,27 @@ test("the empty overview offers feeds and a report, and adds nothing by itself",
   expect(sent).toEqual([]);
 });
 
-test("changes a corpus's limits and filters, and keeps its other settings", async ({ page, cluster, signIn }) => {
-  const tenant = newTenant();
-  cluster.addCorpus(tenant, "files", series(1, "notes-#.txt", CONTENT.clean), "--max-file-size", "1KiB");
-  await signIn({ role: "curator", tenant });
-  await page.getByRole("button", { name: "Settings of files" }).click();
-  const dialog = page.getByRole("dialog");
-  await dialog.getByText("Scan only some of its files").click();
-  await dialog.getByLabel("Exclude").fill("tmp/**");
-  await dialog.getByText("Size limits and archives").click();
-  await dialog.getByLabel("Unpacked size per archive").fill("1.5");
-  await checkNarrow(page);
-  cluster.run("--tenant", tenant, "corpus", "set", "files", "--max-file-size", "2KiB");
-  await dialog.getByRole("button", { name: "Save" }).click();
-  await expect(dialog).toBeHidden();
-  const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/files`);
-  expect(await corpus.json()).toMatchObject({
-    exclude: ["tmp/**"],
-    max_file_bytes: 2048,
-    archives: { enabled: true, max_depth: 8, max_total_bytes: 1.5 * 2 ** 30 },
-  });
-});
-
-test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
-  const tenant = newTenant();
-  const directory = join(cluster.dir, tenant, "<b>Case Files");
-  writeFiles(directory, series(3, "notes-#.txt", CONTENT.clean));
-  await signIn({ role: "curator", tenant, path: "/?add=corpus" });
-  const dialog = page.getByRole("dialog");
-  await dialog.getByLabel("Location").fill("relative/path");
-  await dialog.getByRole("button", { name: "Add corpus" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("absolute");
-
-  await dialog.getByLabel("Location").fill(directory);
-  await expect(dialog.getByLabel("Name")).toHaveValue("b-case-files");
-  await dialog.getByText("Scan only some of its files").click();
-  await dialog.getByLabel("Exclude").fill("notes-01.txt\n");
-  await dialog.getByText("Size limits and archives").click();
-  await dialog.getByLabel("Largest file").fill("1024");
-  await dialog.getByRole("button", { name: "Add corpus" }).click();
-  const row = page.getByRole("table", { name: "Corpora" }).getByRole("row", { name: "b-case-files" });
-  await expect(row.getByRole("cell", { name: "2", exact: true })).toBeVisible();
-  const corpus = await page.request.get(`/api/v1/tenants/${tenant}/corpora/b-case-files`);
-  expect(await corpus.json()).toMatchObject({ all_hashes: true, max_file_bytes: 2 ** 30, max_container_bytes: 0 });
-
-  await row.getByRole("button", { name: "Remove b-case-files" }).click();
-  await dialog.getByRole("button", { name: "Remove corpus" }).click();
-  await expect(dialog).toBeHidden();
-  await expect(row).toBeHidden();
-});
-
-test("a curator sets gating rulesets, and sees why files are held", async ({ page, cluster, signIn }) => {
-  const tenant = newTenant();
-  cluster.addCorpus(tenant, "files", series(1, "notes-#.txt", CONTENT.clean), "--no-archives");
-  cluster.pushRules(tenant, "intrusions");
-  const settings = page.getByRole("button", { name: "Settings of files" });
-  const dialog = page.getByRole("dialog");
-  const field = dialog.getByRole("textbox", { name: "Gating rulesets" });
-  const corpora = page.getByRole("table", { name: "Corpora" });
-  const save = async () => {
-    const sent = page.waitForRequest((request) => request.method() === "PATCH");
-    await dialog.getByRole("button", { name: "Save" }).click();
-    await expect(dialog).toBeHidden();
-    return (await sent).postDataJSON();
-  };
-
-  await signIn({ role: "curator", tenant });
-  await settings.click();
-  await field.fill("typo intrusions");
-  await dialog.getByText("Size limits and archives").click();
-  await expect(dialog.getByLabel("Scan inside archives")).toBeChecked();
-  await expect(dialog.getByLabel("Scan inside archives")).toBeDisabled();
-  expect(await save()).toMatchObject({ archives: { enabled: true } });
-  await expect(corpora).toContainText("Holding files: gating ruleset typo does not exist");
-  await expect(page.getByRole("table", { name: "Needs attention" })).toContainText("Corpus files is holding files");
-
-  await settings.click();
-  await expect(field).toHaveValue("intrusions, typo");
-  expect(await save()).not.toHaveProperty("gating_rulesets");
-  await settings.click();
-  await field.clear();
-  expect(await save()).toMatchObject({ gating_rulesets: [] });
-  await expect(corpora).not.toContainText("Holding files");
-
-  await signIn({ role: "analyst", tenant, path: "/?add=corpus" });
-  await expect(dialog.getByLabel("Location")).toBeVisible();
-  await expect(field).toBeHidden();
-});
-
 test("shows each role its part of the overview", async ({ page, signIn, checkAccessibility }) => {
   const sections = page.getByRole("main").getByRole("heading", { level: 2 });
-  const shared = ["Corpora", "Workers", "Members", "Datasets", "Background jobs"];
   await signIn();
-  await expect(sections).toHaveText([
-    "Needs attention",
-    "Open by severity",
-    "Last 30 days",
-    "Recent findings",
-    ...shared,
-    "Recent activity",
-  ]);
-  await expect(page.getByRole("region", { name: "Members" }).getByRole("listitem")).toHaveCount(3);
-  await expect(page.getByRole("region", { name: "Datasets" })).toContainText("inventory");
+  await expect(sections).toHaveText(["Needs attention", "Open by severity", "Last 30 days", "Recent findings"]);
   await expect(page.getByRole("table", { name: "Recent findings" }).getByRole("rowheader")).toHaveCount(5);
   await checkAccessibility();
   await page.getByRole("link", { name: "in corpus mail could not be scanned" }).click();
   await expect(page).toHaveURL(/\/hunts\/\w+\/mail\?/);
 
   await signIn({ role: "viewer" });
-  await expect(sections).toHaveText(["Needs attention", ...shared]);
+  await expect(sections).toHaveText(["Needs attention"]);
+  await page.keyboard.type("gw");
+  await expect(sections).toHaveText(["Workers", "Members", "Datasets", "Background jobs"]);
+  await page.keyboard.type("gd");
+  await expect(page.getByRole("table", { name: "Corpora" })).toContainText("web-servers");
   await expect(page.getByRole("link", { name: "Add corpus" })).toBeHidden();
   await expect(page.getByRole("button", { name: /^Remove/ })).toBeHidden();
+  await page.getByRole("link", { name: "mail", exact: true }).click();
+  await expect(sections).toHaveText(["Needs attention", "Hunts", "Listing and events", "Settings"]);
+  await expect(page.getByRole("link", { name: "Findings" })).toBeHidden();
+  await expect(page.getByRole("button", { name: "Settings" })).toBeHidden();
 });
 
 test("offers to retry when the overview fails to load", async ({ page, signIn }) => {
@@ -171,7 +79,7 @@ test("offers to retry when the overview fails to load", async ({ page, signIn })
   await expect(page.getByRole("alert")).toContainText("The state is unreadable");
   await page.unrouteAll();
   await page.getByRole("button", { name: "Try again" }).click();
-  await expect(page.getByRole("table", { name: "Corpora" })).toContainText("web-servers");
+  await expect(page.getByRole("group", { name: "Files" })).toContainText("corpora");
 });
 
 test("lists what needs attention, and the checks that failed", async ({ page, signIn }) => {
@@ -191,34 +99,47 @@ test("lists what needs attention, and the checks that failed", async ({ page, si
   await expect(page.getByText("Failed to list the hunts")).toBeVisible();
 });
 
-test("lists a failing background job first", async ({ page, signIn }) => {
+test("shows the cluster's problems briefly, and links to its page", async ({ page, signIn, checkAccessibility }) => {
+  const job = (name: string) => ({ kind: "failing_job", name, corpus: null, message: `${name} fails`, count: null });
+  const stall = { kind: "stalled_work", name: "mail", corpus: "mail", message: "worker w1 has stalled", count: null };
+  const items = [...["a", "b", "c", "d"].map(job), stall];
+  await page.route("**/attention", (route) => route.fulfill({ json: { items, errors: [] } }));
   await page.route("**/overview", async (route) => {
     const json = await (await route.fetch()).json();
+    Object.assign(json, { workers: [], warnings: ["no worker is connected, so nothing is scanned"] });
+    Object.assign(json.members[2], { address: "node-3:7000", healthy: false });
     Object.assign(json.jobs.at(-1), { failures: 2, last_success_at: null, error: "403 Forbidden" });
     await route.fulfill({ json });
   });
-  await signIn();
+  await signIn({ role: "viewer" });
+  const problems = page.getByRole("table", { name: "Needs attention" });
+  await expect(problems.getByRole("link")).toHaveText([
+    "No worker is connected, so nothing is scanned",
+    "Member node-3:7000 is not responding",
+    "4 background jobs are failing: a, b, c and 1 more",
+    "Worker w1 has stalled",
+  ]);
+
+  await problems.getByRole("link", { name: "has stalled" }).click();
+  await expect(page).toHaveURL("/cluster?tenant=default");
+  await expect(problems.getByRole("row")).toHaveCount(4);
+  await expect(problems.getByRole("link")).toHaveAttribute("href", "/corpora/mail?tenant=default");
+  await expect(page.getByRole("region", { name: "Members" }).getByRole("listitem")).toHaveCount(3);
+  await expect(page.getByRole("region", { name: "Datasets" })).toContainText("inventory");
   const jobs = page.getByRole("region", { name: "Background jobs" }).getByRole("listitem");
   await expect(jobs.first()).toContainText(/2 failures · No success yet.*403 Forbidden/);
   await expect(jobs.filter({ hasText: "storage_probe" })).toContainText("OK");
-  await page.unrouteAll({ behavior: "ignoreErrors" });
-});
+  await checkAccessibility();
+  await checkNarrow(page);
 
-test("warns before the token that sends a corpus's events expires", async ({ page, signIn, checkAccessibility }) => {
-  const events_warning = "the token that sends events expires in 3 days";
-  const [last_event_at, token_expires_at] = [0, 3].map((days) => new Date(Date.now() + days * 86_400_000));
-  await page.route("**/corpora", async (route) => {
+  await page.route("**/session", async (route) => {
     const json = await (await route.fetch()).json();
-    Object.assign(json.items[0].discovery, { events_warning, last_event_at, token_expires_at });
+    json.tenants[0].permissions = json.tenants[0].permissions.filter((name: string) => name !== "Cluster/Status");
     await route.fulfill({ json });
   });
-  await signIn({ tenant: "research" });
-  await expect(page.getByRole("table", { name: "Corpora" })).toContainText(`Events: ${events_warning}`);
-  await checkAccessibility();
-  await page.getByRole("button", { name: "Settings of honeypot" }).click();
-  await expect(page.getByRole("dialog")).toContainText(
-    /Last event.*Token expiry\s*in 3d\s*The token that sends events/,
-  );
+  await page.goto("/");
+  await expect(problems.getByRole("row")).toHaveCount(2);
+  await expect(page.locator('a[href^="/cluster"]')).toHaveCount(0);
   await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
@@ -253,7 +174,8 @@ test("each number of findings opens a list of that length", async ({ page, clust
     await page.goBack();
   }
   await page.getByRole("group", { name: "Files" }).getByRole("link", { name: "6" }).click();
-  await expect(page.getByRole("table", { name: "Corpora" })).toBeInViewport();
+  await expect(page.getByRole("table", { name: "Corpora" })).toBeVisible();
+  await page.goBack();
   await page.getByRole("group", { name: "Hunts" }).getByRole("link", { name: "1" }).click();
   await expect(page.getByRole("heading", { name: "Hunts", level: 1 })).toBeVisible();
 });

@@ -326,7 +326,7 @@ test("a host whose collection is too large is named until the limit is raised", 
   await checkNarrow(page);
 
   const address = page.url();
-  await page.goto("/");
+  await page.goto("/corpora");
   await button(page, "Settings of fleet").click();
   await page.getByText("Size limits and archives").click();
   await page.getByLabel("Largest container").fill("1");

@@ -8,7 +8,7 @@ test("turns on the content index and searches with it", async ({ page, cluster, 
   const tenant = newTenant();
   const files = { ...series(5, "notes-#.txt", CONTENT.clean), [HOSTILE_NAMES.markup]: CONTENT.miner("one") };
   cluster.addCorpus(tenant, "files", files, "--exclude", "*.tmp");
-  await signIn({ role: "curator", tenant });
+  await signIn({ role: "curator", tenant, path: "/corpora" });
   await page.getByRole("button", { name: "Settings of files" }).click();
   const dialog = page.getByRole("dialog");
   await dialog.getByLabel("Content index").selectOption("4");

@@ -11,7 +11,7 @@ import { useGo } from "../lib/url";
 import { logOut } from "../session/session";
 import type { TenantAccess } from "../session/tenant";
 import { IconButton, Link, Text, toast } from "../ui";
-import { ACCESS_SECTIONS, type Section, SECTIONS, WORK_SECTIONS } from "./navigation";
+import { ADMIN_SECTIONS, type Section, SECTIONS, WORK_SECTIONS } from "./navigation";
 import { ShortcutHelp } from "./ShortcutHelp";
 import { TenantSwitcher } from "./TenantSwitcher";
 import { applyTheme, savedTheme } from "./theme";
@@ -51,7 +51,7 @@ export function Sidebar({ session, tenant, access }: SidebarProps) {
       {access?.can("Search/LookUp") && <FindBox />}
       <nav className="stack spacer" aria-label="Main">
         <SectionList sections={WORK_SECTIONS.filter(allowed)} />
-        <SectionList sections={ACCESS_SECTIONS.filter(allowed)} />
+        <SectionList sections={ADMIN_SECTIONS.filter(allowed)} />
       </nav>
       <div className="sidebar-tools">
         <ThemeButtons />

@@ -4,12 +4,14 @@ import {
   Bell,
   BellOff,
   Braces,
+  Database,
   FileSearch,
   GitBranch,
   Inbox,
   KeyRound,
   LayoutDashboard,
   type LucideIcon,
+  Network,
   Radar,
   ScanSearch,
   ScrollText,
@@ -17,6 +19,8 @@ import {
   TextSearch,
   Users,
 } from "lucide-react";
+
+import { CLUSTER_PAGE, CLUSTER_PERMISSION } from "../cluster/queries";
 
 export interface Section {
   label: string;
@@ -37,15 +41,17 @@ export const WORK_SECTIONS: Section[] = [
   { label: "Alerts", path: "/alerts", icon: Bell, key: "l" },
   { label: "Rules", path: "/rules", icon: Braces, key: "r" },
   { label: "Feeds", path: "/feeds", icon: GitBranch, key: "e" },
+  { label: "Corpora", path: "/corpora", icon: Database, key: "d" },
   { label: "Hunts", path: "/hunts", icon: Radar, key: "h" },
   { label: "Search", path: "/search", icon: TextSearch, key: "c", permission: "Search/Find" },
   { label: "Scan", path: "/scan", icon: ScanSearch, key: "s", permission: "OnDemand/ScanFile" },
 ];
 
-export const ACCESS_SECTIONS: Section[] = [
+export const ADMIN_SECTIONS: Section[] = [
+  { label: "Cluster", path: CLUSTER_PAGE, icon: Network, key: "w", permission: CLUSTER_PERMISSION },
   { label: "API tokens", path: "/tokens", icon: KeyRound, key: "t" },
   { label: "Users", path: "/users", icon: Users, key: "p", permission: "Users/ListUsers" },
   { label: "Audit log", path: "/audit", icon: ScrollText, key: "a", permission: "Scan/ListAudit" },
 ];
 
-export const SECTIONS = [...WORK_SECTIONS, ...ACCESS_SECTIONS];
+export const SECTIONS = [...WORK_SECTIONS, ...ADMIN_SECTIONS];

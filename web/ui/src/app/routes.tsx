@@ -7,6 +7,10 @@ import { Route, Switch } from "wouter";
 import { DestinationPage } from "../alerts/DestinationPage";
 import { DestinationsPage } from "../alerts/DestinationsPage";
 import { AuditPage } from "../audit/AuditPage";
+import { ClusterPage } from "../cluster/ClusterPage";
+import { CLUSTER_PAGE, CLUSTER_PERMISSION } from "../cluster/queries";
+import { CorporaPage } from "../corpora/CorporaPage";
+import { CorpusPage } from "../corpora/CorpusPage";
 import { FeedPage } from "../feeds/FeedPage";
 import { FeedsPage } from "../feeds/FeedsPage";
 import { FilePage } from "../files/FilePage";
@@ -106,6 +110,13 @@ export function Routes() {
       </Route>
       <Route path="/feeds" component={FeedsPage} />
       <Route path="/feeds/:ruleset">{({ ruleset }) => <FeedPage ruleset={ruleset} />}</Route>
+      <Route path="/corpora" component={CorporaPage} />
+      <Route path="/corpora/:name">{({ name }) => <CorpusPage name={name} />}</Route>
+      <Route path={CLUSTER_PAGE}>
+        <Require permission={CLUSTER_PERMISSION}>
+          <ClusterPage />
+        </Require>
+      </Route>
       <Route path="/hunts" component={HuntsPage} />
       <Route path="/hunts/:ruleset/:corpus">{(hunt) => <HuntPage ruleset={hunt.ruleset} corpus={hunt.corpus} />}</Route>
       <Route path="/audit">

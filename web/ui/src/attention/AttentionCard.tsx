@@ -2,68 +2,35 @@
 
 import "./attention.css";
 
-import { useQuery } from "@tanstack/react-query";
+import { useLocation } from "wouter";
 
-import type { Schemas } from "../api/client";
+import { CLUSTER_PAGE, CLUSTER_PERMISSION } from "../cluster/queries";
+import { corpusPage } from "../corpora/queries";
 import { plural } from "../lib/format";
 import { AcknowledgeButton } from "../rules/AcknowledgeButton";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, describe, Link, Notice, Table, type Tone } from "../ui";
-import { attentionQuery } from "./queries";
+import { Badge, Card, describe, Link, Notice, Table } from "../ui";
+import { type Problem, useProblems } from "./problems";
 
-type Item = Schemas["AttentionItem"];
-
-const destinationPage = ({ name }: Item) => `/alerts/${name}`;
-const feedPage = ({ name }: Item) => `/feeds/${name}`;
-
-const KINDS: Record<Item["kind"], { label: string; tone: Tone; page?: (item: Item) => string }> = {
-  held_tenant: { label: "Tenant on hold", tone: "warning" },
-  expiring_certificate: { label: "Expiring certificate", tone: "danger" },
-  failing_job: { label: "Failing job", tone: "danger" },
-  stalled_work: { label: "Stalled work", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
-  short_lived_workers: { label: "Short-lived workers", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
-  gate_holding: { label: "Held files", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
-  missing_dataset: { label: "Missing dataset", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
-  failing_destination: { label: "Failing destination", tone: "danger", page: destinationPage },
-  lost_findings: {
-    label: "Lost findings",
-    tone: "warning",
-    page: ({ name, version }) => `/rules/${name}?tab=versions&version=${version}`,
-  },
-  held_feed: { label: "Held update", tone: "warning", page: feedPage },
-  held_rules: { label: "Held rules", tone: "warning", page: ({ name, corpus }) => `/hunts/${name}/${corpus}` },
-  failing_feed: { label: "Failing feed", tone: "danger", page: feedPage },
-  broken_rules: { label: "Broken rules", tone: "warning", page: feedPage },
-  destination_approval: { label: "Needs approval", tone: "accent", page: destinationPage },
-  feed_approval: { label: "Needs approval", tone: "accent", page: feedPage },
-  failed_listing: { label: "Failed listing", tone: "danger", page: ({ name }) => `/hunts?corpus=${name}` },
-  destination_warning: { label: "Destination warning", tone: "warning", page: destinationPage },
-  unscanned_files: {
-    label: "Unscanned files",
-    tone: "warning",
-    page: ({ name, corpus }) => `/hunts/${name}/${corpus}`,
-  },
-};
-
-/** Renders nothing only while loading, and if every check was made and found no problem. */
-export function AttentionCard() {
-  const { data, error } = useQuery(attentionQuery(useTenant().tenant));
-  const failures = [...(error ? [error] : []), ...(data?.errors ?? [])].map(describe);
+/** Renders nothing only while loading, and if every check was made and found no problem that `filter` accepts. */
+export function AttentionCard({ filter }: { filter?: (problem: Problem) => boolean }) {
+  const { problems, failures } = useProblems();
+  const shown = filter ? problems.filter(filter) : problems;
   return (
     <>
       {failures.length > 0 && (
         <Notice tone="warning" title="Failed to check for everything that needs attention">
-          {[...new Set(failures)].map((failure) => (
+          {[...new Set(failures.map(describe))].map((failure) => (
             <p key={failure}>{failure}</p>
           ))}
         </Notice>
       )}
-      {data && data.items.length > 0 && (
+      {shown.length > 0 && (
         <Card title="Needs attention" flush>
           <Table className="table-links attention-table" aria-label="Needs attention">
             <tbody>
-              {data.items.map((item, index) => (
-                <Row key={`${index} ${item.name} ${item.version}`} item={item} />
+              {shown.map((problem, index) => (
+                <Row key={`${problem.page} ${problem.item?.version ?? index}`} problem={problem} />
               ))}
             </tbody>
           </Table>
@@ -73,28 +40,35 @@ export function AttentionCard() {
   );
 }
 
-function Row({ item }: { item: Item }) {
-  const { label, tone, page } = KINDS[item.kind];
-  const pending = item.kind === "unscanned_files" || item.kind === "lost_findings" ? 0 : (item.count ?? 0);
+/** Returns the problem's page, or else its corpus's. Skips the current page, and one that the role cannot open. */
+function useTarget({ page, corpus }: Problem): string | undefined {
+  const [current] = useLocation();
+  const { can } = useTenant();
+  const pages = corpus ? [page, corpusPage(corpus)] : [page];
+  return pages.find((path) => path !== current && (path !== CLUSTER_PAGE || can(CLUSTER_PERMISSION)));
+}
+
+function Row({ problem }: { problem: Problem }) {
+  const { label, tone, message, item } = problem;
+  const target = useTarget(problem);
+  const pending = item?.kind === "unscanned_files" || item?.kind === "lost_findings" ? 0 : (item?.count ?? 0);
   return (
     <tr>
       <th scope="row">
         <Badge tone={tone}>{label}</Badge>
       </th>
       <td className="fill">
-        {page ? (
-          <Link className="row-link" to={page(item)}>
-            {describe(item.message)}
+        {target ? (
+          <Link className="row-link" to={target}>
+            {describe(message)}
           </Link>
         ) : (
-          <a className="row-link" href="#cluster">
-            {describe(item.message)}
-          </a>
+          describe(message)
         )}
       </td>
       <td className="num">
         {pending > 0 && <span className="muted">{plural(pending, "pending alert")}</span>}
-        {item.version !== undefined && (
+        {item?.version !== undefined && (
           <AcknowledgeButton ruleset={item.name} version={item.version} lost={item.count ?? 0} />
         )}
       </td>

@@ -1,4 +1,4 @@
-// Shows the newest audit records on the overview.
+// Shows the newest audit records on the cluster's page.
 
 import { useQuery } from "@tanstack/react-query";
 

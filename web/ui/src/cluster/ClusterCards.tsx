@@ -5,6 +5,7 @@ import "./cluster.css";
 import type { ReactNode } from "react";
 
 import type { Schemas } from "../api/client";
+import { CorpusLinks } from "../corpora/CorpusLink";
 import { formatCount, plural } from "../lib/format";
 import { Badge, Card, Text, Time, type Tone } from "../ui";
 
@@ -22,18 +23,16 @@ export function ClusterCards({ overview }: { overview: Schemas["Overview"] }) {
   const failingFirst = [...jobs.filter(({ error }) => error), ...jobs.filter(({ error }) => !error)];
   return (
     <>
-      <StatusCard
-        title="Workers"
-        items={workers.map(workerItem)}
-        empty="No worker is connected, so nothing is scanned."
-      />
-      {members && <StatusCard title="Members" items={members.map(memberItem)} empty="The cluster has no members." />}
-      {cells && <StatusCard title="Cells" items={cells.map(cellItem)} empty="The site has no cells." />}
-      <StatusCard
-        title="Datasets"
-        items={datasets.map(datasetItem)}
-        empty="No corpus enriches its findings with a dataset."
-      />
+      <div className="cluster-cards">
+        <StatusCard title="Workers" items={workers.map(workerItem)} empty="No worker is connected." />
+        {members && <StatusCard title="Members" items={members.map(memberItem)} empty="The cluster has no members." />}
+        {cells && <StatusCard title="Cells" items={cells.map(cellItem)} empty="The site has no cells." />}
+        <StatusCard
+          title="Datasets"
+          items={datasets.map(datasetItem)}
+          empty="No corpus enriches its findings with a dataset."
+        />
+      </div>
       <StatusCard
         title="Background jobs"
         items={failingFirst.map(jobItem)}
@@ -65,7 +64,12 @@ function cellItem({ name, kind, error, tenants }: Schemas["OverviewCell"]): Item
 }
 
 function datasetItem({ name, corpora, warnings }: Schemas["OverviewDataset"]): Item {
-  return { name, tone: warnings.length > 0 ? "warning" : "success", detail: corpora.join(", "), problems: warnings };
+  return {
+    name,
+    tone: warnings.length > 0 ? "warning" : "success",
+    detail: <CorpusLinks names={corpora} />,
+    problems: warnings,
+  };
 }
 
 function jobItem({ name, cell, last_success_at, failures, error }: Schemas["BackgroundJob"]): Item {

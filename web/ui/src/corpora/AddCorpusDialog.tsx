@@ -7,12 +7,21 @@ import { api, queryClient, unwrap } from "../api/client";
 import { HostPatternField } from "../hosts/HostPatternField";
 import { optional, words } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
+import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
 import { Button, Checkbox, Dialog, ErrorNotice, Field, toast } from "../ui";
 import { GatingRulesetsField } from "./GatingRulesetsField";
 import { ScopeFields, useScope } from "./ScopeFields";
 
-export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
+/** Shows the dialog while the URL has `add=corpus`. */
+export function RequestedAddCorpusDialog() {
+  const { can } = useTenant();
+  const [params, update] = useUrlParams();
+  if (params.get("add") !== "corpus" || !can("Scan/PutCorpus")) return null;
+  return <AddCorpusDialog onClose={() => update({ add: null }, { replace: true })} />;
+}
+
+function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
   const [url, setUrl] = useState("");
   const [typedName, setTypedName] = useState<string>();

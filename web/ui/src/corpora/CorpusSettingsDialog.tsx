@@ -1,18 +1,17 @@
-// Changes how a corpus is filtered, gated, indexed, hashed, discovered and compacted, and shows the state of each.
+// Changes how a corpus is filtered, gated, indexed, hashed, discovered and compacted.
 
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 
-import { api, API_ROOT, queryClient, type Schemas, unwrap } from "../api/client";
+import { api, API_ROOT, queryClient, unwrap } from "../api/client";
 import { HostPatternField } from "../hosts/HostPatternField";
 import { useForm, words } from "../lib/form";
-import { formatCount, formatDuration, plural } from "../lib/format";
+import { formatDuration } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import { Button, Checkbox, describe, Dialog, ErrorNotice, Facts, Field, Notice, Text, Time, toast } from "../ui";
+import { Button, Checkbox, Dialog, ErrorNotice, Field, toast } from "../ui";
 import { GatingRulesetsField } from "./GatingRulesetsField";
+import type { Corpus } from "./queries";
 import { ScopeFields, useScope } from "./ScopeFields";
-
-type Corpus = Schemas["Corpus"];
 
 const INDEX_PERCENTS = [2, 3, 4, 5, 6, 7, 8];
 
@@ -122,43 +121,7 @@ export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onCl
         {...flag("allHashes")}
       />
       <ScopeFields scope={scope} />
-      <Status corpus={corpus} />
       <ErrorNotice error={save.error} />
     </Dialog>
-  );
-}
-
-function Status({ corpus }: { corpus: Corpus }) {
-  const { discovery, events, segments, indexed_segments, outdated_index_segments, index_percent } = corpus;
-  const { ranges, pending_ranges, next_listing_at, files_from_events, files_missed_by_events } = discovery;
-  const { last_event_at, token_expires_at } = discovery;
-  return (
-    <>
-      <Facts
-        items={[
-          [
-            "Segments",
-            `${formatCount(segments)}${index_percent > 0 ? `, ${formatCount(indexed_segments)} indexed` : ""}`,
-          ],
-          outdated_index_segments > 0 && ["Index upgrade", `${plural(outdated_index_segments, "segment")} left`],
-          corpus.merging_into_segments > 0 && [
-            "Merging",
-            `into about ${plural(corpus.merging_into_segments, "segment")}`,
-          ],
-          ranges > 0 && ["Key ranges", `${formatCount(ranges)}, ${formatCount(pending_ranges)} pending`],
-          next_listing_at !== null && ["Next listing", <Time key="time" value={next_listing_at} />],
-          events.source !== "off" && ["Found by events", plural(files_from_events, "file")],
-          events.source !== "off" && ["Missed by events", plural(files_missed_by_events, "file")],
-          last_event_at !== null && ["Last event", <Time key="time" value={last_event_at} />],
-          token_expires_at !== null && ["Token expiry", <Time key="time" value={token_expires_at} />],
-        ]}
-      />
-      {discovery.events_error && (
-        <Notice tone="warning" title="Events are not arriving">
-          <Text value={discovery.events_error} />
-        </Notice>
-      )}
-      {discovery.events_warning && <Notice tone="warning">{describe(discovery.events_warning)}</Notice>}
-    </>
   );
 }

@@ -2,9 +2,20 @@
 
 import { queryOptions } from "@tanstack/react-query";
 
-import { api, unwrap } from "../api/client";
+import { api, type Schemas, unwrap } from "../api/client";
+
+export type Corpus = Schemas["Corpus"];
 
 const REFRESH_MS = 5000;
+
+export function corpusPage(name: string): string {
+  return `/corpora/${encodeURIComponent(name)}`;
+}
+
+/** Returns a corpus's URL, or the path of its directory. */
+export function corpusLocation({ url }: Corpus): string {
+  return url.replace(/^file:\/\//, "");
+}
 
 export function corporaQuery(tenant: string) {
   return queryOptions({

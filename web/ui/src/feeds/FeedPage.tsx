@@ -5,6 +5,7 @@ import { Ellipsis, Pencil, RefreshCw, SearchX, Trash2 } from "lucide-react";
 import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
+import { CorpusLinks } from "../corpora/CorpusLink";
 import { useGo } from "../lib/url";
 import { CONVENTIONS } from "../rules/conventions";
 import { ENGINES } from "../rules/engine";
@@ -156,7 +157,7 @@ function SettingsCard({ feed }: { feed: Feed }) {
           ["Conventions", CONVENTIONS[feed.conventions]],
           ["Default severity", <Severity level={feed.default_severity} />],
           feed.hash_lists && ["Hash lists", "Loaded beside the rules"],
-          ["Corpora", feed.corpora.join(", ") || "All"],
+          ["Corpora", feed.corpora.length > 0 ? <CorpusLinks names={feed.corpora} /> : "All"],
           ["Known-good corpus", feed.known_good ?? "None"],
           ["Maximum loss", `${feed.max_loss_percent}% of the rules`],
           ["Lost findings", feed.hold_losses ? "Hold the update" : "Do not hold the update"],

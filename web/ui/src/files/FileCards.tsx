@@ -1,6 +1,7 @@
 // The lists of members and paths on a file's page.
 
 import type { Schemas } from "../api/client";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { distinctPlaces } from "../find/combine";
 import type { HashLookup } from "../find/lookup";
 import { LookupStatus } from "../find/LookupStatus";
@@ -90,7 +91,7 @@ export function LocationsCard({ file, lookup }: Props & { lookup: HashLookup }) 
           <li key={index}>
             <Text value={fullPath(place.path, place.member)} />
             <div className="row wrap muted small">
-              {place.corpus}
+              <CorpusLink name={place.corpus} />
               {place.gone && <Badge>Gone</Badge>}
               {place.member.length > 0 && place.file_sha256 && (
                 <Link className="link" to={filePage(place.file_sha256, place)}>

@@ -4,13 +4,14 @@ import { useQuery } from "@tanstack/react-query";
 import { useEffect } from "react";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { PLACE_TIMES } from "../find/Places";
 import { fileName } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
-import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
+import { useGo, useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, EmptyState, Facts, Link, Loading, Notice, Page, Query, Text, Time } from "../ui";
+import { Badge, Card, EmptyState, Facts, Loading, Notice, Page, Query, Text, Time } from "../ui";
 import { filePage, namedFile, type StoredFile } from "./links";
 
 const CRUMBS = [{ label: "Find", to: "/find" }];
@@ -50,11 +51,6 @@ function FileAtPath({ corpus, path }: StoredFile) {
 function Properties({ place }: { place: Schemas["FilePlace"] }) {
   const { corpus, host, path, size, gone } = place;
   const times = PLACE_TIMES.filter(({ key }) => place[key]);
-  const corpusLink = (
-    <Link className="link" to={joinUrl("/hunts", withParams("", { corpus }))}>
-      {corpus}
-    </Link>
-  );
   return (
     <>
       <Notice tone="warning">This file has not been hashed: it is too large, unreadable or not scanned yet.</Notice>
@@ -62,7 +58,7 @@ function Properties({ place }: { place: Schemas["FilePlace"] }) {
         <Facts
           items={[
             host ? ["Host", <HostLink host={host} />] : null,
-            ["Corpus", corpusLink],
+            ["Corpus", <CorpusLink name={corpus} />],
             ["Path", <Text value={path} />],
             ["Size", formatBytes(size)],
             ...times.map(({ key, label }) => [label, <Time value={place[key]} exact />] as const),

@@ -4,6 +4,7 @@ import "./find.css";
 
 import type { Schemas } from "../api/client";
 import type { MorePages } from "../api/pages";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { filePage, unhashedFilePage } from "../files/links";
 import { FilePath } from "../findings/FilePath";
 import { GoneBadge } from "../findings/Presence";
@@ -53,7 +54,9 @@ export function PlaceTable({ label, places, pages }: { label: string; places: Pl
                   <HostLink host={place.host} />
                 </td>
               )}
-              <td className="muted">{place.corpus}</td>
+              <td className="muted">
+                <CorpusLink name={place.corpus} />
+              </td>
               <td className="num muted">{formatBytes(place.size)}</td>
               {times.map(({ key }) => (
                 <td key={key} className="num muted">

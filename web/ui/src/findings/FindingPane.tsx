@@ -3,6 +3,7 @@
 import { ArrowRight, X } from "lucide-react";
 
 import type { Schemas } from "../api/client";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { MatchList } from "../files/MatchList";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
@@ -115,7 +116,7 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             ["SHA-256", <Hash value={content.sha256} />],
             ["Size", formatBytes(content.size)],
             finding.host ? ["Host", <HostLink host={finding.host} />] : null,
-            ["Corpus", finding.corpus],
+            ["Corpus", <CorpusLink name={finding.corpus} />],
             ["First matched", <Time value={finding.first_found} exact />],
           ]}
         />

@@ -1,6 +1,7 @@
 // The page of one host, with the matches of reports, its findings and its coverage.
 
 import type { Schemas } from "../api/client";
+import { CorpusLink, CorpusLinks } from "../corpora/CorpusLink";
 import { unhashedFilePage } from "../files/links";
 import { Gaps } from "../find/Verdict";
 import { Coverage } from "../findings/Coverage";
@@ -87,7 +88,13 @@ function Counts({ host: { name, corpora, files, findings } }: Props) {
       <Stat
         label="Scanned by rulesets"
         value={`${formatCount(files.scanned)} of ${formatCount(files.total)}`}
-        hint={corpora.length > 0 && `in ${corpora.length === 1 ? "corpus" : "corpora"} ${corpora.join(", ")}`}
+        hint={
+          corpora.length > 0 && (
+            <>
+              in {corpora.length === 1 ? "corpus" : "corpora"} <CorpusLinks names={corpora} />
+            </>
+          )
+        }
       />
       <Stat
         label="Without a result"
@@ -156,7 +163,9 @@ function Unscanned({ host }: Props) {
                   <FilePath finding={file} host={name} />
                 </Link>
               </th>
-              <td className="muted">{file.corpus}</td>
+              <td className="muted">
+                <CorpusLink name={file.corpus} />
+              </td>
               <td>
                 <Badge tone="warning">{outcomeLabel(file.reason)}</Badge>{" "}
                 <span className="muted">{describeCauses(file.causes.filter((cause) => cause !== file.reason))}</span>

@@ -7,6 +7,7 @@ import { SearchX, Server } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import type { MorePages } from "../api/pages";
+import { CorpusLink, CorpusLinks } from "../corpora/CorpusLink";
 import { corporaQuery } from "../corpora/queries";
 import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
@@ -17,6 +18,7 @@ import { ReportNotes } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
 import {
   Badge,
+  Button,
   Card,
   EmptyState,
   Link,
@@ -39,13 +41,20 @@ export function HostsPage() {
   const [params, update] = useUrlParams();
   const search = params.get("q") ?? "";
   const hosts = useHosts(search.trim());
-  const { first, items, query } = hosts;
+  const { first, query } = hosts;
+  const corpus = params.get("corpus");
+  const items = corpus ? hosts.items.filter((host) => host.corpora.includes(corpus)) : hosts.items;
   return (
     <Page
       title="Hosts"
-      meta={first?.has_patterns && <Badge>{formatCount(first.total)}</Badge>}
+      meta={first?.has_patterns && !corpus && <Badge>{formatCount(first.total)}</Badge>}
       actions={<SearchInput label="Search hosts" value={search} onChange={(q) => update({ q }, { replace: true })} />}
     >
+      {corpus && (
+        <Notice action={<Button onClick={() => update({ corpus: null })}>Show all hosts</Button>}>
+          These hosts have files in <CorpusLink name={corpus} />. Their numbers include other corpora.
+        </Notice>
+      )}
       <Query query={{ data: first, error: query.error, refetch: query.refetch }}>
         {(list) =>
           list.has_patterns ? (
@@ -61,7 +70,11 @@ export function HostsPage() {
 
 export function NoPatterns() {
   return (
-    <EmptyState icon={Server} title="No corpus has hosts" action={<LinkButton to="/">Go to the corpora</LinkButton>}>
+    <EmptyState
+      icon={Server}
+      title="No corpus has hosts"
+      action={<LinkButton to="/corpora">Go to the corpora</LinkButton>}
+    >
       If paths name the machine that a file came from, set a host pattern such as <code>{"{host}/"}</code> in the
       corpus's settings. That needs no rescan.
     </EmptyState>
@@ -76,7 +89,7 @@ function Hosts({ list, pages, isFiltered }: { list: Schemas["HostList"]; pages: 
       <WithoutHost list={list} />
       <ReportNotes notes={list.report_notes} />
       <Card title="Most urgent first" flush>
-        {items.length > 0 ? (
+        {items.length > 0 || pages.hasMore ? (
           <HostTable hosts={items} pages={pages} />
         ) : (
           <EmptyState
@@ -116,7 +129,11 @@ function WithoutHost({ list }: { list: Schemas["HostList"] }) {
 /** Names the corpora whose files belong to no host. */
 export function OtherCorpora({ names }: { names: string[] }) {
   if (names.length === 0) return null;
-  return <p className="muted small">Corpora without a host pattern are not included: {names.join(", ")}.</p>;
+  return (
+    <p className="muted small">
+      Corpora without a host pattern are not included: <CorpusLinks names={names} />.
+    </p>
+  );
 }
 
 function HostTable({ hosts, pages }: { hosts: Host[]; pages: MorePages }) {

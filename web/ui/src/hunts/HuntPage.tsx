@@ -1,14 +1,15 @@
 // One hunt: its progress, its receipt and the files of the selected part.
 
-import { Braces, RotateCw, SearchX } from "lucide-react";
+import { Braces, Database, RotateCw, SearchX } from "lucide-react";
 import { useState } from "react";
 
+import { corpusPage } from "../corpora/queries";
 import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { Reads } from "../rules/Reads";
 import { Button, Card, ConfirmDialog, EmptyState, LinkButton, Notice, Page, Query, Stat, Text, Time } from "../ui";
 import { isPart, PartCard, partToShow } from "./PartCard";
-import { progress, receiptParts } from "./outcomes";
+import { describeSkipped, progress, receiptParts } from "./outcomes";
 import { type Hunt, useLiveHunts, useRescan } from "./queries";
 import { Receipt } from "./Receipt";
 import { HuntBadge, LiveStatus } from "./Status";
@@ -54,6 +55,9 @@ function Actions({ hunt }: { hunt: Hunt }) {
     <>
       <LinkButton icon={Braces} to={`/rules/${hunt.ruleset}`}>
         Open rules
+      </LinkButton>
+      <LinkButton icon={Database} to={corpusPage(hunt.corpus)}>
+        Open corpus
       </LinkButton>
       {allowed && (
         <Button icon={RotateCw} onClick={() => setConfirming(true)}>
@@ -163,13 +167,7 @@ const RESCAN_NOTES = {
 /** Names the files that the bar counts although their scan was incomplete, and the entries that it does not count. */
 function Footnotes({ hunt, onShowPartial }: { hunt: Hunt; onShowPartial: () => void }) {
   const { partial_files, index_excluded, skipped, archives, bucket_requests, bucket_bytes, formats_rescan } = hunt;
-  const uncounted = [
-    skipped.unreadable > 0 && plural(skipped.unreadable, "unreadable entry", "unreadable entries"),
-    skipped.symlinks > 0 && plural(skipped.symlinks, "symbolic link"),
-    skipped.special > 0 && plural(skipped.special, "special file"),
-    skipped.vanished > 0 && plural(skipped.vanished, "vanished entry", "vanished entries"),
-    skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
-  ].filter(Boolean);
+  const uncounted = describeSkipped(skipped);
   const counts = partial_files + index_excluded + bucket_bytes + uncounted.length + (archives?.files ?? 0);
   if (counts + hunt.reused_files + hunt.packed_programs === 0 && !formats_rescan) return null;
   return (

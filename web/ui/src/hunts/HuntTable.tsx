@@ -2,20 +2,21 @@
 
 import { TriangleAlert } from "lucide-react";
 
+import { CorpusLink } from "../corpora/CorpusLink";
 import { formatBytes, formatCount, formatDuration, formatPercent } from "../lib/format";
-import { Link, Time } from "../ui";
+import { Link, Table, Time } from "../ui";
 import { exceptions, progress } from "./outcomes";
 import { type Hunt, huntPath } from "./queries";
 import { ReceiptBar } from "./Receipt";
 import { HuntBadge } from "./Status";
 
-export function HuntTable({ hunts }: { hunts: Hunt[] }) {
+export function HuntTable({ hunts, hidesCorpus }: { hunts: Hunt[]; hidesCorpus?: boolean }) {
   return (
-    <table className="table table-links hunts-table" aria-label="Hunts">
+    <Table className="table-links hunts-table" aria-label="Hunts">
       <thead>
         <tr>
           <th>Ruleset</th>
-          <th>Corpus</th>
+          {!hidesCorpus && <th>Corpus</th>}
           <th>State</th>
           <th className="hunts-receipt">Receipt</th>
           <th className="num">Files</th>
@@ -26,14 +27,14 @@ export function HuntTable({ hunts }: { hunts: Hunt[] }) {
       </thead>
       <tbody>
         {hunts.map((hunt) => (
-          <HuntRow key={huntPath(hunt)} hunt={hunt} />
+          <HuntRow key={huntPath(hunt)} hunt={hunt} hidesCorpus={hidesCorpus} />
         ))}
       </tbody>
-    </table>
+    </Table>
   );
 }
 
-function HuntRow({ hunt }: { hunt: Hunt }) {
+function HuntRow({ hunt, hidesCorpus }: { hunt: Hunt; hidesCorpus?: boolean }) {
   const count = (value: number) => <td className={value > 0 ? "num" : "num muted"}>{formatCount(value)}</td>;
   return (
     <tr>
@@ -43,7 +44,11 @@ function HuntRow({ hunt }: { hunt: Hunt }) {
         </Link>{" "}
         <span className="muted small">v{hunt.version}</span>
       </th>
-      <td>{hunt.corpus}</td>
+      {!hidesCorpus && (
+        <td>
+          <CorpusLink name={hunt.corpus} />
+        </td>
+      )}
       <td>
         <div className="row">
           <HuntBadge hunt={hunt} />

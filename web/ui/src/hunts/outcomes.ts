@@ -1,5 +1,6 @@
 // The parts of a receipt.
 
+import { plural } from "../lib/format";
 import type { Hunt } from "./queries";
 
 export type Outcome = keyof Hunt["outcomes"];
@@ -48,4 +49,15 @@ export function exceptions({ files, outcomes }: Hunt): number {
 /** Returns the fraction of files that have an outcome or that running jobs have scanned. */
 export function progress({ files, outcomes, uncommitted_files, state }: Hunt): number {
   return files > 0 ? 1 - (outcomes.pending - uncommitted_files) / files : Number(state === "caught_up");
+}
+
+/** Lists the directory entries that a listing skipped, by kind. */
+export function describeSkipped(skipped: Hunt["skipped"]): string[] {
+  return [
+    skipped.unreadable > 0 && plural(skipped.unreadable, "unreadable entry", "unreadable entries"),
+    skipped.symlinks > 0 && plural(skipped.symlinks, "symbolic link"),
+    skipped.special > 0 && plural(skipped.special, "special file"),
+    skipped.vanished > 0 && plural(skipped.vanished, "vanished entry", "vanished entries"),
+    skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
+  ].filter((text) => text !== false);
 }

@@ -1,4 +1,4 @@
-// Summarizes the tenant and the cluster, as far as the user's role allows.
+// Summarizes the tenant's problems, findings and hunts, as far as the user's role allows.
 
 import "./overview.css";
 
@@ -7,59 +7,39 @@ import { useState } from "react";
 
 import type { Schemas } from "../api/client";
 import { AttentionCard } from "../attention/AttentionCard";
-import { RecentAudit } from "../audit/RecentAudit";
-import { ClusterCards } from "../cluster/ClusterCards";
-import { clusterQuery } from "../cluster/queries";
-import { AddCorpusDialog } from "../corpora/AddCorpusDialog";
-import { CorporaCard } from "../corpora/CorporaCard";
+import { CLUSTER_PERMISSION, clusterQuery } from "../cluster/queries";
+import { RequestedAddCorpusDialog } from "../corpora/AddCorpusDialog";
 import { corporaQuery } from "../corpora/queries";
 import { exceptions } from "../hunts/outcomes";
 import { type Hunt, useLiveHunts } from "../hunts/queries";
 import { LiveStatus } from "../hunts/Status";
 import { formatBytes, formatCount, plural } from "../lib/format";
-import { useUrlParams } from "../lib/url";
 import { type Ruleset, rulesetsQuery } from "../rules/queries";
 import { useTenant } from "../session/tenant";
-import { Link, Notice, Page, Query, Stat, Text } from "../ui";
+import { Link, Page, Query, Stat } from "../ui";
 import { InboxCards, InboxStats } from "./InboxCards";
 import { inboxSummaryQuery } from "./queries";
 import { SetupGuide } from "./SetupGuide";
 
 export function OverviewPage() {
   const { tenant, can } = useTenant();
-  const [params, update] = useUrlParams();
   const { hunts, connection } = useLiveHunts();
   const corpora = useQuery(corporaQuery(tenant));
   const rulesets = useQuery(rulesetsQuery(tenant));
-  const overview = useQuery(clusterQuery(tenant));
+  const cluster = useQuery({ ...clusterQuery(tenant), enabled: can(CLUSTER_PERMISSION) });
   const queries = [hunts, corpora, rulesets];
   const all = {
     data: hunts.data &&
       corpora.data &&
       rulesets.data && { hunts: hunts.data, corpora: corpora.data, rulesets: rulesets.data },
     error: queries.find(({ error }) => error)?.error ?? null,
-    refetch: () => [...queries, overview].forEach((query) => void query.refetch()),
+    refetch: () => queries.forEach((query) => void query.refetch()),
   };
   return (
     <Page title="Overview" actions={<LiveStatus connection={connection} />}>
       <AttentionCard />
-      {overview.data?.warnings.map((warning) => (
-        <Notice key={warning} tone="warning">
-          <Text value={warning} />
-        </Notice>
-      ))}
-      <Query query={all}>{(data) => <Tenant {...data} backlog={overview.data?.backlog} />}</Query>
-      {all.data && (
-        <div id="cluster" className="cluster-cards">
-          <Query query={{ ...overview, error: all.error ? null : overview.error }}>
-            {(data) => <ClusterCards overview={data} />}
-          </Query>
-        </div>
-      )}
-      {all.data && can("Scan/ListAudit") && <RecentAudit />}
-      {params.get("add") === "corpus" && can("Scan/PutCorpus") && (
-        <AddCorpusDialog onClose={() => update({ add: null }, { replace: true })} />
-      )}
+      <Query query={all}>{(data) => <Tenant {...data} backlog={cluster.data?.backlog} />}</Query>
+      <RequestedAddCorpusDialog />
     </Page>
   );
 }
@@ -102,7 +82,7 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
           )}
           <Stat
             label="Files"
-            value={<a href="#corpora">{formatCount(sum(corpora, ({ files }) => files))}</a>}
+            value={<Link to="/corpora">{formatCount(sum(corpora, ({ files }) => files))}</Link>}
             hint={`${formatBytes(sum(corpora, ({ bytes }) => bytes))} in ${plural(corpora.length, "corpus", "corpora")}`}
           />
           <Stat
@@ -128,11 +108,6 @@ function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
         </div>
       )}
       {hasResults && canList && <Query query={inbox}>{(summary) => <InboxCards summary={summary} />}</Query>}
-      {(corpora.length > 0 || !guided) && (
-        <div id="corpora">
-          <CorporaCard corpora={corpora} hunts={current} />
-        </div>
-      )}
     </>
   );
 }

@@ -5,6 +5,7 @@ import "./overview.css";
 import { useQuery } from "@tanstack/react-query";
 
 import { api, type Schemas, unwrap } from "../api/client";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { FilePath } from "../findings/FilePath";
 import { inboxLink } from "../findings/filter";
 import { Presence } from "../findings/Presence";
@@ -84,7 +85,11 @@ export function FindingTable({ label, findings, filter }: { label: string; findi
                 <HostLink host={finding.host} />
               </td>
             )}
-            {showsCorpus && <td className="muted">{finding.corpus}</td>}
+            {showsCorpus && (
+              <td className="muted">
+                <CorpusLink name={finding.corpus} />
+              </td>
+            )}
             <td className="num muted">
               <Time value={finding.first_found} />
             </td>

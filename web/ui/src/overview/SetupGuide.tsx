@@ -12,7 +12,7 @@ import type { Ruleset } from "../rules/queries";
 import { MARKER } from "../rules/sources";
 import { useScans } from "../scan/scans";
 import { useTenant } from "../session/tenant";
-import { Button, ErrorNotice, LinkButton, Notice } from "../ui";
+import { Button, ErrorNotice, Link, LinkButton, Notice } from "../ui";
 
 interface SetupGuideProps {
   /** The active rulesets. */
@@ -64,9 +64,11 @@ export function SetupGuide({ rulesets, corpora, hunts, findings }: SetupGuidePro
         </Step>
         <Step number={2} title="Add files" done={files > 0} current={current}>
           {files > 0 ? (
-            <p>{plural(files, "file was", "files were")} added.</p>
+            <p>
+              {plural(files, "file was", "files were")} added to <Link to="/corpora">the corpora</Link>.
+            </p>
           ) : (
-            <FilesStep canUpload={Boolean(ruleset)} />
+            <FilesStep corpora={corpora} canUpload={Boolean(ruleset)} />
           )}
         </Step>
         <Step number={3} title="Review the findings" done={findings > 0} current={current}>
@@ -126,7 +128,7 @@ function RulesStep() {
 }
 
 /** An upload is scanned before it is stored, so it needs an active ruleset. */
-function FilesStep({ canUpload }: { canUpload: boolean }) {
+function FilesStep({ corpora, canUpload }: { corpora: Schemas["Corpus"][]; canUpload: boolean }) {
   const { scans, add } = useScans();
   const [upload] = scans;
   const uploadSample = () => add([new File([`This file contains a ${MARKER}.\n`], "sample.txt")], true);
@@ -136,6 +138,11 @@ function FilesStep({ canUpload }: { canUpload: boolean }) {
         Add a directory or bucket as a corpus.
         {canUpload && " You can also upload files, or a harmless sample that the template's rule finds."}
       </p>
+      {corpora.length > 0 && (
+        <p>
+          No files have been listed in <Link to="/corpora">the existing corpora</Link> yet.
+        </p>
+      )}
       <ErrorNotice error={upload?.error} />
       <div className="row wrap">
         <LinkButton variant={canUpload ? "primary" : "secondary"} to="/?add=corpus">

@@ -111,7 +111,7 @@ function ReviewForm({ review, setReview }: { review: Review; setReview: (review:
 function Estimate({ corpora }: { corpora: Schemas["Corpus"][] }) {
   if (corpora.length === 0) {
     return (
-      <Notice tone="warning" action={<LinkButton to="/">Go to the overview</LinkButton>}>
+      <Notice tone="warning" action={<LinkButton to="/corpora?add=corpus">Add a corpus</LinkButton>}>
         There are no files to check. Add a corpus first.
       </Notice>
     );

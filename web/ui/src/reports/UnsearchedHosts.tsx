@@ -1,5 +1,6 @@
 // Lists the hosts with files that a report could not search, or searched only in part.
 
+import { CorpusLink } from "../corpora/CorpusLink";
 import { useSteps } from "../find/steps";
 import { FilePath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
@@ -71,7 +72,9 @@ function HostTable({ label, hosts }: { label: string; hosts: Hosts }) {
                 <HostLink host={host} />
               </th>
               <td className="fill">{path && <FilePath finding={{ corpus, path }} host={host} />}</td>
-              <td className="muted">{corpus}</td>
+              <td className="muted">
+                <CorpusLink name={corpus} />
+              </td>
               <td className="muted report-reason">{describeCauses(causes)}</td>
             </tr>
           ))}

@@ -3,6 +3,7 @@
 import { LoaderCircle } from "lucide-react";
 
 import type { Schemas } from "../api/client";
+import { CorpusLink } from "../corpora/CorpusLink";
 import { MatchList } from "../files/MatchList";
 import { describeCauses } from "../hunts/outcomes";
 import { formatBytes, plural } from "../lib/format";
@@ -77,7 +78,7 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
       />
       {corpus && (
         <Notice tone="success">
-          Stored in the corpus {corpus}.{" "}
+          Stored in the corpus <CorpusLink name={corpus} />.{" "}
           {findings.length > 0 && (
             <Link className="link" to={`/findings?sha256=${result.sha256}&closed=true`}>
               View its findings

@@ -135,7 +135,7 @@ export function TestPanel({ workspace, huntCorpora }: TestPanelProps) {
 }
 
 function NoCorpora() {
-  const action = <LinkButton to="/?add=corpus">Add a corpus</LinkButton>;
+  const action = <LinkButton to="/corpora?add=corpus">Add a corpus</LinkButton>;
   return (
     <EmptyState icon={FlaskConical} title="No files to test on" action={action}>
       A test runs these rules on a sample of your corpora. Your draft is kept while you add one.

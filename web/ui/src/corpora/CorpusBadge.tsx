@@ -1,0 +1,24 @@
+// Shows the state of a corpus.
+
+import type { Problem } from "../attention/problems";
+import { Badge, type Tone } from "../ui";
+import type { Corpus } from "./queries";
+
+/** `problems` are those of the whole tenant. */
+export function CorpusBadge({ corpus, problems }: { corpus: Corpus; problems: Problem[] }) {
+  const { tone, label } = state(corpus, problems);
+  return (
+    <Badge tone={tone} dot>
+      {label}
+    </Badge>
+  );
+}
+
+function state(corpus: Corpus, problems: Problem[]): { tone: Tone; label: string } {
+  // A new corpus is reloaded more often than the problems are.
+  if (corpus.listing_error) return { tone: "danger", label: "Failed listing" };
+  const own = problems.filter((problem) => problem.corpus === corpus.name);
+  const worst = own.find(({ tone }) => tone === "danger") ?? own[0];
+  if (worst) return worst;
+  return corpus.last_listed_at ? { tone: "success", label: "Listed" } : { tone: "accent", label: "Listing" };
+}

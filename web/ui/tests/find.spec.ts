@@ -103,7 +103,7 @@ test("a file has a page before it is hashed", async ({ page, cluster, signIn, ch
     await page.reload();
     await expect(paths).toContainText("Not hashed", { timeout: 2000 });
   }).toPass();
-  await paths.getByRole("link").click();
+  await paths.getByRole("rowheader").getByRole("link").click();
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(name);
   await expect(page.getByText("This file has not been hashed")).toBeVisible();
   await expect(page.getByRole("region", { name: "Properties" }).getByRole("link")).toHaveText("files");

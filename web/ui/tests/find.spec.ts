@@ -7,6 +7,7 @@ import type { Schemas } from "../src/api/client";
 import { combineHashes } from "../src/find/combine";
 import { searchesFor } from "../src/find/text";
 import { readLists } from "../src/find/upload";
+import { classify } from "../src/find/value";
 import { draftInNewRuleset } from "./support/draft";
 import { compilerStatus } from "./support/editor";
 import { CONTENT, IMPLANT, series, sha256 } from "./support/samples";
@@ -91,6 +92,59 @@ test("the search box takes a hash, a rule name, a path or 10,000 hashes", async 
   const colleague = await context.newPage();
   await colleague.goto(page.url());
   await expect(colleague.getByText("A link cannot hold a pasted list")).toBeVisible();
+});
+
+test("the inbox and the Find page accept the same values", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  const files = { "ws-1/implant.bin": IMPLANT, "ws-10/miner.json": CONTENT.miner("a") };
+  cluster.addCorpus(tenant, "files", files, "--host-pattern", "{host}/");
+  cluster.pushRules(tenant, "intrusions");
+  cluster.waitForHunts(tenant);
+  await signIn({ role: "analyst", tenant, path: "/findings" });
+  const rows = page.getByRole("row").filter({ hasText: /implant\.bin|miner\.json/ });
+  await expect(rows).toHaveCount(2);
+  const list = await page.request.get(`/api/v1/tenants/${tenant}/findings?path=implant`);
+  const id: string = (await list.json()).items[0].id;
+  const short = sha256(IMPLANT).slice(0, 12);
+
+  const box = page.getByRole("searchbox", { name: "Search findings" });
+  const filters = page.getByRole("group", { name: "Active filters" });
+  for (const [value, filter] of [
+    ["beacon_xor_config", "Rule Beacon_XOR_Config"],
+    [` "${md5(IMPLANT).toUpperCase()}" `, `SHA-256 ${sha256(IMPLANT)}`],
+    ["WS-1", "Host ws-1"],
+    [`${short}…`, `SHA-256 ${short}`],
+    [id, `SHA-256 ${sha256(IMPLANT)}`],
+  ] as const) {
+    await box.fill(value);
+    await expect(filters.getByRole("button")).toHaveText([filter, "Clear"]);
+    await expect(rows).toHaveText([/implant/]);
+    await expect(box).toHaveValue(value);
+  }
+  await expect(page).toHaveURL(new RegExp(`finding=${id}`));
+
+  for (const value of [id, short, `'${short}...'`]) {
+    await page.goto(`/find?tenant=${tenant}&q=${value}`);
+    await expect(page.getByRole("table", { name: "Findings" })).toContainText(/Beacon_XOR_Config.*implant\.bin/);
+  }
+  await page.goto(`/find?tenant=${tenant}&q=WS-10`);
+  await expect(page.getByRole("region", { name: "Hosts" }).getByRole("link")).toHaveText(["ws-10"]);
+
+  await page.goto(`/findings?tenant=${tenant}&text=*.bin`);
+  await expect(page.getByText("without wildcards")).toBeVisible();
+  await page.goto(`/findings?tenant=${tenant}&rule=beacon`);
+  await page.getByRole("button", { name: "Filter by this rule" }).click();
+  await expect(rows).toHaveText([/implant/]);
+});
+
+test("a value is classified by its form", () => {
+  const hash = sha256("");
+  expect(classify(` “${hash.toUpperCase()}”\n`)).toEqual({ kind: "sha256", text: hash });
+  expect(classify(`SHA1: ${hash.slice(0, 40)}`)).toEqual({ kind: "sha1", text: hash.slice(0, 40) });
+  expect(classify(`sha256:${hash.slice(0, 32)}`)).toEqual({ kind: "shortened", text: hash.slice(0, 32) });
+  expect(classify(hash.slice(0, 12)).kind).toBe("digits");
+  expect(classify("'Cafe'")).toEqual({ kind: "text", text: "Cafe" });
+  expect(classify('"two words"')).toEqual({ kind: "text", text: '"two words"' });
 });
 
 test("a file has a page before it is hashed", async ({ page, cluster, signIn, checkAccessibility }) => {
@@ -192,6 +246,7 @@ test("the last response has the verdict and the gaps, and the counts add up", ()
     ignored: 0,
     left_out: [],
     warnings: [],
+    hints: [],
     cursor,
   });
   expect(combineHashes([part("next", "unknown", 2), part(null, "not_seen", 4)])).toMatchObject({

@@ -59,7 +59,7 @@ test("filters, pages, groups and exports findings", async ({ page, signIn }) => 
   await page.keyboard.press("/");
   await page.keyboard.insertText(sha256(IMPLANT));
   await expect(rows(page)).toHaveText([/Beacon/, /Beacon/]);
-  await page.getByRole("searchbox", { name: "Search by path, note or SHA-256" }).fill("100%25");
+  await page.getByRole("searchbox", { name: "Search findings" }).fill("100%25");
   await expect(page.getByRole("button", { name: "Remove filter Path or note 100%25" })).toBeVisible();
   await page.getByRole("button", { name: "Clear filters" }).click();
 

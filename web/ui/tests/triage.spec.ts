@@ -21,7 +21,7 @@ test("the search box finds an earlier note", async ({ page, cluster, signIn }) =
   await signIn({ role: "analyst", tenant, path: "/findings" });
   const rows = page.getByRole("row").filter({ hasText: "needle" });
   await expect(rows).toHaveCount(2);
-  await page.getByRole("searchbox", { name: "Search by path, note or SHA-256" }).fill("inc-42");
+  await page.getByRole("searchbox", { name: "Search findings" }).fill("inc-42");
   await expect(rows).toHaveText([/second\.txt/]);
 });
 

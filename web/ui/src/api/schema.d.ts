@@ -4020,6 +4020,8 @@ export interface components {
         FindingsCoverage: {
             /** @description True if the response considers every finding that the cluster has recorded. */
             complete: boolean;
+            /** @description The values of the filter that cannot match, and what to do instead. Empty if the filter selects any finding. */
+            hints: components["schemas"]["Hint"][];
             /**
              * Format: int64
              * @description Number of findings in the index.
@@ -4134,6 +4136,8 @@ export interface components {
         };
         /** @description The result of a look-up by hash. */
         HashLookup: components["schemas"]["HashReport"] & {
+            /** @description The reasons why a single hash that was not seen may be something else. */
+            hints: components["schemas"]["Hint"][];
             /**
              * Format: int64
              * @description Number of long hexadecimal words that were not looked up, such as a SHA-512 or a truncated hash.
@@ -4249,6 +4253,13 @@ export interface components {
             /** @description The current text of the files that the update edits or removes. */
             before: components["schemas"]["RuleSource"][];
             revision: string;
+        };
+        /** @description A reason why a value in a search matches nothing. */
+        Hint: {
+            /** @description The problem, and what to do instead. Commands are in backticks. */
+            message: string;
+            /** @description The name of the rule that the value probably means, if there is one. */
+            rule: string | null;
         };
         /**
          * @description A hit with the text around it. Characters that cannot be printed are replaced with `·`. In binary data, one
@@ -5489,6 +5500,8 @@ export interface components {
         PartialReason: "running" | "superseded" | "stopped" | "lost_objects" | "unscanned" | "overflow" | "not_recorded" | "unknown";
         /** @description One page of a look-up by path. */
         PathLookup: components["schemas"]["PathReport"] & {
+            /** @description The reasons why the text cannot match, and what to do instead. Set only on the last page, if nothing was found. */
+            hints: components["schemas"]["Hint"][];
             /** @description The `cursor` that requests the next page, or null on the last page. It is also set if the page is `truncated`. */
             next_cursor: string | null;
         };
@@ -6808,6 +6821,8 @@ export interface components {
             errors: string[];
             /** @description The files that may contain the pattern but were not searched. Like `verdict`, it also covers earlier pages. */
             gaps: components["schemas"]["Gap"][];
+            /** @description The reasons why the pattern may not mean what was intended. Set only on the last page, if nothing was found. */
+            hints: components["schemas"]["Hint"][];
             /** @description Every file of this page that contains the pattern, with at most 100 members of each archive. */
             items: components["schemas"]["SearchMatch"][];
             /** @description The `cursor` that requests the next page, or null on the last page. */

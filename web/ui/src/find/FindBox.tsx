@@ -47,8 +47,8 @@ export function FindBox() {
           ref={input}
           aria-label="Quick find"
           aria-keyshortcuts="Control+K Meta+K"
-          title="Find hashes, rules and paths (Ctrl+K)"
-          placeholder="Hash, rule or path"
+          title="Find hashes, rules, hosts, paths and finding IDs (Ctrl+K)"
+          placeholder="Hash, rule, host, ID…"
           autoComplete="off"
           spellCheck={false}
           value={typed}

@@ -1,4 +1,5 @@
-// Finds stored files by hash or by path, rules by their text, and the matches of reports by value.
+// Finds stored files by hash or by path, findings by ID, hosts by name, rules by their text,
+// and the matches of reports by value.
 
 import "./find.css";
 
@@ -16,11 +17,14 @@ import { FileNotes } from "../rules/FileNotes";
 import { RuleResults, useRuleResults } from "../rules/RuleResults";
 import { useTenant } from "../session/tenant";
 import { Button, Card, EmptyState, ErrorNotice, Field, LinkButton, Notice, Page } from "../ui";
+import { ShortenedHashResults } from "./FindingResults";
 import { HashResults } from "./HashResults";
+import { HostResults } from "./HostResults";
 import { PathResults } from "./PathResults";
 import { useFind, useFindQuery } from "./query";
 import { fitsInUrl, hasMoreThanHashes, searchesFor } from "./text";
 import { readLists } from "./upload";
+import { classify, SHORT_DIGITS } from "./value";
 
 export function FindPage() {
   const { text, run, isMissing } = useFindQuery();
@@ -53,7 +57,7 @@ export function FindPage() {
         {report && <ReportOffer key={run} source={report} />}
         {isMissing && <Notice tone="warning">A link cannot hold a pasted list or report. Paste it again.</Notice>}
         {text ? (
-          <Results key={`${run} ${text}`} text={text} run={run} />
+          <Results key={`${run} ${text}`} input={text} run={run} />
         ) : (
           <EmptyState icon={Search} title="Have we seen this?">
             Look up as many as 10,000 MD5, SHA-1 and SHA-256 hashes at once, in clean files, deleted files and archive
@@ -89,7 +93,7 @@ function FindForm({ applied, onSubmit, onLoad }: FindFormProps) {
         onSubmit(typed);
       }}
     >
-      <Field label="Hashes, a report, a rule name or a path">
+      <Field label="Hashes, a report, a rule, a host, a path or a finding ID">
         <textarea
           required
           className="mono"
@@ -136,10 +140,15 @@ function RulesCard({ text, hidesEmpty }: { text: string; hidesEmpty: boolean }) 
   );
 }
 
-function Results({ text, run }: { text: string; run: number }) {
+function Results({ input, run }: { input: string; run: number }) {
+  const { kind, text } = classify(input);
+  if (kind === "shortened") return <ShortenedHashResults digits={text} run={run} hidesEmpty={false} />;
   const { hashes, rules, paths } = searchesFor(text);
+  const mayBeHost = !hashes && !text.includes("/");
   return (
     <>
+      {kind === "digits" && <ShortenedHashResults digits={text} run={run} hidesEmpty={text.length !== SHORT_DIGITS} />}
+      {mayBeHost && <HostResults text={text} />}
       {hashes ? <HashResults text={text} run={run} /> : <Sightings filters={[{ value: text }]} />}
       {rules && <RulesCard text={text} hidesEmpty={hashes} />}
       {paths && <PathResults text={text} run={run} />}

@@ -9,13 +9,15 @@ import { useSightings } from "../reports/queries";
 import { Sightings } from "../reports/Sightings";
 import { NewRuleDialog } from "../rules/NewRuleDialog";
 import { useTenant } from "../session/tenant";
-import { Button, Card, EmptyState, ErrorState, Facts, Hash, Loading, Notice } from "../ui";
+import { Button, Card, describe, EmptyState, ErrorState, Facts, Hash, Loading, Notice } from "../ui";
 import { HASH_NAMES, type HashKind, type HashTotals } from "./combine";
+import { FindingCard, useFindingById } from "./FindingResults";
 import { HashList, PLACES_PER_ROW } from "./HashList";
 import { ALL_PLACES, useHashLookup } from "./lookup";
 import { LookupStatus } from "./LookupStatus";
 import { FirstSeen, formatCopies, PlaceTable } from "./Places";
 import { isOneHash, searchesFor } from "./text";
+import { classify } from "./value";
 import { Absence } from "./Verdict";
 
 const MAX_EXAMPLE_CHARS = 40;
@@ -26,6 +28,9 @@ export function HashResults({ text, run }: { text: string; run: number }) {
   const isOne = isOneHash(text);
   const lookup = useHashLookup(text, isOne ? ALL_PLACES : PLACES_PER_ROW, run);
   const { totals, error, retry } = lookup;
+  const isUnseen = totals ? totals.complete && totals.results[0]?.verdict !== "seen" : Boolean(error);
+  const byId = useFindingById(text, run, isUnseen && classify(text).kind === "md5_or_id");
+  if (byId.data) return <FindingCard finding={byId.data} />;
   if (!totals) return error ? <ErrorState error={error} onRetry={retry} /> : <Loading label="Looking up hashes" />;
   const [first] = totals.results;
   const hashes = totals.results.map(({ hash }) => hash);
@@ -36,6 +41,8 @@ export function HashResults({ text, run }: { text: string; run: number }) {
   return (
     <>
       <LookupStatus {...lookup} />
+      {byId.isLoading && <Notice tone="accent">Checking whether this is the ID of a finding.</Notice>}
+      {byId.error && <Notice tone="warning">{describe(byId.error)}</Notice>}
       {totals.leftOut.length > 0 && (
         <Notice tone="warning">Not looked up: {totals.leftOut.map(describeLeftOut).join("; ")}.</Notice>
       )}

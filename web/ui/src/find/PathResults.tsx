@@ -2,6 +2,7 @@
 
 import { plural } from "../lib/format";
 import { Card, ErrorState, Loading, Notice } from "../ui";
+import { Hints } from "./Hints";
 import { usePathLookup } from "./lookup";
 import { LookupStatus } from "./LookupStatus";
 import { PlaceTable } from "./Places";
@@ -16,6 +17,7 @@ export function PathResults({ text, run }: { text: string; run: number }) {
         {totals ? (
           <>
             <LookupStatus {...lookup} />
+            <Hints hints={totals.hints} />
             {totals.truncated && (
               <Notice>
                 More than {plural(totals.places.length, "file")} match. Type more of the path to see fewer.

@@ -5,6 +5,7 @@ import type { ReactNode } from "react";
 
 import type { Schemas } from "../api/client";
 import { Badge, describe, EmptyState, Notice, Text, type Tone } from "../ui";
+import { WithCommands } from "./Hints";
 
 type Verdict = Schemas["Verdict"];
 type Gap = Schemas["Gap"];
@@ -50,12 +51,9 @@ export function Gaps({ gaps }: { gaps: Gap[] }) {
 }
 
 function GapText({ gap: { message, action } }: { gap: Gap }) {
-  const parts = action ? describe(action).split("`") : [];
   return (
     <span>
-      <Text value={describe(message)} />.{" "}
-      {parts.map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}
-      {action && "."}
+      <Text value={describe(message)} />. {action && <WithCommands message={action} />}
     </span>
   );
 }

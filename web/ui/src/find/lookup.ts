@@ -54,6 +54,7 @@ export function usePathLookup(path: string, run: number) {
     places: distinctPlaces(pages.flatMap((page) => page.places)),
     verdict: pages.at(-1)?.verdict ?? "unknown",
     gaps: pages.at(-1)?.gaps ?? [],
+    hints: pages.at(-1)?.hints,
     truncated,
     complete: truncated || !query.hasNextPage,
   };

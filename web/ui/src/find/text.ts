@@ -1,12 +1,14 @@
 // Decides which searches apply to a text. The server extracts the hashes.
 
+import { classify, WRAP_MARKS } from "./value";
+
 /** Maximum length of a text in a URL. Percent-encoded, it stays below the 8 KiB that proxies commonly accept. */
 const MAX_URL_CHARS = 512;
 /** The server's limit for a text. */
 export const MAX_TEXT_BYTES = 4 << 20;
 const MIN_PATH_BYTES = 3;
-/** Characters that web pages insert into long words, so that they can wrap. */
-const WRAP_MARKS = /\u00ad|\u200b|\u200c|\u2060/g;
+/** Fewer hex digits are not reported as a damaged hash. */
+const MIN_HASH_DIGITS = 24;
 
 export function fitsInUrl(text: string): boolean {
   return text.length <= MAX_URL_CHARS && !/[\r\n]/.test(text);
@@ -14,7 +16,8 @@ export function fitsInUrl(text: string): boolean {
 
 /** Returns whether the text is one hash, or a damaged one for which the server has a clear error. */
 export function isOneHash(text: string): boolean {
-  return fitsInUrl(text) && /^[\da-f]{24,}$/i.test(text.replace(WRAP_MARKS, ""));
+  const { kind, text: digits } = classify(text);
+  return kind !== "text" && kind !== "shortened" && digits.length >= MIN_HASH_DIGITS;
 }
 
 /** Returns whether a text has what may be a domain, an address, a URL, a file name or a rule, also if it is defanged. */

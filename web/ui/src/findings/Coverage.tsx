@@ -3,8 +3,10 @@
 import { CircleCheck, Inbox, SearchX } from "lucide-react";
 
 import type { Schemas } from "../api/client";
+import { Hints } from "../find/Hints";
+import { classify } from "../find/value";
 import { formatCount, plural } from "../lib/format";
-import { useUrlParams } from "../lib/url";
+import { joinUrl, useUrlParams, withParams } from "../lib/url";
 import { Button, EmptyState, LinkButton, Notice, Progress, Text } from "../ui";
 import { isFiltered, NO_FILTER } from "./filter";
 import { useHiddenCounts } from "./Hidden";
@@ -40,6 +42,46 @@ export function Coverage({ coverage: { indexed, pending, warnings }, open }: Pro
 }
 
 export function NoFindings({ coverage }: Props) {
+  return (
+    <>
+      <FilterHints coverage={coverage} />
+      <EmptyList coverage={coverage} />
+    </>
+  );
+}
+
+/** Shows the values of the filter that cannot match. */
+function FilterHints({ coverage: { hints } }: Props) {
+  const [params, update] = useUrlParams();
+  const { kind, text } = classify(params.get("text") ?? "");
+  const isHash = kind === "sha1" || kind === "md5_or_id";
+  if (!isHash && !hints?.length) return null;
+  const lookUp = (
+    <LinkButton size="small" to={joinUrl("/find", withParams("", { q: text }))}>
+      Look it up
+    </LinkButton>
+  );
+  const filterByRule = ({ rule }: Schemas["Hint"]) =>
+    rule && (
+      <Button size="small" onClick={() => update({ rule, text: params.has("rule") ? params.get("text") : null })}>
+        Filter by this rule
+      </Button>
+    );
+  return (
+    <div className="findings-notices">
+      {isHash ? (
+        // The server's hint names commands, but the Find page does the same.
+        <Notice tone="warning" action={lookUp}>
+          This looks like a hash or a finding ID, and no path or note contains it. A look-up shows whether it is known.
+        </Notice>
+      ) : (
+        <Hints hints={hints} action={filterByRule} />
+      )}
+    </div>
+  );
+}
+
+function EmptyList({ coverage }: Props) {
   const [params, update] = useUrlParams();
   const filtered = isFiltered(params);
   const partial = coverage.pending > 0 || coverage.warnings.length > 0;

@@ -13,16 +13,17 @@ import { tenantUrl } from "../api/client";
 import { formatCount } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, IconButton, Menu, Page, SearchInput, Segmented } from "../ui";
+import { Badge, IconButton, Menu, Page, Segmented } from "../ui";
 import { ActiveFilters } from "./ActiveFilters";
 import { Facets } from "./Facets";
-import { type Filter, parseFilter, parseSearch, parseSort, searchText } from "./filter";
+import { type Filter, parseFilter, parseSort } from "./filter";
 import { FindingList } from "./FindingList";
 import { FindingPane } from "./FindingPane";
 import { GroupList } from "./GroupList";
 import { HiddenNotice } from "./Hidden";
 import { Histogram } from "./Histogram";
 import { useFacets } from "./queries";
+import { useInboxSearch } from "./search";
 import { TimeFilter } from "./TimeFilter";
 
 const VIEWS = [
@@ -42,6 +43,7 @@ export function FindingsPage() {
   const filter = parseFilter(params);
   const sort = parseSort(params);
   const facets = useFacets(filter);
+  const search = useInboxSearch();
   const group = VIEWS.find(({ value }) => value === params.get("group"))?.value ?? "";
   const openId = group ? null : params.get("finding");
   const showFacets = facetsChoice ?? innerWidth >= (openId ? 1400 : 900);
@@ -79,14 +81,11 @@ export function FindingsPage() {
               aria-pressed={showFacets}
               onClick={() => setFacetsChoice(!showFacets)}
             />
-            <SearchInput
-              label="Search by path, note or SHA-256"
-              value={searchText(filter)}
-              onChange={(text) => update(parseSearch(text), { replace: true })}
-            />
+            {search.box}
             <TimeFilter />
           </div>
           <ActiveFilters indicators={facets.data?.indicators} />
+          {search.note}
           <HiddenNotice />
           {facets.data && <Histogram time={facets.data.time} />}
           {group ? (

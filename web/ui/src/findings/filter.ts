@@ -108,15 +108,3 @@ export function isFiltered(params: URLSearchParams): boolean {
 export function toggled(values: readonly string[], value: string): string[] {
   return values.includes(value) ? values.filter((other) => other !== value) : [...values, value];
 }
-
-/** Interprets the search box: a whole SHA-256, or `sha256:` and a prefix, selects by hash, and text by path or note. */
-export function parseSearch(text: string): ParamChanges {
-  const sha256 = /^(?:sha256:|(?=.{64}$))([\da-f]{4,64})$/i.exec(text.trim())?.[1];
-  return { sha256, text: sha256 ? null : text, path: null };
-}
-
-/** Returns the text of the search box for a filter. */
-export function searchText({ sha256, text, path }: Filter): string {
-  if (!sha256) return text ?? path ?? "";
-  return sha256.length === 64 ? sha256 : `sha256:${sha256}`;
-}

@@ -11,6 +11,7 @@ import { CorpusLink, CorpusLinks } from "../corpora/CorpusLink";
 import { corporaQuery } from "../corpora/queries";
 import { useSteps } from "../find/steps";
 import { Gaps } from "../find/Verdict";
+import { classify } from "../find/value";
 import { inboxLink } from "../findings/filter";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
@@ -40,7 +41,7 @@ import { HostBadges } from "./Status";
 export function HostsPage() {
   const [params, update] = useUrlParams();
   const search = params.get("q") ?? "";
-  const hosts = useHosts(search.trim());
+  const hosts = useHosts(classify(search).text);
   const { first, query } = hosts;
   const corpus = params.get("corpus");
   const items = corpus ? hosts.items.filter((host) => host.corpora.includes(corpus)) : hosts.items;

@@ -1,6 +1,7 @@
 // Shows and filters the indicators of a report.
 
 import type { Schemas } from "../api/client";
+import { classify } from "../find/value";
 import { Text } from "../ui";
 
 export type Kind = Schemas["IndicatorKind"];
@@ -29,7 +30,7 @@ export function indicatorName({ kind, value, label }: Indicator): string {
 
 /** Returns whether the indicator's name or label contains `text`, ignoring case. */
 export function hasText(indicator: Indicator, text: string): boolean {
-  return `${indicatorName(indicator)}\n${indicator.label}`.toLowerCase().includes(text.trim().toLowerCase());
+  return `${indicatorName(indicator)}\n${indicator.label}`.toLowerCase().includes(classify(text).text.toLowerCase());
 }
 
 /** Shows an indicator with its label. It is never a link, because it names hostile infrastructure. */

@@ -7,6 +7,7 @@ import { type Schemas, tenantUrl } from "../api/client";
 import { filePage } from "../files/links";
 import { WideText } from "../files/WideText";
 import { useWorkerDownload } from "../files/workerDownload";
+import { Hints } from "../find/Hints";
 import { Absence, Gaps } from "../find/Verdict";
 import { FilePath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
@@ -59,6 +60,7 @@ export function SearchFrame({ search, absence, children }: SearchFrameProps) {
           The text looks defanged, so this also finds <Text value={totals.refanged} mono />.
         </Notice>
       )}
+      <Hints hints={totals.hints} />
       <Gaps gaps={gaps} />
       {unindexed.length > 0 && (
         <Notice>Every file is read in corpora without a content index: {unindexed.join(", ")}.</Notice>

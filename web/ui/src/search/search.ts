@@ -66,6 +66,7 @@ function combine(pages: Schemas["SearchPage"][]) {
     unreadable: pages.flatMap((page) => page.unreadable),
     verdict: pages.at(-1)?.verdict ?? "unknown",
     gaps: pages.at(-1)?.gaps ?? [],
+    hints: pages.at(-1)?.hints,
     refanged: pages.at(-1)?.refanged,
     unindexed: [...new Set(pages.flatMap((page) => page.unindexed_corpus ?? []))],
     searched: sum("excluded_files") + sum("read_files") + sum("unreadable_files"),

@@ -6,6 +6,7 @@ import { BellOff, Pencil, Plus, SearchX, X } from "lucide-react";
 import { useState } from "react";
 
 import type { Schemas } from "../api/client";
+import { classify } from "../find/value";
 import { Coverage } from "../findings/Coverage";
 import { useKeyedState } from "../findings/paging";
 import { ruleTitle } from "../findings/RuleName";
@@ -92,7 +93,7 @@ function SuppressionTable({ suppressions, search }: { suppressions: Suppression[
   const [limit, setLimit] = useKeyedState(search, PAGE_SIZE);
   const [editing, setEditing] = useState<Suppression>();
   const [removing, setRemoving] = useState<Suppression>();
-  const text = search.trim().toLowerCase();
+  const text = classify(search).text.toLowerCase();
   const matching = suppressions.filter((item) =>
     [item.id, item.title, describeTarget(item), item.reason, item.user].some((field) =>
       field.toLowerCase().includes(text),

@@ -8,6 +8,7 @@ import { FileUp, Search, TextSearch } from "lucide-react";
 import { useRef, useState } from "react";
 
 import { api, unwrap } from "../api/client";
+import { SHORT_DIGITS, wholeHash } from "../lib/shortHash";
 import { fileRequest } from "../lib/upload";
 import { joinUrl, withParams } from "../lib/url";
 import { ReportOffer } from "../reports/ReportOffer";
@@ -24,7 +25,7 @@ import { PathResults } from "./PathResults";
 import { useFind, useFindQuery } from "./query";
 import { fitsInUrl, hasMoreThanHashes, searchesFor } from "./text";
 import { readLists } from "./upload";
-import { classify, SHORT_DIGITS } from "./value";
+import { classify } from "./value";
 
 export function FindPage() {
   const { text, run, isMissing } = useFindQuery();
@@ -142,7 +143,15 @@ function RulesCard({ text, hidesEmpty }: { text: string; hidesEmpty: boolean }) 
 
 function Results({ input, run }: { input: string; run: number }) {
   const { kind, text } = classify(input);
-  if (kind === "shortened") return <ShortenedHashResults digits={text} run={run} hidesEmpty={false} />;
+  const [whole] = useState(wholeHash(text));
+  if (kind === "shortened" || whole) {
+    return (
+      <>
+        {whole && <HashResults text={whole} run={run} />}
+        <ShortenedHashResults digits={text} run={run} hidesEmpty={Boolean(whole)} />
+      </>
+    );
+  }
   const { hashes, rules, paths } = searchesFor(text);
   const mayBeHost = !hashes && !text.includes("/");
   return (

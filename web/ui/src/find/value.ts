@@ -1,5 +1,7 @@
 // Classifies the value in a search box by its form. Every box uses this, so that all accept the same spellings.
 
+import { SHORT_DIGITS } from "../lib/shortHash";
+
 /** `text` is the value without the quotes and spaces around it. For all kinds but `text`, it is lowercase hex digits. */
 export interface Value {
   /**
@@ -12,8 +14,6 @@ export interface Value {
 
 /** Characters that web pages insert into long words, so that they can wrap. */
 export const WRAP_MARKS = /\u00ad|\u200b|\u200c|\u2060/g;
-/** Lists show this many digits of a hash. */
-export const SHORT_DIGITS = 12;
 const WHOLE_KINDS: Record<number, Value["kind"]> = { 32: "md5_or_id", 40: "sha1", 64: "sha256" };
 
 export function classify(input: string): Value {

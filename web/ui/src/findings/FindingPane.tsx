@@ -147,7 +147,7 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
               >{`${finding.ruleset}, version ${finding.explanation ? finding.found_in : finding.version}`}</Link>,
             ],
             ...metadata.map(({ name, value }) => [<Text value={name} />, <Text value={value} />] as const),
-            ["Finding ID", <Hash value={finding.id} name="finding ID" />],
+            ["Finding ID", <Hash value={finding.id} name="finding ID" full />],
           ]}
         />
       </div>

@@ -13,6 +13,7 @@ import { FilePath } from "../findings/FilePath";
 import { HostLink } from "../hosts/HostLink";
 import { outcomeLabel } from "../hunts/outcomes";
 import { formatBytes, formatCount, plural } from "../lib/format";
+import { shortHash } from "../lib/shortHash";
 import { useTenant } from "../session/tenant";
 import { Badge, Button, Card, CopyButton, ErrorNotice, Link, Loading, Menu, Notice, Progress, Stat, Text } from "../ui";
 import { type Search, type SearchRequest, type SearchTotals, useSearch } from "./search";
@@ -211,7 +212,7 @@ export function MatchIdentity({ match }: { match: Schemas["SearchMatch"] }) {
       <td>
         {sha256 && (
           <div className="row mono muted">
-            {sha256.slice(0, 12)}
+            {shortHash(sha256)}
             <CopyButton value={sha256} label="Copy SHA-256" />
           </div>
         )}

@@ -3,6 +3,7 @@
 import { Check, Copy } from "lucide-react";
 import { useEffect, useState } from "react";
 
+import { shortHash } from "../lib/shortHash";
 import { IconButton } from "./Button";
 import { toast } from "./Toasts";
 
@@ -31,7 +32,7 @@ export function Hash({ value, full, name = "SHA-256" }: { value: string; full?: 
   return (
     <span className="hash">
       <span className="mono" title={full ? undefined : value}>
-        {full ? value : `${value.slice(0, 12)}…`}
+        {full ? value : `${shortHash(value)}…`}
       </span>
       <CopyButton value={value} label={`Copy ${name}`} />
     </span>

@@ -94,7 +94,7 @@ function FindForm({ applied, onSubmit, onLoad }: FindFormProps) {
         onSubmit(typed);
       }}
     >
-      <Field label="Hashes, a report, a rule, a host, a path or a finding ID">
+      <Field label="Hashes, a report, a rule, a host, a path or an ID">
         <textarea
           required
           className="mono"

@@ -68,7 +68,7 @@ function FilterHints({ coverage: { hints } }: Props) {
       </Button>
     );
   return (
-    <div className="findings-notices">
+    <div className="findings-hints stack">
       {isHash ? (
         // The server's hint names commands, but the Find page does the same.
         <Notice tone="warning" action={lookUp}>

@@ -73,23 +73,25 @@ def apt_options(state: Path, mirror: str, release: str) -> list[str]:
 
 def download_debian(groups: dict[str, list[str]], directory: Path, mirror: str) -> Iterator[Download]:
     """Downloads the packages from each Debian release that has them."""
+    elf_kinds = {name: "go-rust" if group in {"go", "rust"} else "c" for group in groups for name in groups[group]}
     for number, release in enumerate(DEBIAN_RELEASES):
         options = apt_options(directory / "apt" / release, mirror, release)
         run("apt-get", *options, "update", "--error-on=any")
         available = set(run("apt-cache", *options, "pkgnames").decode().split())
         target = directory / release
         target.mkdir(exist_ok=True)
-        for group, packages in groups.items():
-            for package in packages:
-                # Debian renamed many libraries for its move to a 64-bit `time_t`.
-                name = next((name for name in [package, f"{package}t64"] if name in available), None)
-                if name is None:
-                    print(f"{release} has no {package}", file=sys.stderr)
-                    continue
-                if not any(target.glob(f"{name}_*.deb")):
-                    run("apt-get", *options, "-o", "APT::Sandbox::User=root", "download", name, cwd=target)
-                elf_kind = "go-rust" if group in {"go", "rust"} else "c"
-                yield Download(package, number, elf_kind, next(target.glob(f"{name}_*.deb")))
+        names = {}
+        for package in elf_kinds:
+            # Debian renamed many libraries for its move to a 64-bit `time_t`.
+            if name := next((name for name in [package, f"{package}t64"] if name in available), None):
+                names[package] = name
+            else:
+                print(f"{release} has no {package}", file=sys.stderr)
+        if missing := [name for name in names.values() if not any(target.glob(f"{name}_*.deb"))]:
+            # APT's own user may not be allowed to write to the directory.
+            run("apt-get", *options, "--option=APT::Sandbox::User=root", "download", *missing, cwd=target)
+        for package, name in names.items():
+            yield Download(package, number, elf_kinds[package], next(target.glob(f"{name}_*.deb")))
 
 
 def download_wheels(wheels: dict[str, list[str]], directory: Path) -> Iterator[Download]:

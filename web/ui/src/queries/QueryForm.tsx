@@ -16,6 +16,7 @@ import { useCheck } from "../rules/check";
 import { ConventionsSelect } from "../rules/conventions";
 import { EngineSelect } from "../rules/engine";
 import { CheckStatus, Problems } from "../rules/Problems";
+import { CorpusField } from "../search/CorpusField";
 import { useTenant } from "../session/tenant";
 import { Button, ErrorNotice, Field } from "../ui";
 import { derivedName, type QueryDraft, useQueryDraft } from "./draft";
@@ -28,6 +29,7 @@ const PATH = "rules.yar";
 export function QueryForm({ children }: { children: ReactNode }) {
   const { tenant } = useTenant();
   const go = useGo();
+  const names = useQuery(corporaQuery(tenant)).data?.map((corpus) => corpus.name) ?? [];
   const [draft, setDraft] = useQueryDraft();
   const { text, name, corpora, engine, conventions, edits } = draft;
   const [cursor, setCursor] = useState<{ line: number; column: number } | undefined>({ line: 1, column: 1 });
@@ -110,7 +112,7 @@ export function QueryForm({ children }: { children: ReactNode }) {
             onChange={(event) => set({ name: event.target.value })}
           />
         </Field>
-        <CorpusField value={corpora} onChange={(chosen) => set({ corpora: chosen })} />
+        <CorpusField names={names} value={corpora} onChange={(chosen) => set({ corpora: chosen })} />
         <Field label="Engine">
           <EngineSelect value={engine} onChange={(chosen) => set({ engine: chosen })} />
         </Field>
@@ -123,22 +125,5 @@ export function QueryForm({ children }: { children: ReactNode }) {
       </div>
       <ErrorNotice error={start.error} />
     </form>
-  );
-}
-
-/** Chooses one corpus or all. An edited query may also keep several. */
-function CorpusField({ value, onChange }: { value: string[]; onChange: (corpora: string[]) => void }) {
-  const existing = useQuery(corporaQuery(useTenant().tenant)).data?.map(({ name }) => name) ?? [];
-  const chosen = value.join(", ");
-  const options = [...new Set([chosen, ...existing])].filter(Boolean).sort();
-  return (
-    <Field label="Corpus">
-      <select value={chosen} onChange={({ target }) => onChange(target.value ? target.value.split(", ") : [])}>
-        <option value="">All corpora</option>
-        {options.map((option) => (
-          <option key={option}>{option}</option>
-        ))}
-      </select>
-    </Field>
   );
 }

@@ -6,19 +6,17 @@ import { SearchX } from "lucide-react";
 
 import { api, type Schemas, unwrap } from "../api/client";
 import { useSteps } from "../find/steps";
-import { Coverage } from "../findings/Coverage";
 import { HostLink } from "../hosts/HostLink";
 import { formatCount, plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Card, EmptyState, Facts, Link, Page, Severity, severityRank, Table, Text } from "../ui";
+import { Card, EmptyState, Facts, Page, Table, Text } from "../ui";
+import { FindingsCoverage, MatchFindings, urgency } from "./MatchFindings";
 import { namedTrait, TRAIT_NAMES } from "./related";
 import { useSearchPages } from "./search";
 import { MatchFile, MatchIdentity, SearchFrame } from "./SearchResults";
 
 type Match = Schemas["SearchMatch"];
-
-const RULES_PER_ROW = 3;
 
 export function RelatedPage() {
   const [params] = useUrlParams();
@@ -42,8 +40,6 @@ function Related({ shared: { by, value, serial, text } }: { shared: Schemas["Fil
     const body = { by, value, serial, cursor };
     return unwrap(api.POST("/tenants/{tenant}/search/related", { params: { path: { tenant } }, body, signal }));
   });
-  // Findings may be missing from any page.
-  const coverage = search.pages?.map((page) => page.findings_coverage).findLast(({ warnings }) => warnings.length > 0);
   return (
     <>
       <Facts
@@ -58,19 +54,13 @@ function Related({ shared: { by, value, serial, text } }: { shared: Schemas["Fil
       <SearchFrame search={search} absence="No searched file has this value.">
         {(matches) => (
           <div className="related stack">
-            {coverage && <Coverage coverage={{ ...coverage, pending: 0 }} />}
+            <FindingsCoverage pages={search.pages} />
             <Files matches={matches} />
           </div>
         )}
       </SearchFrame>
     </>
   );
-}
-
-/** Returns a sort key that is highest for a severe finding, and lowest if there is none that counts. */
-function urgency({ findings }: Match): number {
-  const worst = findings?.items.find(({ suppressed }) => !suppressed);
-  return worst ? severityRank(worst.severity_level) : -2;
 }
 
 function Files({ matches }: { matches: Match[] }) {
@@ -105,7 +95,7 @@ function Files({ matches }: { matches: Match[] }) {
                   <HostLink host={match.host} />
                 </td>
               )}
-              <td>{match.findings && <Findings findings={match.findings} />}</td>
+              <td>{match.findings && <MatchFindings findings={match.findings} />}</td>
               <td className="muted">{match.corpus}</td>
               <MatchIdentity match={match} />
             </tr>
@@ -114,23 +104,5 @@ function Files({ matches }: { matches: Match[] }) {
       </Table>
       {more}
     </Card>
-  );
-}
-
-function Findings({ findings: { items, total } }: { findings: Schemas["MatchFindings"] }) {
-  if (total === 0) return <span className="muted">None</span>;
-  return (
-    <div className="related-findings">
-      {items.slice(0, RULES_PER_ROW).map(({ id, rule, indicator, severity_level, suppressed }) => (
-        <div key={id} className="row">
-          <Severity level={severity_level} />
-          <Link className="file-link" to={`/findings?finding=${id}`}>
-            <Text value={indicator ?? rule} truncate />
-          </Link>
-          {suppressed && <Badge>Suppressed</Badge>}
-        </div>
-      ))}
-      {total > RULES_PER_ROW && <span className="muted small">and {formatCount(total - RULES_PER_ROW)} more</span>}
-    </div>
   );
 }

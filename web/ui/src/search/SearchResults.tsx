@@ -37,25 +37,13 @@ interface SearchFrameProps {
 
 /** Shows the progress and the coverage of a search around its matches. */
 export function SearchFrame({ search, absence, children }: SearchFrameProps) {
-  const { totals, error, running, complete, pause, resume } = search;
+  const { totals, error, complete } = search;
   if (!totals) return error ? <ErrorNotice error={error} /> : <Loading label="Searching" />;
-  const { matches, unreadable, verdict, gaps, unindexed, searched, remaining, sum } = totals;
-  const unread = sum("unreadable_files");
+  const { matches, verdict, gaps, unindexed, sum } = totals;
   return (
     <>
-      <Counts totals={totals} />
-      {!complete && (
-        <div className="row">
-          <div className="spacer">
-            <Progress label="Searched files" value={searched / (searched + remaining)} />
-          </div>
-          <span className="muted num">{plural(remaining, "file")} left</span>
-          <Button size="small" icon={running ? Pause : Play} onClick={running ? pause : resume}>
-            {running ? "Pause" : "Continue"}
-          </Button>
-        </div>
-      )}
-      <ErrorNotice error={error} />
+      <SearchCounts totals={totals} label="Matching files" found={sum("matched_files")} />
+      <SearchProgress search={search} />
       {totals.refanged && (
         <Notice>
           The text looks defanged, so this also finds <Text value={totals.refanged} mono />.
@@ -68,20 +56,38 @@ export function SearchFrame({ search, absence, children }: SearchFrameProps) {
       )}
       {matches.length > 0 && children(matches)}
       {matches.length === 0 && complete && <Absence verdict={verdict}>{absence}</Absence>}
-      {unreadable.length > 0 && <Unreadable files={unreadable.slice(0, MAX_UNREADABLE_ROWS)} total={unread} />}
+      <Unreadable totals={totals} />
     </>
   );
 }
 
-function Counts({ totals: { sum, searched } }: { totals: SearchTotals }) {
+/** Shows how far an unfinished search is, and the error that stopped it. */
+export function SearchProgress({ search: { totals, error, running, complete, pause, resume } }: { search: Search }) {
+  return (
+    <>
+      {totals && !complete && (
+        <div className="row">
+          <div className="spacer">
+            <Progress label="Searched files" value={totals.searched / (totals.searched + totals.remaining)} />
+          </div>
+          <span className="muted num">{plural(totals.remaining, "file")} left</span>
+          <Button size="small" icon={running ? Pause : Play} onClick={running ? pause : resume}>
+            {running ? "Pause" : "Continue"}
+          </Button>
+        </div>
+      )}
+      <ErrorNotice error={error} />
+    </>
+  );
+}
+
+/** Shows the number of results under `label`, and the files that the search covers. */
+export function SearchCounts({ totals, label, found }: { totals: SearchTotals; label: string; found: number }) {
+  const { sum, searched } = totals;
   const unread = sum("unreadable_files");
   return (
     <div className="stats" role="status">
-      <Stat
-        label="Matching files"
-        value={formatCount(sum("matched_files"))}
-        hint={`of ${formatCount(searched)} searched`}
-      />
+      <Stat label={label} value={formatCount(found)} hint={`of ${formatCount(searched)} searched`} />
       <Stat
         label="Excluded by the index"
         value={formatCount(sum("excluded_files"))}
@@ -186,21 +192,31 @@ export function MatchOccurrence({ match }: { match: Schemas["SearchMatch"] }) {
 
 /** The header cell of a match's row, which links to the file or member. */
 export function MatchFile({ match, children }: { match: Schemas["SearchMatch"]; children?: ReactNode }) {
-  const { corpus, path, member, omitted_members } = match;
   return (
     <th scope="row" className="fill">
-      <Link
-        className="file-link"
-        to={filePage(match.member_sha256 ?? match.sha256, { corpus, path, file_sha256: match.sha256 })}
-      >
-        <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} host={match.host} />
-      </Link>
+      <MatchLink match={match} />
       {children}
-      {omitted_members > 0 && (
-        <div className="muted small">Not listed: {plural(omitted_members, "more matching member")} of this archive</div>
-      )}
+      <OmittedMembers count={match.omitted_members} />
     </th>
   );
+}
+
+/** Links to the page of the file or member that matched. */
+export function MatchLink({ match }: { match: Schemas["SearchMatch"] }) {
+  const { corpus, path, member } = match;
+  return (
+    <Link
+      className="file-link"
+      to={filePage(match.member_sha256 ?? match.sha256, { corpus, path, file_sha256: match.sha256 })}
+    >
+      <FilePath finding={{ corpus, path, member: member ? { path: member.split("!/") } : null }} host={match.host} />
+    </Link>
+  );
+}
+
+export function OmittedMembers({ count }: { count: number }) {
+  if (count === 0) return null;
+  return <div className="muted small">Not listed: {plural(count, "more matching member")} of this archive</div>;
 }
 
 /** The cells with the size and the hash of the file or member that matched. */
@@ -221,7 +237,11 @@ export function MatchIdentity({ match }: { match: Schemas["SearchMatch"] }) {
   );
 }
 
-function Unreadable({ files, total }: { files: Schemas["RuleTestUnscanned"][]; total: number }) {
+/** Lists the files that may match, but were not read completely. */
+export function Unreadable({ totals }: { totals: SearchTotals }) {
+  const files = totals.unreadable.slice(0, MAX_UNREADABLE_ROWS);
+  if (files.length === 0) return null;
+  const total = totals.sum("unreadable_files");
   const shown = total > files.length && <span className="muted num">{`${files.length} of ${formatCount(total)}`}</span>;
   return (
     <Card title="Not fully read" actions={shown} flush>

@@ -15,10 +15,8 @@ import { Button, EmptyState, ErrorNotice, Field, LinkButton, Loading, Notice, Qu
 import { changesBetween } from "../sources";
 import type { Workspace } from "../workspace";
 import { knownGoodCorpus } from "./knownGood";
+import { KnownGoodField } from "./KnownGoodField";
 import { TestResult } from "./TestResult";
-
-/** Stands for no corpus in the URL. It is not a valid name. */
-const NONE = "-";
 
 interface TestPanelProps {
   workspace: Workspace;
@@ -54,7 +52,6 @@ export function TestPanel({ workspace, huntCorpora }: TestPanelProps) {
     test.isPending || names.length === 0 || test.mutate({ sources, engine, conventions, seed });
   useHotkeys({ "mod+Enter": () => run(seed) });
 
-  const options = (list: string[]) => list.map((name) => <option key={name}>{name}</option>);
   const content = (
     <>
       <div className="test-options">
@@ -67,19 +64,17 @@ export function TestPanel({ workspace, huntCorpora }: TestPanelProps) {
             <option value="">
               {huntCorpora.length > 0 ? "The ruleset's corpora" : knownGood ? "All other corpora" : "All corpora"}
             </option>
-            {options(candidates)}
+            {candidates.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
           </select>
         </Field>
-        <Field label="Known-good corpus">
-          <select
-            value={knownGood ?? NONE}
-            disabled={files.length > 0}
-            onChange={(event) => update({ known_good: event.target.value }, { replace: true })}
-          >
-            <option value={NONE}>None</option>
-            {options(names)}
-          </select>
-        </Field>
+        <KnownGoodField
+          names={names}
+          value={knownGood}
+          disabled={files.length > 0}
+          onChange={(chosen) => update({ known_good: chosen }, { replace: true })}
+        />
         <div className="test-files">
           <Field label="Or test only these files">
             <textarea

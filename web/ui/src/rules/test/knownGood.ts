@@ -1,4 +1,4 @@
-// Selects the corpus of harmless files for a rule test.
+// Selects the corpus of harmless files for a rule test or a search for similar files.
 
 /** Matches the names of the corpora that are suggested as known-good. */
 const KNOWN_GOOD = /(^|[-.])(good|goodware|benign|clean)($|[-.])/;

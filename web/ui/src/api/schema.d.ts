@@ -2187,6 +2187,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/search/similar": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Search for similar files
+         * @description Returns the files that have a third of the strings, including the samples, with their hosts and findings.
+         */
+        post: operations["search_similar_files"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/search/similar/draft": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Draft a rule for similar files
+         * @description Chooses rare strings that all samples have. Takes up to about 10 s.
+         */
+        post: operations["draft_similar_rule"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/sightings": {
         parameters: {
             query?: never;
@@ -3205,6 +3245,22 @@ export interface components {
             left_out: components["schemas"]["LeftOut"][];
             /** @description The parts of the document that could not be read. */
             warnings: string[];
+        };
+        /** @description The files to draft a rule for. */
+        DraftSimilarRule: {
+            /** @description The corpora to search. Empty means all of the tenant's corpora. */
+            corpora?: string[];
+            /** @description A corpus of harmless files, whose strings the rule must not use. */
+            known_good?: string | null;
+            /** @description The hashes of files whose strings the rule must not use. */
+            not?: string[];
+            /** @description The hashes of the files that the rule must match. */
+            samples: string[];
+            /**
+             * Format: int32
+             * @description Time limit for checking how rare the strings are.
+             */
+            seconds?: number | null;
         };
         /** @description An open finding that a version ended. */
         EndedFinding: {
@@ -6810,6 +6866,11 @@ export interface components {
             path: string;
             /** @description SHA-256 of the stored file. */
             sha256: string;
+            /**
+             * @description The ascending indexes of the request's `strings` that the file has. Present only in a search for similar files, and
+             *     absent if an archive had too many matches to tell.
+             */
+            shared_strings?: number[];
         };
         /**
          * @description One page of search results, which covers a part of the corpora. Even if a page has no matches, later pages may have
@@ -6863,6 +6924,15 @@ export interface components {
              * @example 61a0c73db3cdd7892bf4bd3bcbdc212f
              */
             value: string;
+        };
+        /** @description The strings of a drafted rule to search for. */
+        SearchSimilar: {
+            /** @description The corpora to search. Empty means all of the tenant's corpora. */
+            corpora?: string[];
+            /** @description The `next_cursor` of the previous page. */
+            cursor?: string | null;
+            /** @description The `strings` of the rule. */
+            strings: components["schemas"]["SimilarString"][];
         };
         /** @description Identifies a row of the list of rules. */
         SelectedRule: {
@@ -6960,6 +7030,58 @@ export interface components {
         SigningSecret: {
             /** @description The secret with which the receiver verifies signatures. It cannot be retrieved again. */
             secret: string;
+        };
+        /** @description A rule that matches the files that are similar to the samples. */
+        SimilarDraft: {
+            /**
+             * Format: int64
+             * @description Number of strings that were considered.
+             */
+            candidates: number;
+            /** @description Sentences about the limits of the result. */
+            notes: string[];
+            rarity: components["schemas"]["SimilarRarity"];
+            /** @description Why there is no rule, and what to do. Null if there is one. */
+            reason: string | null;
+            rule: components["schemas"]["SimilarRule"] | null;
+            /** @description The SHA-256 of each sample. */
+            samples: string[];
+            /** @description The corpora without a content index, which the search reads completely. */
+            unindexed: components["schemas"]["UnindexedCorpus"][];
+        };
+        /** @description The files in which the candidates were counted. */
+        SimilarRarity: {
+            /**
+             * Format: int64
+             * @description Number of files from which they were sampled.
+             */
+            files: number;
+            /** @description The known-good corpus, if one was used. */
+            known_good: string | null;
+            /**
+             * Format: int64
+             * @description Number of files that were scanned.
+             */
+            sampled_files: number;
+        };
+        /** @description A rule that requires some of the samples' rare strings. */
+        SimilarRule: {
+            name: string;
+            /**
+             * Format: int64
+             * @description Number of strings that a file must have.
+             */
+            required: number;
+            /** @description The YARA source, with the samples as `hash` metadata. */
+            source: string;
+            /** @description 4 to 32 strings. */
+            strings: components["schemas"]["SimilarString"][];
+        };
+        /** @description A string of a drafted rule. */
+        SimilarString: {
+            text: string;
+            /** @description Whether the string is in UTF-16LE. */
+            wide: boolean;
         };
         /** @description The directory entries that the last complete listing skipped. They are not counted as files. */
         SkippedEntries: {
@@ -7264,6 +7386,20 @@ export interface components {
          * @enum {string}
          */
         TriageState: "new" | "in_progress" | "resolved" | "false_positive";
+        /** @description A corpus without a content index. */
+        UnindexedCorpus: {
+            /**
+             * Format: int64
+             * @description Their total size.
+             */
+            bytes: number;
+            corpus: string;
+            /**
+             * Format: int64
+             * @description Number of stored files.
+             */
+            files: number;
+        };
         /** @description The warning that no destination would receive the findings of some rules. */
         Unrouted: {
             /** @description Whether the tenant has any destination. If not, `rule_count` is 0 and `rules` is empty. */
@@ -21357,6 +21493,282 @@ export interface operations {
                 };
             };
             /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no corpus, a named corpus is suspended, or no worker can search */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    search_similar_files: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SearchSimilar"];
+            };
+        };
+        responses: {
+            /** @description One page of the search */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RelatedPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no corpus, a named corpus is suspended, or no worker can search */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    draft_similar_rule: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["DraftSimilarRule"];
+            };
+        };
+        responses: {
+            /** @description The rule, or the reason why there is none */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SimilarDraft"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named file or corpus does not exist */
             404: {
                 headers: {
                     [name: string]: unknown;

@@ -28,6 +28,7 @@ const PARENT_SECTIONS: Record<string, string> = {
   "/host": "/hosts",
   "/queries": "/search",
   "/related": "/search",
+  "/similar": "/search",
 };
 
 interface SidebarProps {

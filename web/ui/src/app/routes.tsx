@@ -34,6 +34,7 @@ import { ScanPage } from "../scan/ScanPage";
 import { RelatedPage } from "../search/RelatedPage";
 import { SearchPage } from "../search/SearchPage";
 import { useTenant } from "../session/tenant";
+import { SimilarPage } from "../similar/SimilarPage";
 import { SuppressionsPage } from "../suppressions/SuppressionsPage";
 import { TokensPage } from "../tokens/TokensPage";
 import { EmptyState, LinkButton, Page } from "../ui";
@@ -139,6 +140,11 @@ export function Routes() {
       <Route path="/related">
         <Require permission="Search/Find">
           <RelatedPage />
+        </Require>
+      </Route>
+      <Route path="/similar">
+        <Require permission="Search/Find">
+          <SimilarPage />
         </Require>
       </Route>
       <Route path="/scan">

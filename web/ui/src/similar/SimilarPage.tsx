@@ -1,0 +1,115 @@
+// Drafts a rule from the rare strings of some samples, and lists the files that it matches.
+
+import "../search/search.css";
+import "./similar.css";
+
+import { useQuery } from "@tanstack/react-query";
+import { CircleHelp, LoaderCircle, SearchX } from "lucide-react";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { corporaQuery } from "../corpora/queries";
+import { useUrlParams } from "../lib/url";
+import { knownGoodCorpus } from "../rules/test/knownGood";
+import { KnownGoodField } from "../rules/test/KnownGoodField";
+import { CorpusField } from "../search/CorpusField";
+import { useTenant } from "../session/tenant";
+import { Button, describe, EmptyState, ErrorState, Notice, Page, Query, Text } from "../ui";
+import { DraftedRule } from "./DraftedRule";
+import { ExampleLists } from "./ExampleLists";
+import { useRejected, useSamples } from "./examples";
+import { SimilarResults } from "./SimilarResults";
+
+export function SimilarPage() {
+  const corpora = useQuery(corporaQuery(useTenant().tenant));
+  const samples = useSamples();
+  return (
+    <Page title="Similar files">
+      {samples.hashes.length > 0 ? (
+        <Query query={corpora}>{(list) => <Similar names={list.map(({ name }) => name)} />}</Query>
+      ) : (
+        <EmptyState icon={SearchX} title="This link names no file">
+          Open a file or a finding, and click Similar files.
+        </EmptyState>
+      )}
+    </Page>
+  );
+}
+
+/** `names` are those of the tenant's corpora. */
+function Similar({ names }: { names: string[] }) {
+  const [params, update] = useUrlParams();
+  const knownGood = knownGoodCorpus(names, params);
+  const isSearchable = (name: string) => name !== "" && name !== knownGood;
+  const corpora = params.getAll("corpus").filter(isSearchable);
+  const request = { samples: useSamples().hashes, not: useRejected().hashes, known_good: knownGood, corpora };
+  return (
+    <>
+      <div className="similar-inputs">
+        <ExampleLists />
+        <CorpusField
+          names={names.filter(isSearchable)}
+          value={corpora}
+          onChange={(chosen) => update({ corpus: chosen })}
+        />
+        <KnownGoodField names={names} value={knownGood} onChange={(chosen) => update({ known_good: chosen })} />
+      </div>
+      <Draft key={JSON.stringify(request)} request={request} />
+    </>
+  );
+}
+
+function Draft({ request }: { request: Schemas["DraftSimilarRule"] & { corpora: string[] } }) {
+  const { tenant } = useTenant();
+  const {
+    data: draft,
+    error,
+    isFetching,
+    refetch,
+  } = useQuery({
+    queryKey: [tenant, "similar", request],
+    queryFn: ({ signal }) =>
+      unwrap(
+        api.POST("/tenants/{tenant}/search/similar/draft", { params: { path: { tenant } }, body: request, signal }),
+      ),
+    // A draft reads files and is audited, so it is never repeated in the background.
+    staleTime: "static",
+  });
+  if (error && !isFetching) return <ErrorState error={error} onRetry={refetch} />;
+  if (!draft || isFetching) {
+    return (
+      <p className="similar-wait row muted" role="status">
+        <LoaderCircle className="spin" /> Choosing rare strings. This takes up to about 10 s.
+      </p>
+    );
+  }
+  if (!draft.rule) {
+    return (
+      <>
+        <Notes notes={draft.notes} />
+        <EmptyState icon={CircleHelp} title="Unknown" action={<Button onClick={() => refetch()}>Try again</Button>}>
+          {draft.reason && describe(draft.reason)}
+        </EmptyState>
+      </>
+    );
+  }
+  return (
+    <>
+      <DraftedRule draft={draft} rule={draft.rule} corpora={request.corpora} />
+      <Notes notes={draft.notes} />
+      <SimilarResults draft={draft} rule={draft.rule} corpora={request.corpora} />
+    </>
+  );
+}
+
+function Notes({ notes }: { notes: string[] }) {
+  if (notes.length === 0) return null;
+  return (
+    <Notice>
+      {notes.map((note, index) => (
+        <p key={index}>
+          <Text value={describe(note)} />
+        </p>
+      ))}
+    </Notice>
+  );
+}

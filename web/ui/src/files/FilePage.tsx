@@ -15,6 +15,7 @@ import { fileName } from "../findings/FilePath";
 import { useUrlParams } from "../lib/url";
 import { Sightings } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
+import { SimilarLink } from "../similar/SimilarLink";
 import { SuppressDialog } from "../suppressions/SuppressDialog";
 import { Button, Card, Page, Query, Segmented } from "../ui";
 import { DownloadButton } from "./DownloadButton";
@@ -58,6 +59,7 @@ export function FilePage({ sha256 }: { sha256: string }) {
   const isUnknown = !named && status === 409;
   const actions = file && (
     <>
+      <SimilarLink sha256={file.sha256} />
       <TestRulesMenu sha256={file.sha256} />
       <SuppressButton sha256={file.sha256} />
       <DownloadButton file={file} source={source} />

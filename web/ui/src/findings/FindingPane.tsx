@@ -8,6 +8,7 @@ import { MatchList } from "../files/MatchList";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
 import { ruleLink } from "../rules/links";
+import { SimilarLink } from "../similar/SimilarLink";
 import { SuppressedNotice } from "../suppressions/Suppressed";
 import {
   Badge,
@@ -72,6 +73,8 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
               <Text value={tag} truncate />
             </Badge>
           ))}
+          <span className="spacer" />
+          <SimilarLink sha256={content.sha256} small />
         </div>
         {description && (
           <p className="muted">

@@ -143,7 +143,7 @@ test("shows wide matches as text", async ({ page, cluster, signIn }) => {
   await signIn({ role: "analyst", tenant, path: "/findings" });
   await page.getByRole("link", { name: "Callback" }).click();
   await expect(page.getByRole("region", { name: "Finding", exact: true })).toContainText(shown);
-  await page.goto(`/files/${sha256(content)}?view=text`);
+  await page.goto(`/files/${sha256(content)}`);
   await expect(page.getByRole("group", { name: "Matched bytes" })).toContainText(`run connect.example now${shown}`);
   await page.goto("/search?q=connect.example&wide=1");
   await expect(page.getByRole("table", { name: "Matches" })).toContainText(shown);

@@ -24,10 +24,11 @@ import { FormatCard } from "./FormatCard";
 import { HexCard } from "./HexCard";
 import { namedFile, type StoredFile } from "./links";
 import { PropertiesCard } from "./PropertiesCard";
-import { useDetails } from "./queries";
-import { RuleCards } from "./RuleCards";
+import { type Content, type DetailsQuery, useDetails } from "./queries";
+import { RuleCards, useChosenFinding } from "./RuleCards";
 import { StringsCard } from "./StringsCard";
 import { TestRulesMenu } from "./TestRulesMenu";
+import { TextCard, textEncoding } from "./TextCard";
 
 type Summary = Schemas["FileSummary"];
 
@@ -35,6 +36,7 @@ const TABS = [
   { value: "", label: "Summary" },
   { value: "strings", label: "Strings" },
   { value: "hex", label: "Hex view" },
+  { value: "text", label: "Text view" },
 ];
 
 /** Number of places to list. The look-up's own page lists all of them. */
@@ -72,7 +74,7 @@ export function FilePage({ sha256 }: { sha256: string }) {
       actions={actions}
     >
       {/* A log may have recorded a hash that no file has. */}
-      {status === 404 && <Sightings filters={[{ value: sha256 }]} />}
+      {status === 404 && <Sightings filters={[{ value: sha256 }]} foldsReports />}
       {isUnknown ? (
         <HashResults text={sha256} run={0} />
       ) : (
@@ -97,18 +99,21 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
   const [selected, setSelected] = useState<Schemas["FileString"][]>([]);
   const tab = TABS.find(({ value }) => value === params.get("tab"))?.value ?? "";
   const { archive, format, location } = details.data ?? {};
+  const isText = details.data !== undefined && textEncoding(details.data) !== undefined;
+  const tabs = TABS.filter(({ value }) => value !== "text" || isText || tab === "text");
 
   return (
     <>
       <div>
-        <Segmented label="View" value={tab} options={TABS} onChange={(tab) => update({ tab })} />
+        <Segmented label="View" value={tab} options={tabs} onChange={(tab) => update({ tab })} />
       </div>
-      {tab === "" && <Sightings filters={[{ sha256: file.sha256 }]} />}
+      {tab === "" && <Sightings filters={[{ sha256: file.sha256 }]} foldsReports />}
       <div className="file">
-        <div className={tab === "hex" ? "stack file-hex" : "stack"}>
+        <div className={tab === "hex" || tab === "text" ? "stack file-whole" : "stack"}>
           {tab === "" && (
             <>
-              <RuleCards file={file} />
+              <RuleCards file={file} isText={isText} />
+              {isText && file.total_findings === 0 && <TextCard content={content} details={details} />}
               {archive && location && (
                 <MembersCard file={file} content={content} archive={archive} location={location} />
               )}
@@ -119,6 +124,7 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
             <StringsCard content={content} details={details} selected={selected} setSelected={setSelected} />
           )}
           {tab === "hex" && <HexCard content={content} size={file.size} />}
+          {tab === "text" && <TextTab file={file} content={content} details={details} />}
         </div>
         <div className="stack">
           <PropertiesCard file={file} details={details} lookup={lookup} />
@@ -132,6 +138,12 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
       </div>
     </>
   );
+}
+
+function TextTab({ file, content, details }: { file: Summary; content: Content; details: DetailsQuery }) {
+  const { current } = useChosenFinding(file);
+  const isOwn = current && (current.member ?? current).sha256 === file.sha256;
+  return <TextCard content={content} details={details} findingId={isOwn ? current.id : undefined} />;
 }
 
 function SuppressButton({ sha256 }: { sha256: string }) {

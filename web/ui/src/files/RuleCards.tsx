@@ -1,6 +1,7 @@
 // The rules that matched a file, and the matches of the chosen one.
 
 import { Braces } from "lucide-react";
+import { useState } from "react";
 
 import { api, type Schemas, unwrap } from "../api/client";
 import { type MorePages, usePages } from "../api/pages";
@@ -9,8 +10,11 @@ import { FilePath } from "../findings/FilePath";
 import { Presence } from "../findings/Presence";
 import { RuleName } from "../findings/RuleName";
 import { type State, STATE_NAMES, TriageState } from "../findings/TriageState";
-import { formatCount } from "../lib/format";
+import { classes } from "../lib/classes";
+import { formatCount, plural } from "../lib/format";
 import { joinUrl, useUrlParams, withParams } from "../lib/url";
+import { useSightings } from "../reports/queries";
+import { groupByReport, ReportToggle } from "../reports/ReportFold";
 import { ruleLink } from "../rules/links";
 import { useTenant } from "../session/tenant";
 import { Badge, Card, Link, LinkButton, Severity, severityRank, ShowMore, Table } from "../ui";
@@ -29,11 +33,19 @@ interface Row {
 
 const MAX_RULES = 200;
 
-export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
+/** Returns the rows of a file's rules, and the finding that the URL names or else the most severe one. */
+export function useChosenFinding(file: Schemas["FileSummary"]) {
   const [params] = useUrlParams();
   const { rows, groups } = useRows(file);
   const chosen = rows.flatMap((row) => row.findings).find(({ id }) => id === params.get("finding"));
-  const current = chosen ?? rows[0]?.findings[0];
+  return { rows, groups, current: chosen ?? rows[0]?.findings[0] };
+}
+
+export function RuleCards({ file, isText }: { file: Schemas["FileSummary"]; isText: boolean }) {
+  const { can } = useTenant();
+  const { rows, groups, current } = useChosenFinding(file);
+  const entries = groupByReport(rows, ({ findings: [first] }) => (first.indicator ? first.ruleset : undefined));
+  const hasTextView = isText && can("Files/Read") && (current?.member ?? current)?.sha256 === file.sha256;
   const inbox = current && (
     <LinkButton to={`/findings?sha256=${file.sha256}&gone=true&closed=true`} size="small" variant="ghost">
       Triage in the inbox
@@ -55,14 +67,14 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
                 </tr>
               </thead>
               <tbody>
-                {rows.map((row) => (
-                  <RuleRow
-                    key={row.findings[0].id}
-                    row={row}
-                    sha256={file.sha256}
-                    isCurrent={row.findings.includes(current)}
-                  />
-                ))}
+                {entries.map((entry) => {
+                  const key = entry[0].findings[0].id;
+                  return entry.length > 1 ? (
+                    <ReportRows key={key} rows={entry} sha256={file.sha256} current={current} />
+                  ) : (
+                    <RuleRow key={key} row={entry[0]} sha256={file.sha256} current={current} />
+                  );
+                })}
               </tbody>
             </Table>
           </div>
@@ -72,7 +84,7 @@ export function RuleCards({ file }: { file: Schemas["FileSummary"] }) {
         <Omitted shown={rows.reduce((sum, row) => sum + row.count, 0)} total={file.total_findings} noun="findings" />
         <ShowMore list={groups} noun="rules" />
       </Card>
-      {current && <MatchCard finding={current} />}
+      {current && <MatchCard finding={current} hasTextView={hasTextView} />}
     </>
   );
 }
@@ -115,25 +127,52 @@ function groupFindings(findings: Finding[]): Row[] {
   return [...rows.values()];
 }
 
-interface RuleRowProps {
-  row: Row;
+interface RowProps {
   /** The content that the page shows. */
   sha256: string;
-  isCurrent: boolean;
+  /** The finding whose matches are shown. */
+  current: Finding;
 }
 
-function RuleRow({ row: { findings, count, states }, sha256, isCurrent }: RuleRowProps) {
-  const [params] = useUrlParams();
-  const [finding] = findings;
-  const { id, ruleset, rule, severity_level } = finding;
-  const suppressed = findings.filter(({ suppression }) => suppression).length;
+/** Shows the rules of one report as one row, which unfolds. */
+function ReportRows({ rows, sha256, current }: RowProps & { rows: [Row, ...Row[]] }) {
+  const findings = rows.flatMap((row) => row.findings);
+  const [isOpen, setOpen] = useState(false);
+  const [first] = rows[0].findings;
+  // Findings have only the report's name. The page has already requested the matches of reports.
+  const sightings = useSightings([{ sha256 }], { isShared: true }).data?.items;
+  const title = sightings?.find(({ report }) => report === first.ruleset)?.title ?? first.ruleset;
+  const summary = plural(new Set(findings.map(({ rule }) => rule)).size, "indicator");
+  const states = STATE_NAMES.filter((state) => rows.some((row) => row.states.includes(state)));
+  const paths = new Set(findings.map(({ corpus, path, member }) => JSON.stringify([corpus, path, member?.path])));
   return (
-    <tr aria-current={isCurrent || undefined}>
+    <>
+      <tr aria-current={(!isOpen && findings.includes(current)) || undefined}>
+        <td>
+          <Severity level={first.severity_level} />
+        </td>
+        <td>
+          <ReportToggle title={title} summary={summary} isOpen={isOpen} onChange={setOpen} />
+        </td>
+        <Outcome row={{ findings: [first, ...findings.slice(1)], count: paths.size, states }} sha256={sha256} />
+      </tr>
+      {isOpen &&
+        rows.map((row) => <RuleRow key={row.findings[0].id} row={row} sha256={sha256} current={current} isFolded />)}
+    </>
+  );
+}
+
+function RuleRow({ row, sha256, current, isFolded }: RowProps & { row: Row; isFolded?: boolean }) {
+  const [params] = useUrlParams();
+  const [finding] = row.findings;
+  const { id, ruleset, rule, severity_level } = finding;
+  return (
+    <tr aria-current={row.findings.includes(current) || undefined}>
       <td>
         <Severity level={severity_level} />
       </td>
       <td>
-        <div className="row">
+        <div className={classes("row", isFolded && "file-folded")}>
           <Link
             className="file-rule truncate"
             title={`Ruleset ${ruleset}`}
@@ -151,6 +190,17 @@ function RuleRow({ row: { findings, count, states }, sha256, isCurrent }: RuleRo
           />
         </div>
       </td>
+      <Outcome row={row} sha256={sha256} />
+    </tr>
+  );
+}
+
+/** The cells with the file and the triage states of a row. */
+function Outcome({ row: { findings, count, states }, sha256 }: { row: Row; sha256: string }) {
+  const [finding] = findings;
+  const suppressed = findings.filter(({ suppression }) => suppression).length;
+  return (
+    <>
       <td className="fill">
         <div className="row">
           <FilePath finding={finding} inArchive={finding.sha256 === sha256} />
@@ -166,6 +216,6 @@ function RuleRow({ row: { findings, count, states }, sha256, isCurrent }: RuleRo
           {suppressed > 0 && <Badge>{suppressed < findings.length ? "Partly suppressed" : "Suppressed"}</Badge>}
         </div>
       </td>
-    </tr>
+    </>
   );
 }

@@ -14,6 +14,7 @@ export interface Block {
 
 /** Consecutive bytes that are all inside or all outside a match. */
 export interface Run {
+  offset: number;
   matched: boolean;
   bytes: number[];
 }
@@ -31,10 +32,10 @@ export function mergeWindows(windows: readonly Window[]): Block[] {
   return blocks;
 }
 
-export function splitRows({ offset, bytes }: Block): Block[] {
-  return Array.from({ length: Math.ceil(bytes.length / ROW_BYTES) }, (_, row) => ({
-    offset: offset + row * ROW_BYTES,
-    bytes: bytes.slice(row * ROW_BYTES, (row + 1) * ROW_BYTES),
+export function splitRows({ offset, bytes }: Block, rowBytes: number): Block[] {
+  return Array.from({ length: Math.ceil(bytes.length / rowBytes) }, (_, row) => ({
+    offset: offset + row * rowBytes,
+    bytes: bytes.slice(row * rowBytes, (row + 1) * rowBytes),
   }));
 }
 
@@ -47,7 +48,7 @@ export function splitRuns({ offset, bytes }: Block, windows: readonly Window[]):
     );
     const last = runs.at(-1);
     if (last?.matched === matched) last.bytes.push(byte);
-    else runs.push({ matched, bytes: [byte] });
+    else runs.push({ offset: at, matched, bytes: [byte] });
   });
   return runs;
 }
@@ -63,6 +64,18 @@ export function patternsIn(block: Block, windows: readonly Window[]): string {
     xor_key === null ? pattern : `${pattern} (xor 0x${hex(xor_key)})`,
   );
   return [...new Set(names)].join(" ");
+}
+
+/** Returns the bytes of a match, as far as its window has them. */
+export function matchedBytes({ offset, data_hex, match_offset, match_length }: Window): number[] {
+  const start = match_offset - offset;
+  return parseHex(data_hex).slice(start, start + match_length);
+}
+
+/** Returns whether a match is a string, which may be wide or XOR-encoded. */
+export function isPrintableMatch(window: Window): boolean {
+  const plain = matchedBytes(window).map((byte) => byte ^ (window.xor_key ?? 0));
+  return plain.length >= 4 && narrow(plain).every(isPrintable);
 }
 
 export function parseHex(text: string): number[] {

@@ -2,6 +2,8 @@
 
 import "./reports.css";
 
+import { useState } from "react";
+
 import type { Schemas } from "../api/client";
 import { type MorePages, morePages } from "../api/pages";
 import { filePage, unhashedFilePage } from "../files/links";
@@ -13,12 +15,13 @@ import { Badge, Button, Card, describe, Link, Notice, ShowMore, Table, Text, Tim
 import { EVIDENCE, Fold, GRADE_NAMES, GRADE_TONES } from "./grades";
 import { Notes } from "./Indicator";
 import { reportPage, type SightingFilter, useSightings } from "./queries";
+import { groupByReport, ReportToggle } from "./ReportFold";
 
 const TITLE = "Found by reports";
 const FIRST_ROWS = 10;
 
-/** Renders nothing if every report was checked and none has a match. */
-export function Sightings({ filters }: { filters: SightingFilter[] }) {
+/** Renders nothing if every report was checked and none has a match. `foldsReports` gives each report one row. */
+export function Sightings({ filters, foldsReports }: { filters: SightingFilter[]; foldsReports?: boolean }) {
   const query = useSightings(filters);
   const { data, error, refetch } = query;
   if (error && !query.isFetchNextPageError) {
@@ -40,7 +43,12 @@ export function Sightings({ filters }: { filters: SightingFilter[] }) {
     <>
       {items.length > 0 && (
         <Card title={TITLE} actions={<span className="muted num">{count}</span>} flush>
-          <SightingTable items={items} pages={morePages(query)} showsHost={filters.every(({ host }) => !host)} />
+          <SightingTable
+            items={items}
+            pages={morePages(query)}
+            showsHost={filters.every(({ host }) => !host)}
+            foldsReports={foldsReports}
+          />
         </Card>
       )}
       <ReportNotes notes={notes} />
@@ -62,10 +70,12 @@ interface SightingTableProps {
   items: Schemas["Sighting"][];
   pages: MorePages;
   showsHost: boolean;
+  foldsReports?: boolean;
 }
 
-function SightingTable({ items, pages, showsHost }: SightingTableProps) {
-  const { shown, more } = useSteps(items, FIRST_ROWS);
+function SightingTable({ items, pages, showsHost, foldsReports }: SightingTableProps) {
+  const entries = groupByReport(items, ({ report }) => (foldsReports ? report : undefined));
+  const { shown, more } = useSteps(entries, FIRST_ROWS);
   return (
     <>
       <Table className="report-results" aria-label={TITLE}>
@@ -78,12 +88,50 @@ function SightingTable({ items, pages, showsHost }: SightingTableProps) {
           </tr>
         </thead>
         <tbody>
-          {shown.map((sighting, index) => (
-            <SightingRow key={index} sighting={sighting} showsHost={showsHost} />
-          ))}
+          {shown.map((entry, index) =>
+            entry.length > 1 ? (
+              <ReportRows key={index} sightings={entry} showsHost={showsHost} />
+            ) : (
+              <SightingRow key={index} sighting={entry[0]} showsHost={showsHost} />
+            ),
+          )}
         </tbody>
       </Table>
       {more || <ShowMore list={pages} noun="matches" />}
+    </>
+  );
+}
+
+interface ReportRowsProps {
+  /** The matches of one report, best first. */
+  sightings: [Schemas["Sighting"], ...Schemas["Sighting"][]];
+  showsHost: boolean;
+}
+
+/** Shows the matches of one report as one row, which unfolds. */
+function ReportRows({ sightings, showsHost }: ReportRowsProps) {
+  const [isOpen, setOpen] = useState(false);
+  const [{ title, grade }] = sightings;
+  const summary = plural(new Set(sightings.map(({ indicator }) => indicator)).size, "indicator");
+  const paths = new Set(sightings.map(({ corpus, path, member }) => JSON.stringify([corpus, path, member])));
+  const times = sightings.flatMap(({ first_seen }) => first_seen ?? []);
+  const [earliest = null] = times.toSorted((a, b) => Date.parse(a) - Date.parse(b));
+  return (
+    <>
+      <tr>
+        <th scope="row" className="fill">
+          <ReportToggle title={title} summary={summary} isOpen={isOpen} onChange={setOpen} />
+        </th>
+        <td>
+          <Badge tone={GRADE_TONES[grade]}>{GRADE_NAMES[grade]}</Badge>
+        </td>
+        <td className="fill muted">{plural(paths.size, "path")}</td>
+        <td className="num muted">
+          <Time value={earliest} exact />
+        </td>
+      </tr>
+      {isOpen &&
+        sightings.map((sighting, index) => <SightingRow key={index} sighting={sighting} showsHost={showsHost} />)}
     </>
   );
 }
@@ -100,7 +148,7 @@ function SightingRow({ sighting, showsHost }: { sighting: Schemas["Sighting"]; s
     <tr>
       <th scope="row" className="fill">
         <Text value={indicator} mono truncate />
-        {label && label !== indicator && (
+        {label && label !== indicator && label !== title && (
           <div className="muted small">
             <Text value={label} truncate />
           </div>

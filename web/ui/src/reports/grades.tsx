@@ -37,7 +37,7 @@ export function OutcomeBadge({ grade, dot }: { grade: Schemas["Grade"]; dot?: bo
 
 interface FoldProps {
   title: string;
-  count: number;
+  count?: number;
   /** The initial state. */
   open?: boolean;
   children: ReactNode;
@@ -48,9 +48,7 @@ export function Fold({ title, count, open = false, children }: FoldProps) {
   const [isOpen, setOpen] = useState(open);
   return (
     <details className="report-fold" open={isOpen} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
-      <summary>
-        {title} ({formatCount(count)})
-      </summary>
+      <summary>{count === undefined ? title : `${title} (${formatCount(count)})`}</summary>
       {isOpen && children}
     </details>
   );

@@ -34,7 +34,7 @@ export function reportsQuery(tenant: string) {
 type SightingQuery = SightingFilter & { cursor?: string };
 
 /** Returns the matches of all reports for each of `filters`. Each read is audited, so none is polled. */
-export function useSightings(filters: SightingFilter[]) {
+export function useSightings(filters: SightingFilter[], { isShared = false } = {}) {
   const { tenant, can } = useTenant();
   return useInfiniteQuery({
     queryKey: [tenant, "reports", filters],
@@ -61,6 +61,8 @@ export function useSightings(filters: SightingFilter[]) {
       };
     },
     enabled: can("Reports/ReadReportHits"),
+    // Another component on the page has sent the same request.
+    refetchOnMount: !isShared,
     gcTime: 0,
     refetchOnWindowFocus: false,
     refetchOnReconnect: false,

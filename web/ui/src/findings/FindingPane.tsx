@@ -4,9 +4,9 @@ import { ArrowRight, X } from "lucide-react";
 
 import type { Schemas } from "../api/client";
 import { CorpusLink } from "../corpora/CorpusLink";
-import { MatchList } from "../files/MatchList";
 import { HostLink } from "../hosts/HostLink";
 import { formatBytes } from "../lib/format";
+import { useSettled } from "../lib/settled";
 import { ruleLink } from "../rules/links";
 import { SimilarLink } from "../similar/SimilarLink";
 import { SuppressedNotice } from "../suppressions/Suppressed";
@@ -25,9 +25,11 @@ import {
   Time,
 } from "../ui";
 import { Assignee } from "./Assignee";
+import { Condition } from "./Condition";
 import { DatasetValues } from "./DatasetValues";
 import { useDecided } from "./decisions";
 import { fileLink, fullPath, useRelativePath } from "./FilePath";
+import { Matches } from "./Matches";
 import { NoiseActions } from "./NoiseActions";
 import { PresenceNotices } from "./Presence";
 import { useFinding } from "./queries";
@@ -52,7 +54,18 @@ export function FindingPane({ id, onClose }: { id: string; onClose: () => void }
       <div key={id} className="finding-pane-body">
         <Query query={query}>{(finding) => <Details finding={decided(finding)} />}</Query>
       </div>
+      {query.data && <Decision key={`decision ${id}`} finding={decided(query.data)} />}
     </section>
+  );
+}
+
+function Decision({ finding }: { finding: Schemas["FindingDetail"] }) {
+  return (
+    <div className="finding-section finding-decision">
+      <TriageForm finding={finding} />
+      <Assignee finding={finding} />
+      <NoiseActions finding={finding} />
+    </div>
   );
 }
 
@@ -63,6 +76,7 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
   );
   const path = useRelativePath(finding);
   const content = finding.member ?? finding;
+  const isSettled = useSettled();
   return (
     <>
       <div className="finding-section">
@@ -75,6 +89,10 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
           ))}
           <span className="spacer" />
           <SimilarLink sha256={content.sha256} small />
+        </div>
+        <div className="hash">
+          <Text value={fullPath(path, finding.member?.path)} />
+          <CopyButton value={finding.path} label="Copy the full path" />
         </div>
         {description && (
           <p className="muted">
@@ -92,11 +110,10 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
         )}
         <PresenceNotices finding={finding} />
         <SuppressedNotice suppression={finding.suppression} />
-        <TriageForm finding={finding} />
         <Timeline finding={finding} />
-        <Assignee finding={finding} />
-        <NoiseActions finding={finding} />
       </div>
+      <Matches finding={finding} isSettled={isSettled} />
+      <Condition finding={finding} isSettled={isSettled} />
       <div className="finding-section">
         <div className="row">
           <h3 className="spacer">File</h3>
@@ -109,13 +126,6 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
         </div>
         <Facts
           items={[
-            [
-              "Path",
-              <span className="hash">
-                <Text value={fullPath(path, finding.member?.path)} />
-                <CopyButton value={finding.path} label="Copy the full path" />
-              </span>,
-            ],
             ["SHA-256", <Hash value={content.sha256} />],
             ["Size", formatBytes(content.size)],
             finding.host ? ["Host", <HostLink host={finding.host} />] : null,
@@ -123,10 +133,6 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             ["First matched", <Time value={finding.first_found} exact />],
           ]}
         />
-      </div>
-      <div className="finding-section">
-        <h3>Matches</h3>
-        <MatchList matches={finding.matches} truncated={finding.matches_truncated} />
       </div>
       {finding.datasets.length > 0 && (
         <div className="finding-section">

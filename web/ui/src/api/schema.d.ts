@@ -870,6 +870,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/findings/triage/undo": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Undo triage
+         * @description Gives findings the state, note and assignee that they had before a triage request with `undoable`.
+         */
+        post: operations["undo_triage"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/findings/{id}": {
         parameters: {
             query?: never;
@@ -7141,6 +7161,11 @@ export interface components {
             /** @description The action that makes the contents searchable, with commands in backticks. */
             remedy: string;
         };
+        /** @description A finding that an undo left alone. */
+        SkippedFinding: {
+            id: string;
+            user: string | null;
+        };
         SkippedRule: {
             line: number;
             message: string;
@@ -7367,6 +7392,8 @@ export interface components {
             /** @description A note that replaces each finding's previous note. If omitted, the existing notes are kept. */
             note?: string | null;
             state?: components["schemas"]["TriageState"] | null;
+            /** @description Adds `undo` to the response. Default: false. */
+            undoable?: boolean | null;
         };
         /** @description The result of a triage request. */
         TriageResponse: {
@@ -7380,12 +7407,37 @@ export interface components {
              *     are none.
              */
             warnings?: string[];
+            /** @description The steps that `POST /findings/triage/undo` takes. Absent without `undoable`, or if no finding changed. */
+            undo?: components["schemas"]["UndoStep"][];
         };
         /**
          * @description The triage state of a finding. A finding that was never triaged is `new`.
          * @enum {string}
          */
         TriageState: "new" | "in_progress" | "resolved" | "false_positive";
+        /** @description The parts of a finding's triage that a user sets. */
+        TriageValues: {
+            state: components["schemas"]["TriageState"];
+            note: string;
+            assignee: string;
+        };
+        /** @description Undoes a triage request. */
+        UndoRequest: {
+            steps: components["schemas"]["UndoStep"][];
+        };
+        /** @description The result of an undo. */
+        UndoResponse: {
+            /** Format: int64 */
+            restored: number;
+            skipped: components["schemas"]["SkippedFinding"][];
+        };
+        /** @description The effect of a triage request on up to 10,000 findings that had the same triage. */
+        UndoStep: {
+            ids: string[];
+            before: components["schemas"]["TriageValues"];
+            after: components["schemas"]["TriageValues"];
+            user?: string | null;
+        };
         /** @description A corpus without a content index. */
         UnindexedCorpus: {
             /**
@@ -13242,6 +13294,144 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TriageResponse"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description An ID matches no finding. Nothing was changed. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The number of findings is not `expected`, some are still being indexed, or the cluster is being upgraded. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    undo_triage: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["UndoRequest"];
+            };
+        };
+        responses: {
+            /** @description The findings have the requested values. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UndoResponse"];
                 };
             };
             /** @description A parameter or the body is invalid */

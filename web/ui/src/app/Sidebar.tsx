@@ -6,7 +6,9 @@ import { useLocation } from "wouter";
 
 import type { Schemas } from "../api/client";
 import { FindBox } from "../find/FindBox";
+import { finishSaving } from "../findings/decisions";
 import { useHotkeys } from "../lib/hotkeys";
+import { undoLatest } from "../lib/undo";
 import { useGo } from "../lib/url";
 import { logOut } from "../session/session";
 import type { TenantAccess } from "../session/tenant";
@@ -43,8 +45,14 @@ export function Sidebar({ session, tenant, access }: SidebarProps) {
   const allowed = ({ permission }: Section) => access && (!permission || access.can(permission));
   useHotkeys({
     "?": () => setHelp(true),
+    z: access && ((event) => event.repeat || undoLatest(access)),
     ...Object.fromEntries(SECTIONS.filter(allowed).map(({ key, path }) => [`g ${key}`, () => go(path)])),
   });
+
+  async function leave() {
+    if (await finishSaving(session.user)) await logOut();
+    else toast("Some decisions were not saved. Try again or discard them before you log out.", { isLong: true });
+  }
 
   return (
     <aside className="sidebar" aria-label="Sidebar">
@@ -70,7 +78,7 @@ export function Sidebar({ session, tenant, access }: SidebarProps) {
         <IconButton
           icon={LogOut}
           label="Log out"
-          onClick={() => logOut().catch((error: Error) => toast(error.message))}
+          onClick={() => leave().catch((error: Error) => toast(error.message))}
         />
       </div>
       {help && <ShortcutHelp onClose={() => setHelp(false)} />}

@@ -5,6 +5,7 @@ import { useState } from "react";
 import { useLocation } from "wouter";
 
 import type { Schemas } from "../api/client";
+import { finishSaving } from "../findings/decisions";
 import { useGo } from "../lib/url";
 import { Button, Dialog, Field, Menu, Text } from "../ui";
 
@@ -17,7 +18,10 @@ export function TenantSwitcher({ session, tenant }: { session: Schemas["Session"
   function open(name: string) {
     const section = path.split("/")[1] ?? "";
     setOther(undefined);
-    go(`/${section === "files" ? "findings" : section}?tenant=${encodeURIComponent(name)}`);
+    // Decisions that fail stay listed in every tenant.
+    void finishSaving(session.user).then(() =>
+      go(`/${section === "files" ? "findings" : section}?tenant=${encodeURIComponent(name)}`),
+    );
   }
 
   const items = session.tenants.map(({ name }) => ({

@@ -18,17 +18,21 @@ export const SHORTCUTS: { title: string; shortcuts: [string, string][] }[] = [
       ["Esc", "Close, or clear the selection"],
     ],
   },
-  { title: "Go to", shortcuts: SECTIONS.map(({ key, label }) => [`g ${key}`, label]) },
   {
-    title: "Triage",
+    title: "Triage, also on a file's page",
     shortcuts: [
       ["1", "New"],
       ["2", "In progress"],
       ["3", "Resolved"],
       ["4", "False positive"],
       ["n", "Triage with a note"],
+      ["m", "Assign to me"],
+      ["t", "Assign to someone"],
+      ["s", "Suppress"],
+      ["z", "Undo"],
     ],
   },
+  { title: "Go to", shortcuts: SECTIONS.map(({ key, label }) => [`g ${key}`, label]) },
   {
     title: "Rules",
     shortcuts: [

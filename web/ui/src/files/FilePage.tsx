@@ -12,6 +12,7 @@ import { HashResults } from "../find/HashResults";
 import { useHashLookup } from "../find/lookup";
 import { DatasetValues } from "../findings/DatasetValues";
 import { fileName } from "../findings/FilePath";
+import { FileTriage } from "../findings/FileTriage";
 import { useUrlParams } from "../lib/url";
 import { Sightings } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
@@ -93,6 +94,7 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
   const [params, update] = useUrlParams();
   const content = { sha256: file.sha256, source };
   const details = useDetails(content);
+  const { rows, current } = useChosenFinding(file);
   // The summary of a file with findings lacks first-seen times, and the copies that have no finding.
   const lookup = useHashLookup(file.sha256, MAX_PLACES);
   // The selection outlasts a visit to the hex view.
@@ -127,6 +129,7 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
           {tab === "text" && <TextTab file={file} content={content} details={details} />}
         </div>
         <div className="stack">
+          {current && <FileTriage current={current} findings={rows.flatMap((row) => row.findings)} />}
           <PropertiesCard file={file} details={details} lookup={lookup} />
           {file.datasets.length > 0 && (
             <Card title="Dataset values">

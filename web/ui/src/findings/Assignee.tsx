@@ -25,11 +25,12 @@ export function Assignee({ finding: { id, triage } }: { finding: Schemas["Findin
         <Button
           size="small"
           busy={mutation.isPending}
+          title={isMine ? undefined : "Shortcut: m"}
           onClick={() => mutation.mutate({ ids: [id], assignee: isMine ? "" : user })}
         >
           {isMine ? "Unassign" : "Assign to me"}
         </Button>
-        <Button size="small" onClick={() => setEditing(true)}>
+        <Button size="small" title="Shortcut: t" onClick={() => setEditing(true)}>
           Assign…
         </Button>
       </div>

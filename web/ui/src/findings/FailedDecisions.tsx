@@ -3,7 +3,7 @@
 import { plural } from "../lib/format";
 import { joinUrl, withParams } from "../lib/url";
 import { Button, describe, Link, Notice, Text } from "../ui";
-import { decide, forget, useDecisions } from "./decisions";
+import { forget, retry, useDecisions } from "./decisions";
 import { STATES } from "./TriageState";
 
 export function FailedDecisions() {
@@ -12,7 +12,7 @@ export function FailedDecisions() {
   const reasons = new Set(failed.map(({ error }) => describe(error)));
   const actions = (
     <>
-      <Button size="small" onClick={() => failed.forEach(decide)}>
+      <Button size="small" onClick={() => retry(failed)}>
         Try again
       </Button>
       <Button size="small" onClick={() => forget(failed)}>
@@ -28,7 +28,7 @@ export function FailedDecisions() {
           {failed.map(({ tenant, id, label, state }) => (
             <li key={`${tenant} ${id}`}>
               {STATES[state].label}:{" "}
-              <Link to={joinUrl("/findings", withParams("", { tenant, finding: id }))}>
+              <Link className="link" to={joinUrl("/findings", withParams("", { tenant, finding: id }))}>
                 <Text value={label} />
               </Link>
             </li>

@@ -83,3 +83,8 @@ export function FilePath({ finding, stored, inArchive, host }: FilePathProps) {
     </span>
   );
 }
+
+/** Names a finding in a notice. */
+export function labelOf({ indicator, rule, path, member }: Schemas["FindingSummary"]): string {
+  return `${indicator ?? rule} in ${fullPath(path, member?.path)}`;
+}

@@ -1,28 +1,30 @@
 // The list of findings, with selection, keyboard navigation and triage.
 
-import { useRef, useState } from "react";
+import { useEffect, useRef, useState } from "react";
 
-import type { Schemas } from "../api/client";
+import { queryClient, type Schemas } from "../api/client";
 import { useHotkeys } from "../lib/hotkeys";
 import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Query, Table } from "../ui";
+import { Query, Table, toast } from "../ui";
 import { AssignDialog } from "./Assignee";
 import { fitWidth } from "./columns";
 import { Coverage, NoFindings } from "./Coverage";
 import { decide, useDecided } from "./decisions";
-import { fileLink, fullPath } from "./FilePath";
+import { fileLink, labelOf } from "./FilePath";
 import type { Filter, Sort } from "./filter";
 import { FindingRow } from "./FindingRow";
-import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
-import { useFindings } from "./queries";
+import { SuppressFindingDialog } from "./NoiseActions";
+import { describeSevere, needsConfirmation } from "./OpenCounts";
+import { focusRow, Pager, useKeyedState, useRowsAcrossPages } from "./paging";
+import { useAssignToMe, useFindings } from "./queries";
 import { selectionOf, useSelectionState } from "./selection";
 import { SelectionBar } from "./SelectionBar";
 import { TriageDialog } from "./TriageDialog";
-import { type State, STATE_NAMES } from "./TriageState";
+import { type Action, useTriageKeys } from "./triageKeys";
+import { OPEN_STATES, type State } from "./TriageState";
 
-/** The dialog to open: that for assigning, or that for triage with its initial state. */
-type Action = State | "unchanged" | "assign";
+type Finding = Schemas["FindingSummary"];
 
 export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const { tenant, user, can } = useTenant();
@@ -30,7 +32,9 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const go = useGo();
   const [params, update] = useUrlParams();
   const table = useRef<HTMLTableElement>(null);
-  const [dialog, setDialog] = useState<{ action: Action; ids: string[] | "all" }>();
+  const [dialog, setDialog] = useState<{ action: Exclude<Action, "suppress">; ids: string[] | "all" }>();
+  const [suppressing, setSuppressing] = useState<Finding>();
+  const assign = useAssignToMe();
   const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify([filter, sort]), []);
   const pageKey = JSON.stringify([filter, sort, cursors]);
   const [selected, setSelected] = useSelectionState(pageKey);
@@ -44,6 +48,7 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   const showsHost = items.some(({ host }) => host);
   const showsAssignee = items.some(({ triage }) => triage.assignee);
   const selection = selectionOf(ids, selected, setSelected);
+  const selectedItems = items.filter(({ id }) => selection.ids.includes(id));
   // Polling resumes once no selected row is left on the page.
   if (selected.ids.length > 0 && selection.ids.length === 0) selection.clear();
 
@@ -64,27 +69,78 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
     if (openId && items[next]) update({ finding: items[next].id }, { replace: true });
   }
 
+  const paging = { cursors, onChange: setCursors, loading: query.isPlaceholderData };
+  const goToRow = useRowsAcrossPages({ ...paging, page: query.data }, moveTo);
+
+  // An undo makes its finding the current one again, and the finding gets the focus once its row is back.
+  const returning = useRef<string>(undefined);
+  useEffect(() => {
+    if (!current || current.id !== returning.current) return;
+    returning.current = undefined;
+    focusRow(table.current, index);
+  });
+
+  function returnTo(id: string) {
+    // The user may have left the list since the decision.
+    if (location.pathname !== "/findings") return;
+    returning.current = id;
+    setFocusedId(id);
+    if (new URLSearchParams(location.search).has("finding")) update({ finding: id }, { replace: true });
+  }
+
+  /** Returns the findings that a decision applies to. */
+  function readyTargets() {
+    if (!query.isPlaceholderData) return targets;
+    // While other results load, the rows and the count on the screen are not those of `filter`.
+    toast("Nothing was changed, because the list is still loading");
+    return undefined;
+  }
+
+  /** Returns a finding on this page or in the pane. */
+  function findingOf(id: string): Finding | undefined {
+    return items.find((item) => item.id === id) ?? queryClient.getQueryData([tenant, "findings", "detail", id]);
+  }
+
   function mark(state: State) {
-    // While another filter's results load, the rows and the count on the screen are not those of `filter`.
-    if (!targets || query.isPlaceholderData) return;
-    if (targets === "all") return setDialog({ action: state, ids: targets });
-    for (const id of targets) {
-      const finding = items.find((item) => item.id === id);
-      decide({ tenant, user, id, state, label: finding ? labelOf(finding) : `Finding ${id}` });
+    const ids = readyTargets();
+    if (!ids) return;
+    const closes = !OPEN_STATES.includes(state);
+    if (ids === "all" || (closes && needsConfirmation(selectedItems))) return setDialog({ action: state, ids });
+    const requests = ids.map((id) => {
+      const finding = findingOf(id);
+      return { tenant, user, id, state, label: finding ? labelOf(finding) : `finding ${id}` };
+    });
+    if (selection.ids.length > 0) {
+      decide(requests, { detail: closes ? describeSevere(selectedItems) : undefined });
+      return selection.clear();
     }
-    if (selection.ids.length > 0) return selection.clear();
+    decide(requests, { onUndo: () => currentId && returnTo(currentId) });
     const isListed = (state: State) => !filter.state?.length || filter.state.includes(state);
     if (!current || isListed(state)) return;
     // Rows that were just closed stay until the list is reloaded, and the next key must not change them again.
     const remaining = items.flatMap(({ triage }, row) => (row !== index && isListed(triage.state) ? [row] : []));
-    moveTo(remaining.find((row) => row > index) ?? remaining.at(-1) ?? index);
+    const next = remaining.find((row) => row > index);
+    // If no row remains, the next page's rows move up into this one.
+    if (next === undefined && remaining.length > 0 && query.data?.next_cursor) goToRow(items.length);
+    else moveTo(next ?? remaining.at(-1) ?? index);
+  }
+
+  function assignToMe() {
+    const ids = readyTargets();
+    if (ids === "all") return setDialog({ action: "assign", ids });
+    if (!ids) return;
+    assign(ids);
+    selection.clear();
   }
 
   function openDialog(action: Action) {
-    if (targets && !query.isPlaceholderData) setDialog({ action, ids: targets });
+    const ids = readyTargets();
+    if (!ids) return;
+    if (action !== "suppress") return setDialog({ action, ids });
+    const [only] = ids === "all" || ids.length > 1 ? [] : ids;
+    if (only) setSuppressing(findingOf(only));
+    else toast("Select one finding to suppress. The dialog can widen the suppression to others.");
   }
-
-  const markWithNote = () => openDialog("unchanged");
 
   async function recount() {
     const { data } = await query.refetch();
@@ -92,8 +148,8 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
   }
 
   useHotkeys({
-    j: () => moveTo(stepRow(current ? index : place - 1, 1, items.length)),
-    k: () => moveTo(stepRow(current ? index : place, -1, items.length)),
+    j: () => goToRow(current ? index + 1 : place),
+    k: () => goToRow((current ? index : place) - 1),
     x: () => current && selection.toggle(current.id),
     a: selection.togglePage,
     o: () => current && go(fileLink(current)),
@@ -103,15 +159,8 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
       update({ finding: null });
       focusRow(table.current, index);
     },
-    n: canTriage && markWithNote,
-    // A held key would triage one row after another.
-    ...Object.fromEntries(
-      STATE_NAMES.map((state, number) => [
-        number + 1,
-        canTriage && ((event: KeyboardEvent) => event.repeat || mark(state)),
-      ]),
-    ),
   });
+  useTriageKeys({ mark, assignToMe, openDialog });
 
   const bulkEdit = dialog && {
     target: dialog.ids === "all" ? { filter, expected: selection.count } : { ids: dialog.ids },
@@ -162,27 +211,29 @@ export function FindingList({ filter, sort }: { filter: Filter; sort: Sort }) {
             <SelectionBar
               selection={selection}
               total={page.total}
+              severe={selection.all ? "" : describeSevere(selectedItems)}
               onMark={mark}
-              onNote={markWithNote}
+              onNote={() => openDialog("unchanged")}
               onAssign={() => openDialog("assign")}
             />
           )}
-          <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />
+          <Pager {...paging} page={page} />
+          {suppressing && <SuppressFindingDialog finding={suppressing} onClose={() => setSuppressing(undefined)} />}
           {dialog &&
             bulkEdit &&
             (dialog.action === "assign" ? (
               <AssignDialog {...bulkEdit} />
             ) : (
-              <TriageDialog initialState={dialog.action} {...bulkEdit} />
+              <TriageDialog
+                initialState={dialog.action}
+                selected={dialog.ids === "all" ? filter : selectedItems}
+                {...bulkEdit}
+              />
             ))}
         </>
       )}
     </Query>
   );
-}
-
-function labelOf({ indicator, rule, path, member }: Schemas["FindingSummary"]): string {
-  return `${indicator ?? rule} in ${fullPath(path, member?.path)}`;
 }
 
 interface FindingHeaderProps {

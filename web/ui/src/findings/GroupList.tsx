@@ -1,6 +1,6 @@
 // Findings grouped by rule or by file. Opening a group lists its findings.
 
-import { useRef, useState } from "react";
+import { useRef } from "react";
 
 import type { Schemas } from "../api/client";
 import { formatCount } from "../lib/format";
@@ -11,7 +11,7 @@ import { fitWidth } from "./columns";
 import { Coverage, NoFindings } from "./Coverage";
 import { FilePath } from "./FilePath";
 import type { Filter, GroupBy, Sort } from "./filter";
-import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
+import { focusRow, Pager, useKeyedState, useRowsAcrossPages } from "./paging";
 import { useGroups } from "./queries";
 import { RuleName, ruleTitle } from "./RuleName";
 import { STATE_NAMES, STATES } from "./TriageState";
@@ -21,14 +21,13 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
   const [params] = useUrlParams();
   const table = useRef<HTMLTableElement>(null);
   const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify([filter, sort]), []);
-  const [index, setIndex] = useState(-1);
+  const [index, setIndex] = useKeyedState(JSON.stringify([filter, sort, cursors]), -1);
   const query = useGroups(filter, by, sort, cursors.at(-1));
   const rows = query.data?.items.length ?? 0;
   const showsHosts = query.data?.items.some(({ hosts }) => hosts > 0);
-  useHotkeys({
-    j: () => focusRow(table.current, stepRow(index, 1, rows)),
-    k: () => focusRow(table.current, stepRow(index, -1, rows)),
-  });
+  const paging = { cursors, onChange: setCursors, loading: query.isPlaceholderData };
+  const goToRow = useRowsAcrossPages({ ...paging, page: query.data }, (row) => focusRow(table.current, row));
+  useHotkeys({ j: () => goToRow(index + 1), k: () => goToRow(index - 1) });
 
   // The `sha256` filter would also select copies of the file inside archives, which belong to other groups.
   function link({ rule, ruleset, sha256 }: Schemas["FindingSummary"]) {
@@ -116,7 +115,7 @@ export function GroupList({ filter, by, sort }: { filter: Filter; by: GroupBy; s
               </Table>
             )}
           </div>
-          <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />
+          <Pager {...paging} page={page} />
         </>
       )}
     </Query>

@@ -14,17 +14,13 @@ import { useRelativePath } from "./FilePath";
 export function NoiseActions({ finding }: { finding: Schemas["FindingSummary"] }) {
   const { can } = useTenant();
   const [dialog, setDialog] = useState<"suppress" | "override">();
-  const { ruleset, namespace, rule, member } = finding;
-  // In a pattern, "!/" matches only an archive, and not a directory whose name ends with "!".
-  const stored = useRelativePath(finding).replace(/!(?=\/|\\\\)/g, "?");
-  const path = [stored, ...(member?.path ?? [])].join(MEMBER_SEPARATOR);
-  const { sha256 } = member ?? finding;
+  const { ruleset, namespace, rule } = finding;
   const close = () => setDialog(undefined);
   return (
     <>
       <div className="row wrap">
         {can("Policy/PutSuppression") && (
-          <Button size="small" icon={BellOff} onClick={() => setDialog("suppress")}>
+          <Button size="small" icon={BellOff} title="Shortcut: s" onClick={() => setDialog("suppress")}>
             Suppress…
           </Button>
         )}
@@ -34,8 +30,23 @@ export function NoiseActions({ finding }: { finding: Schemas["FindingSummary"] }
           </Button>
         )}
       </div>
-      {dialog === "suppress" && <SuppressDialog target={{ sha256, ruleset, rule, path }} onClose={close} />}
+      {dialog === "suppress" && <SuppressFindingDialog finding={finding} onClose={close} />}
       {dialog === "override" && <OverrideDialog ruleset={ruleset} rule={rule} namespace={namespace} onClose={close} />}
     </>
   );
+}
+
+export function SuppressFindingDialog({
+  finding,
+  onClose,
+}: {
+  finding: Schemas["FindingSummary"];
+  onClose: () => void;
+}) {
+  const { ruleset, rule, member } = finding;
+  // In a pattern, "!/" matches only an archive, and not a directory whose name ends with "!".
+  const stored = useRelativePath(finding).replace(/!(?=\/|\\\\)/g, "?");
+  const path = [stored, ...(member?.path ?? [])].join(MEMBER_SEPARATOR);
+  const { sha256 } = member ?? finding;
+  return <SuppressDialog target={{ sha256, ruleset, rule, path }} onClose={onClose} />;
 }

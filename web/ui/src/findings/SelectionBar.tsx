@@ -11,18 +11,21 @@ interface SelectionBarProps {
   selection: Selection;
   /** The number of findings that match the filter. */
   total: number;
+  /** Describes the severe findings in the selection. */
+  severe: string;
   onMark: (state: State) => void;
   onNote: () => void;
   onAssign: () => void;
 }
 
-export function SelectionBar({ selection, total, onMark, onNote, onAssign }: SelectionBarProps) {
+export function SelectionBar({ selection, total, severe, onMark, onNote, onAssign }: SelectionBarProps) {
   const { count } = selection;
   return (
     <div className="selection-bar row wrap" role="group" aria-label="Selection">
-      <div className="row">
+      <div className="row wrap">
         <IconButton icon={X} label="Clear the selection" onClick={selection.clear} />
         <strong className="num">{formatCount(count)} selected</strong>
+        {severe && <span className="muted">{severe}</span>}
         {count < total && (
           <button type="button" className="link" onClick={() => selection.selectAll(total)}>
             Select all {formatCount(total)} that match
@@ -38,7 +41,7 @@ export function SelectionBar({ selection, total, onMark, onNote, onAssign }: Sel
         <Button size="small" icon={MessageSquareText} title="Shortcut: n" onClick={onNote}>
           Note…
         </Button>
-        <Button size="small" icon={UserRound} onClick={onAssign}>
+        <Button size="small" icon={UserRound} title="Shortcut: t" onClick={onAssign}>
           Assign…
         </Button>
       </div>

@@ -2,18 +2,28 @@
 
 import { useState } from "react";
 
+import type { Schemas } from "../api/client";
 import { useDraft } from "../lib/draft";
 import { Field, Segmented } from "../ui";
 import { BulkDialog, type BulkEdit } from "./BulkDialog";
-import { type State, STATE_OPTIONS } from "./TriageState";
+import type { Filter } from "./filter";
+import { ClosingAll, ClosingSelected } from "./OpenCounts";
+import { OPEN_STATES, type State, STATE_OPTIONS } from "./TriageState";
 
 export const MAX_NOTE_LENGTH = 2000;
 
 const OPTIONS = [{ value: "unchanged" as const, label: "Unchanged" }, ...STATE_OPTIONS];
 
-export function TriageDialog({ initialState, onClose, ...edit }: BulkEdit & { initialState: State | "unchanged" }) {
+interface TriageDialogProps extends BulkEdit {
+  initialState: State | "unchanged";
+  /** The findings of a bulk decision, or their filter. The dialog counts those that it would close. */
+  selected?: Schemas["FindingSummary"][] | Filter;
+}
+
+export function TriageDialog({ initialState, selected, onClose, ...edit }: TriageDialogProps) {
   const [state, setState] = useState(initialState);
   const [note, setNote] = useDraft<string>("triage");
+  const closes = state !== "unchanged" && !OPEN_STATES.includes(state);
 
   function close() {
     setNote(undefined);
@@ -39,6 +49,9 @@ export function TriageDialog({ initialState, onClose, ...edit }: BulkEdit & { in
           onChange={({ target }) => setNote(target.value)}
         />
       </Field>
+      {closes &&
+        selected &&
+        (Array.isArray(selected) ? <ClosingSelected findings={selected} /> : <ClosingAll filter={selected} />)}
     </BulkDialog>
   );
 }

@@ -1,12 +1,15 @@
-// Saves triage changes in order. Decisions from the list show at once and are sent in batches.
+// Saves triage changes in order, and records how to undo them.
+// Decisions from the list show at once and are sent in batches.
 // The queue belongs to no component, so it outlives navigation within the UI.
 
 import { useSyncExternalStore } from "react";
 
 import { api, ApiError, queryClient, type Schemas, unwrap } from "../api/client";
 import { plural } from "../lib/format";
+import { recordChange } from "../lib/undo";
 import { useTenant } from "../session/tenant";
-import { toast } from "../ui";
+import { hideToast, toast, type ToastAction } from "../ui";
+import { restore, type Step } from "./restore";
 import { type State, STATES } from "./TriageState";
 
 type Finding = Pick<Schemas["FindingSummary"], "id" | "triage">;
@@ -20,6 +23,19 @@ export interface Decision {
   state: State;
   status: "pending" | "saved" | "failed";
   error?: unknown;
+  /** The steps that undo the decision, once it is saved. */
+  steps: Step[];
+  /** The action of the decision's notice. */
+  undo?: ToastAction;
+}
+
+type Request = Pick<Decision, "tenant" | "user" | "id" | "label" | "state">;
+
+interface Options {
+  /** Follows the number of findings in the notice. */
+  detail?: string;
+  /** Called when the user asks to undo the decisions. */
+  onUndo?: () => void;
 }
 
 interface Batch {
@@ -68,9 +84,51 @@ function withDecision<F extends Finding>(finding: F, items: Decision[]): F {
   return state ? { ...finding, triage: { ...finding.triage, state } } : finding;
 }
 
-/** Queues a decision. */
-export function decide(request: Omit<Decision, "status" | "error">) {
-  const decision: Decision = { ...request, status: "pending" };
+/** Queues decisions with one tenant, user and state. One undo reverses them all. */
+export function decide(requests: Request[], { detail, onUndo }: Options = {}) {
+  const items = requests.map(({ tenant, user, id, label, state }): Decision => ({
+    tenant,
+    user,
+    id,
+    label,
+    state,
+    status: "pending",
+    steps: [],
+  }));
+  const [first] = items;
+  if (!first) return;
+  const { tenant, user, state } = first;
+  const label = items.length === 1 ? first.label : undefined;
+  const undo = recordChange({
+    tenant,
+    user,
+    reverse: () => {
+      onUndo?.();
+      return enqueueUndo(tenant, async () => {
+        const message = await restore(tenant, mergeSteps(items.flatMap(({ steps }) => steps)), label);
+        forget(items);
+        return items.every(({ status }) => status === "failed") ? "Discarded what was not saved" : message;
+      });
+    },
+    isVoid: () => items.every((decision) => decision.status === "failed" && !decisions.includes(decision)),
+  });
+  for (const decision of items) {
+    decision.undo = undo;
+    addToBatch(decision);
+  }
+  const findings = plural(items.length, "finding") + (detail ? ` (${detail})` : "");
+  toast(`Marked ${findings} as ${STATES[state].label.toLowerCase()}`, { action: undo });
+}
+
+/** Queues failed decisions again. */
+export function retry(failed: Decision[]) {
+  for (const decision of failed) {
+    decision.status = "pending";
+    addToBatch(decision);
+  }
+}
+
+function addToBatch(decision: Decision) {
   const { tenant, id, state } = decision;
   const isSameFinding = (other: Decision) => other.tenant === tenant && other.id === id;
   publish([...decisions.filter((other) => !isSameFinding(other)), decision]);
@@ -95,14 +153,48 @@ export function forget(items: Decision[]) {
 }
 
 /** Sends a change from a form, after the earlier decisions and before the later ones. */
-export function sendChange(tenant: string, body: Schemas["TriageRequest"]) {
+export function sendChange({ tenant, user }: Pick<Request, "tenant" | "user">, body: Schemas["TriageRequest"]) {
   openBatches = [];
   const replaced = decisions.filter((decision) => decision.tenant === tenant && body.ids?.includes(decision.id));
-  return enqueue(async () => {
-    const response = await post(tenant, body);
-    if (body.state) forget(replaced);
-    return response;
+  let steps: Step[] = [];
+  let hasFailed = false;
+  const undo = recordChange({
+    tenant,
+    user,
+    reverse: () => enqueueUndo(tenant, () => restore(tenant, steps)),
+    isVoid: () => hasFailed,
   });
+  return enqueue(async () => {
+    try {
+      const response = await post(tenant, body);
+      steps = response.undo ?? [];
+      if (body.state) forget(replaced);
+      return { ...response, action: undo };
+    } catch (error) {
+      hasFailed = true;
+      throw error;
+    }
+  });
+}
+
+/** Runs an undo after the change that it reverses, and before later ones. Returns once the views show it. */
+async function enqueueUndo(tenant: string, task: () => Promise<string>): Promise<string> {
+  openBatches = [];
+  try {
+    return await enqueue(task);
+  } finally {
+    await queryClient.invalidateQueries({ queryKey: [tenant, "findings"] });
+  }
+}
+
+/** Waits until the queue is empty. Returns whether all of the user's decisions were saved. */
+export async function finishSaving(user: string): Promise<boolean> {
+  if (taskCount > 0) {
+    toast("Saving your decisions…", { isLong: true });
+    while (taskCount > 0) await lastTask;
+    hideToast();
+  }
+  return !decisions.some((decision) => decision.user === user && decision.status === "failed");
 }
 
 function enqueue<T>(task: () => Promise<T>): Promise<T> {
@@ -112,15 +204,17 @@ function enqueue<T>(task: () => Promise<T>): Promise<T> {
   return result;
 }
 
-function post(tenant: string, body: Schemas["TriageRequest"]) {
+function post(tenant: string, change: Schemas["TriageRequest"]) {
+  const body = { ...change, undoable: true };
   return unwrap(api.POST("/tenants/{tenant}/findings/triage", { params: { path: { tenant } }, body }));
 }
 
 async function save(batch: Batch) {
   const { tenant, state, items } = batch;
   try {
-    const { updated, warnings = [] } = await post(tenant, { ids: items.map(({ id }) => id), state });
-    toast([`Marked ${plural(updated, "finding")} as ${STATES[state].label.toLowerCase()}`, ...warnings].join("; "));
+    const { warnings = [], undo = [] } = await post(tenant, { ids: items.map(({ id }) => id), state });
+    if (warnings.length > 0) toast(`Saved, but ${warnings.join("; ")}`, { action: items.at(-1)?.undo });
+    distributeSteps(undo, items);
     updateCache(batch);
     for (const decision of items) decision.status = "saved";
   } catch (error) {
@@ -130,11 +224,34 @@ async function save(batch: Batch) {
       return;
     }
     for (const decision of items) Object.assign(decision, { status: "failed", error });
+    hideToast();
     // The server may have saved the batch although its response was lost.
     void queryClient.invalidateQueries({ queryKey: [tenant, "findings"] });
   }
   publish([...decisions]);
   void reload();
+}
+
+/** Gives each decision of a batch its own part of the steps. */
+function distributeSteps(steps: Step[], items: Decision[]) {
+  // A step names the latest version of a finding. Only the open finding can be an earlier one.
+  const earlierVersion = items.find((decision) => !steps.some(({ ids }) => ids.includes(decision.id)));
+  for (const step of steps) {
+    for (const id of step.ids) {
+      const decision = items.find((item) => item.id === id) ?? earlierVersion;
+      decision?.steps.push({ ...step, ids: [id] });
+    }
+  }
+}
+
+/** Joins the steps that differ only in their findings, because each takes a call to the cluster. */
+function mergeSteps(steps: Step[]): Step[] {
+  const merged = new Map<string, Step>();
+  for (const step of steps) {
+    const key = JSON.stringify({ ...step, ids: [] });
+    merged.set(key, { ...step, ids: [...(merged.get(key)?.ids ?? []), ...step.ids] });
+  }
+  return [...merged.values()];
 }
 
 /** Stores saved states in cached responses, which are shown until a reload succeeds. */

@@ -1,7 +1,7 @@
 // Moves through a list: by page with cursors, and by row with the keyboard.
 
 import { ChevronLeft, ChevronRight } from "lucide-react";
-import { useState } from "react";
+import { useEffect, useRef, useState } from "react";
 
 import { formatCount } from "../lib/format";
 import { useHotkeys } from "../lib/hotkeys";
@@ -40,6 +40,36 @@ export function Pager({ cursors, onChange, page: { items, total, next_cursor }, 
       <IconButton icon={ChevronRight} label="Next page" disabled={!next_cursor} onClick={next} />
     </nav>
   );
+}
+
+/**
+ * Returns a function that calls `moveTo` with a row. For a row beyond either end of the page, it first turns the page.
+ * The function returns at once, and does nothing while a page is loading.
+ */
+export function useRowsAcrossPages(
+  { cursors, onChange, page, loading }: Omit<PagerProps, "page"> & { page: PagerProps["page"] | undefined },
+  moveTo: (row: number) => void,
+) {
+  const landing = useRef<{ cursors: string[]; isLastRow: boolean }>(undefined);
+  const rows = page?.items.length ?? 0;
+  useEffect(() => {
+    if (landing.current?.cursors !== cursors || loading || !page) return;
+    const row = landing.current.isLastRow ? rows - 1 : 0;
+    landing.current = undefined;
+    moveTo(row);
+  });
+
+  function turn(next: string[], isLastRow: boolean) {
+    landing.current = { cursors: next, isLastRow };
+    onChange(next);
+  }
+
+  return (row: number) => {
+    if (loading) return;
+    if (row >= rows && page?.next_cursor) turn([...cursors, page.next_cursor], false);
+    else if (row < 0 && cursors.length > 0) turn(cursors.slice(0, -1), true);
+    else moveTo(stepRow(row, 0, rows));
+  };
 }
 
 /** Focuses the link of a row of a table, which also scrolls to it. */

@@ -6,7 +6,7 @@ import { api, queryClient, type Schemas, unwrap } from "../api/client";
 import { useRest } from "../api/pages";
 import { plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
-import { toast } from "../ui";
+import { describe, toast } from "../ui";
 import { sendChange } from "./decisions";
 import type { FacetName, Filter, GroupBy, Sort } from "./filter";
 import { STATES } from "./TriageState";
@@ -104,11 +104,23 @@ function confirmation(
  * `current` is the state of the one finding that the caller changes.
  */
 export function useTriage(current?: Schemas["TriageState"]) {
-  const { tenant } = useTenant();
+  const { tenant, user } = useTenant();
   return useMutation({
-    mutationFn: (body: Schemas["TriageRequest"]) => sendChange(tenant, body),
-    onSuccess: ({ updated, warnings = [] }, request) =>
-      toast([confirmation(updated, request, current), ...warnings].join("; ")),
+    mutationFn: (body: Schemas["TriageRequest"]) => sendChange({ tenant, user }, body),
+    onSuccess: ({ updated, warnings = [], action }, request) =>
+      toast([confirmation(updated, request, current), ...warnings].join("; "), { action }),
     onSettled: () => queryClient.invalidateQueries({ queryKey: [tenant, "findings"] }),
   });
+}
+
+/** Returns a function that assigns findings to the user, and reports a failure in a notice. */
+export function useAssignToMe() {
+  const { user } = useTenant();
+  const { mutateAsync } = useTriage();
+  function assign(ids: string[]) {
+    mutateAsync({ ids, assignee: user }).catch((error: unknown) => {
+      toast(`Failed to assign. ${describe(error)}`, { action: { label: "Try again", run: () => assign(ids) } });
+    });
+  }
+  return assign;
 }

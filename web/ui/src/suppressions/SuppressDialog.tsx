@@ -5,7 +5,7 @@ import "./suppressions.css";
 import { earliestNow, type Schemas } from "../api/client";
 import { type Form, useForm } from "../lib/form";
 import { formatMinute, plural } from "../lib/format";
-import { Button, Dialog, ErrorNotice, Field, Segmented, Text, toast } from "../ui";
+import { Button, Dialog, ErrorNotice, Field, Segmented, Text, toast, type ToastAction } from "../ui";
 import { Preview } from "./Preview";
 import { usePutSuppression } from "./queries";
 import {
@@ -50,8 +50,8 @@ export function SuppressDialog({ target, existing, onClose }: SuppressDialogProp
 
   function submit() {
     const target = targetOf(fields.values);
-    const onSuccess = () => {
-      toast(`${existing ? "Saved" : "Added"} the suppression`);
+    const onSuccess = (action: ToastAction) => {
+      toast(`${existing ? "Saved" : "Added"} the suppression`, { action });
       onClose();
     };
     if (target && !save.isPending)

@@ -20,4 +20,4 @@ export { describe, EmptyState, ErrorNotice, ErrorState, Loading, Notice, Query }
 export { Table } from "./Table";
 export { Text } from "./Text";
 export { Time } from "./Time";
-export { toast, Toasts } from "./Toasts";
+export { hideToast, toast, type ToastAction, Toasts } from "./Toasts";

@@ -42,7 +42,7 @@ export default defineConfig({
   plugins: [react(), licenses()],
   build: {
     assetsInlineLimit: 0,
-    chunkSizeWarningLimit: 700,
+    chunkSizeWarningLimit: 800,
     cssCodeSplit: false,
     // Older targets would replace `light-dark()` with a polyfill.
     cssTarget: ["chrome123", "firefox120", "safari17.5"],

@@ -40,11 +40,11 @@ impl Service {
     }
 
     /// Remembers the objects of findings before a change, which may remove their pins.
-    fn prepare(&self, tenant: &Tenant, ids: &[u128], state: Option<TriageState>, hints: &[String]) {
+    async fn prepare(&self, tenant: &Tenant, ids: &[u128], state: Option<TriageState>, hints: &[String]) {
         let findings = self.affected(tenant, ids);
         self.0.alerts.locator.add_hints(tenant, &findings, hints);
         if state != Some(TriageState::InProgress) {
-            self.0.pins.start_grace_period(tenant, &findings);
+            self.0.pins.start_grace_period(tenant, &findings).await;
         }
     }
 }
@@ -98,7 +98,7 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/SetTriage", &command.tenant, &command.findings);
-        self.prepare(&tenant, &findings, Some(command.state), &hints);
+        self.prepare(&tenant, &findings, Some(command.state), &hints).await;
         // Only the newer command is sure to keep the history of notes.
         let is_upgraded = self.0.log_versions.is_readable(ASSIGNEES_FORMAT).await;
         let command = if is_upgraded { Command::UpdateTriage(command.into()) } else { Command::SetTriage(command) };
@@ -117,7 +117,7 @@ impl triage_server::Triage for Service {
         let (tenant, findings) = (command.tenant.clone(), command.findings.clone());
         gate::ensure_writable(&self.0, &command.tenant).await?;
         let action = audit_action(&caller, "Triage/UpdateTriage", &command.tenant, &command.findings);
-        self.prepare(&tenant, &findings, command.state, &hints);
+        self.prepare(&tenant, &findings, command.state, &hints).await;
         let is_pruning = command.forget;
         self.0.proposer.propose(Command::UpdateTriage(command), Some(action)).await?;
         if is_pruning {

@@ -29,6 +29,7 @@ use types::Tenant;
 use crate::{
     cluster::Replica,
     jobs::{Failure, Host as _, Scope},
+    low_priority::run_blocking,
     proposer::Proposer,
 };
 pub(crate) use locator::Locator;
@@ -80,7 +81,9 @@ impl Pins {
 
     /// Starts the grace period of the objects that `findings` have pinned. Call this before a change that may end their
     /// work.
-    pub(crate) fn start_grace_period(&self, tenant: &Tenant, findings: &[u128]) {
+    pub(crate) async fn start_grace_period(&self, tenant: &Tenant, findings: &[u128]) {
+        // After a failure, the next attempt also counts this change, which only spares more.
+        _ = Box::pin(self.inherit_grace_periods()).await;
         let objects = self.replica.view.read(|state| {
             let mut objects: BTreeMap<Pin, Vec<u128>> = BTreeMap::new();
             for &finding in findings {
@@ -98,10 +101,26 @@ impl Pins {
         self.released.forget(tenant, findings);
     }
 
-    /// Returns the sorted keys of the objects in their grace period. Call this after copying the state, so that each
-    /// object is pinned in the copy or listed here.
-    pub(crate) fn released_keys(&self) -> Vec<String> {
-        self.released.keys(Instant::now())
+    /// Returns the sorted keys of the objects, and the directories of the tenants, that are in a grace period. Call
+    /// this after copying the state, so that each object is pinned in the copy or listed here.
+    pub(crate) async fn released_keys(&self) -> Result<Vec<String>, Status> {
+        Box::pin(self.inherit_grace_periods()).await?;
+        Ok(self.released.keys(Instant::now()))
+    }
+
+    /// Takes over the grace periods that earlier leaders may have started, once in each term.
+    async fn inherit_grace_periods(&self) -> Result<(), Status> {
+        let term = self.replica.tenure(Scope::Leader);
+        if self.released.has_inherited(term) {
+            return Ok(());
+        }
+        // The state must have all entries of earlier terms.
+        self.replica.ensure_leader().await?;
+        let (_, state) = self.replica.view.clone_state();
+        let now = self.replica.view.time();
+        let remaining = run_blocking(|| released::remaining_periods(&state, now));
+        self.released.inherit(term, remaining, Instant::now());
+        Ok(())
     }
 
     /// Pins those of `findings` that are started. `hints` are the keys of the objects to read first. After a failure or

@@ -60,7 +60,7 @@ pub(crate) struct GarbageCollector<'a> {
     /// [`super::storage_heartbeat`].
     pub(crate) skew_ms: u64,
     pub(crate) retention_ms: u64,
-    /// The sorted keys of the objects that an undo may pin again.
+    /// The sorted keys of the objects that an undo may pin again. A tenant's directory stands for all of its objects.
     pub(crate) released: &'a [String],
 }
 
@@ -128,14 +128,15 @@ impl<'a> LiveSet<'a> {
 }
 
 impl GarbageCollector<'_> {
-    /// Returns the start of an unreferenced object's retention period, and whether that period has ended. `marked` is
+    /// Returns the start of an unreferenced object's retention period, and whether it is due for deletion. `marked` is
     /// the time at which an earlier run first saw the object unreferenced.
     pub(super) fn age(&self, object: &ObjectInfo, marked: Option<Timestamp>) -> (Timestamp, bool) {
         let min_ms = if object.key.starts_with("findings/") { 0 } else { MIN_RETENTION_MS };
         // Rewriting an object restarts its retention period.
         let since = marked.filter(|since| self.written_at(object) <= *since);
         let since = since.map_or(self.now, |since| since.min(self.now));
-        (since, since.plus_ms(self.retention_ms.max(min_ms)) <= self.now)
+        // A spared object keeps its mark, or frequent changes of leader would restart a long retention period forever.
+        (since, since.plus_ms(self.retention_ms.max(min_ms)) <= self.now && !self.is_released(object))
     }
 
     /// Finds the catalogs and the objects of hash indexes that are due for deletion, without deleting them. The
@@ -196,7 +197,7 @@ impl GarbageCollector<'_> {
         let mut finished = obsolete_marks;
         for (list, mut objects) in lists {
             finished.extend((!objects.iter().any(is_awaited)).then_some(list));
-            objects.retain(|object| self.is_garbage(object, &live, first_listing));
+            objects.retain(|object| self.is_garbage(object, &live, first_listing) && !self.is_released(object));
             overdue.append(&mut objects);
         }
         // The lists go last, so that an interrupted run can be repeated.
@@ -217,7 +218,9 @@ impl GarbageCollector<'_> {
     }
 
     fn is_released(&self, object: &ObjectInfo) -> bool {
-        self.released.binary_search(&object.key).is_ok()
+        let is_listed = |key: &str| self.released.binary_search_by(|listed| listed.as_str().cmp(key)).is_ok();
+        let tenant_dir = object.key.match_indices('/').nth(1).map(|(end, _)| &object.key[..=end]);
+        is_listed(&object.key) || tenant_dir.is_some_and(is_listed)
     }
 
     /// Returns whether an object is garbage.
@@ -228,8 +231,7 @@ impl GarbageCollector<'_> {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt)
                 && !live.is_needed_for_alerts(&attempt)
-                && !live.pinned.contains(&object.key)
-                && !self.is_released(object);
+                && !live.pinned.contains(&object.key);
         }
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);

@@ -166,7 +166,7 @@ impl Retention {
             (index, copy) = Box::pin(self.pins.settle()).await?;
         }
         let _charge = service::budget::process().background().charge(PLAN_BYTES).await;
-        let released = self.pins.released_keys();
+        let released = self.pins.released_keys().await?;
         let collector =
             gc::GarbageCollector { index, state: &copy, now: time(), skew_ms, retention_ms, released: &released };
         let sweeper = (!dry_run).then(|| self.sweeper(&copy, action));

@@ -64,7 +64,7 @@ impl Retention {
         let (index, state) = Box::pin(self.pins.settle()).await?;
         let now = self.replica.view.time();
         let skew_ms = users.skew_ms(now);
-        let released = self.pins.released_keys();
+        let released = self.pins.released_keys().await?;
         let collector = GarbageCollector { index, state: &state, now, skew_ms, retention_ms: 0, released: &released };
         // Neither a fast storage clock nor a recent step of cluster time may end the grace period early.
         let trusted = Timestamp(now.0.saturating_sub(self.replica.view.clock().recent_jump_ms()));

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{
+    Cluster,
     text::plural,
     triage::{Decision, MAX_FINDINGS_PER_CALL, TriageState, TriageUpdate},
 };
@@ -25,6 +26,9 @@ pub struct TriageValues {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndoStep {
     pub ids: Vec<FindingId>,
+    /// The untriaged earlier versions of these findings that the change named, and so resolved too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<FindingId>,
     pub before: TriageValues,
     pub after: TriageValues,
     /// The user who made the change, if that is known.
@@ -35,6 +39,8 @@ pub struct UndoStep {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UndoPlan<'a> {
     pub updates: Vec<(TriageUpdate<'a>, Vec<FindingId>)>,
+    /// The earlier versions whose triage is removed afterwards. An update would reach their latest versions instead.
+    pub resets: Vec<FindingId>,
     /// The number of findings that have their earlier triage after the updates.
     pub restored: u64,
     /// The findings that have a later decision, each with its user if that is known.
@@ -61,6 +67,14 @@ impl UndoStep {
 }
 
 impl UndoPlan<'_> {
+    /// Sends the writes. A failed undo is safe to plan and execute again.
+    pub async fn execute(&self, cluster: &Cluster) -> client::Result<()> {
+        for (update, ids) in &self.updates {
+            cluster.update_triage(ids, *update).await?;
+        }
+        cluster.forget_triage(&self.resets).await
+    }
+
     /// Returns a warning if the undo leaves findings alone.
     pub fn warning(&self) -> Option<String> {
         let (id, user) = self.skipped.first()?;
@@ -76,8 +90,14 @@ impl Triage {
     /// Returns the steps that will undo `update`. Call this before the change, and [`Self::set_undo_user`] after it.
     pub fn undo_steps(&self, ids: &[FindingId], update: TriageUpdate<'_>) -> Vec<UndoStep> {
         let mut groups: BTreeMap<_, BTreeSet<FindingId>> = BTreeMap::new();
+        let mut earlier_by_target: BTreeMap<FindingId, BTreeSet<FindingId>> = BTreeMap::new();
         for id in ids {
             let target = self.target(*id, update.state);
+            let named = self.chains().resolve(*id);
+            let is_untriaged = self.decision(&named).is_none_or(Decision::is_reset);
+            if update.state == Some(TriageState::Resolved) && named != target && is_untriaged {
+                earlier_by_target.entry(target).or_default().insert(named);
+            }
             groups.entry(values_of(self.decision(&target))).or_default().insert(target);
         }
         let mut steps = Vec::new();
@@ -92,7 +112,14 @@ impl Triage {
                 continue;
             }
             for ids in Vec::from_iter(targets).chunks(MAX_FINDINGS_PER_CALL) {
-                steps.push(UndoStep { ids: ids.to_vec(), before: before.clone(), after: after.clone(), user: None });
+                let earlier = ids.iter().filter_map(|id| earlier_by_target.get(id)).flatten().copied().collect();
+                steps.push(UndoStep {
+                    ids: ids.to_vec(),
+                    earlier,
+                    before: before.clone(),
+                    after: after.clone(),
+                    user: None,
+                });
             }
         }
         steps
@@ -113,18 +140,27 @@ impl Triage {
         for step in steps {
             let update = step.reversal();
             let mut ids = Vec::new();
+            let mut restored = BTreeSet::new();
             for &id in &step.ids {
-                let current = self.decision(&self.target(id, update.state));
+                let target = self.target(id, update.state);
+                let current = self.decision(&target);
                 let user = current.map(|decision| &decision.user);
                 let is_same_user = step.user.is_none() || user == step.user.as_ref();
                 if step.before.are_those_of(current) {
                     // An earlier attempt may have restored it.
-                    plan.restored += 1;
+                    restored.insert(target);
                 } else if step.after.are_those_of(current) && is_same_user {
-                    plan.restored += 1;
+                    restored.insert(target);
                     ids.push(id);
                 } else {
                     plan.skipped.push((id, user.cloned()));
+                }
+            }
+            plan.restored += restored.len() as u64;
+            for &id in &step.earlier {
+                let owner = self.target(id, None);
+                if owner != id && restored.contains(&owner) && self.state(&id) == TriageState::Resolved {
+                    plan.resets.push(id);
                 }
             }
             if !ids.is_empty() {
@@ -213,5 +249,12 @@ mod tests {
         let changed = |state: TriageState| triage.undo_steps(&[id(1)], set_state(state)).remove(0).ids;
         assert_eq!(changed(TriageState::Resolved), [id(2)]);
         assert_eq!(changed(TriageState::FalsePositive), [id(1)]);
+
+        // The cluster also resolves the version that was named.
+        let steps = triage.undo_steps(&[id(1)], set_state(TriageState::Resolved));
+        decide(&mut triage, &[1, 2], TriageState::Resolved, "ada");
+        let plan = triage.plan_undo(&steps);
+        assert_eq!(plan.updates, [(set_state(TriageState::New), vec![id(2)])]);
+        assert_eq!((plan.resets, plan.restored), (vec![id(1)], 1));
     }
 }

@@ -53,11 +53,16 @@ fn end_grace_period(cluster: &Cluster) {
     cluster.ok(&["triage", "prune", "--superseded"]);
 }
 
+/// Runs a triage command, and returns the path of its undo file.
+fn change(cluster: &Cluster, args: &[&str]) -> String {
+    let notes = stderr(&cluster.run(args));
+    let (_, rest) = notes.split_once("`dragnet triage undo ").expect(&notes);
+    rest.split_once('`').unwrap().0.to_owned()
+}
+
 /// Closes the kept findings `a`, which is in progress, and `b`, which is assigned, and undoes that.
 fn check_undo_after_collections(cluster: &Cluster, a: &str, b: &str) {
-    let notes = stderr(&cluster.run(&["triage", "set", "resolved", a, b, "--note", "mistake"]));
-    let (_, rest) = notes.split_once("`dragnet triage undo ").expect(&notes);
-    let (file, _) = rest.split_once('`').unwrap();
+    let file = &change(cluster, &["triage", "set", "resolved", a, b, "--note", "mistake"]);
     for _ in 0..3 {
         collect_garbage(cluster);
     }
@@ -101,6 +106,33 @@ fn started_finding_outlives_its_rule_until_it_is_closed() {
         collect_garbage(&cluster);
         fs::read_dir(&objects).into_iter().flatten().next().is_none()
     });
+}
+
+#[test]
+fn undo_brings_back_a_kept_finding_after_a_restart() {
+    let (mut cluster, [a, ..]) = start();
+    cluster.ok(&["triage", "set", "in_progress", &a]);
+    push(&cluster, "other");
+    let file = change(&cluster, &["triage", "set", "resolved", &a]);
+    cluster.stop();
+    let port = cluster.port.to_string();
+    cluster.up(&["--port", &port, "--scanners", "1", "--orchestrators", "1", "--no-web"]);
+    for _ in 0..3 {
+        collect_garbage(&cluster);
+    }
+    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": []})]);
+    eventually("the finding is kept again", || inbox(&cluster) == ["a kept"]);
+}
+
+#[test]
+fn undo_also_resets_the_earlier_version_that_was_named() {
+    let (cluster, [a, ..]) = start();
+    cluster.write_dir("files", &[("a", "needle a, and more")]);
+    eventually("the finding is continued", || cluster.ok(&["triage", "history", &a]).contains("continued"));
+    let file = change(&cluster, &["triage", "set", "resolved", &a]);
+    assert_eq!(cluster.objects(&["triage", "list"]).len(), 2);
+    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": []})]);
+    assert!(cluster.objects(&["triage", "list"]).is_empty());
 }
 
 #[test]

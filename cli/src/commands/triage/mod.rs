@@ -37,7 +37,7 @@ pub enum Command {
     /// Set the state and the note of findings
     #[command(after_help = "\
 Requires the analyst role or a higher one. `dragnet findings` shows the IDs. Triage survives new ruleset versions and \
-rescans. A change of several findings prints the command that undoes it.
+rescans. Each change prints the command that undoes it.
 
 Examples:
   dragnet triage set in_progress 6f1d0c3be2a94475a8c1d97e30b5f2aa --note 'asked the owner of the host'
@@ -88,14 +88,14 @@ Examples:
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
-    /// Undo a change of several findings
+    /// Undo a change of states, notes or assignees
     #[command(after_help = "\
-Requires the analyst role or a higher one. When `set`, `note`, `assign` or `unassign` is given several findings, it \
-saves their earlier triage in a file for 7 days, and prints its path. This command gives each finding its own earlier \
+Requires the analyst role or a higher one. `set`, `note`, `assign` and `unassign` save the findings' earlier \
+triage in a file for 7 days, and print its path. This command gives each finding its own earlier \
 state, note and assignee. A finding with a later decision keeps it, and causes a warning.
 
 Example:
-  dragnet triage undo ~/.cache/dragnet/undo/triage-Xq3b7A.json")]
+  dragnet triage undo ~/.cache/dragnet/undo/20822/triage-Xq3b7A.json")]
     Undo {
         /// The file that the change printed
         file: PathBuf,
@@ -204,15 +204,11 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
     let findings = collect_ids(arguments).await?;
     // Check first, because closing a kept finding ends it.
     let message = check_ids(&findings, cluster).await;
-    // Recording reads all triage, which would slow down a script that changes one finding at a time.
-    let mut recording = None;
-    if findings.len() > 1 {
-        recording = Some(undo::Recording::start(&findings, update, cluster).await?);
-    }
+    let recording = undo::Recording::start(&findings, update, cluster).await?;
     let result = in_batches(&findings, |batch| cluster.update_triage(batch, update)).await;
     // A failure may follow batches that succeeded.
     let may_have_changed = result.is_ok() || findings.len() > MAX_FINDINGS_PER_CALL;
-    if may_have_changed && let Some(recording) = recording {
+    if may_have_changed {
         recording.finish(cluster).await;
     }
     result?;

@@ -1,19 +1,23 @@
-//! `dragnet triage undo`, and the files in which a change of several findings saves their earlier triage.
+//! `dragnet triage undo`, and the files in which each change saves the earlier triage of its findings.
 
 use std::{
     fs,
     io::Write as _,
     path::{Path, PathBuf},
-    time::Duration,
+    time::UNIX_EPOCH,
 };
 
 use anyhow::{Context as _, Result, ensure};
-use client::{Cluster, triage::TriageUpdate};
+use client::{
+    Cluster,
+    triage::{TimelineEntry, TriageChanges, TriageUpdate},
+};
 use findings::FindingId;
 use findings_index::{Triage, UndoStep};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::check_ids;
 use crate::{
     commands::Context,
     dirs::cache_dir,
@@ -21,8 +25,9 @@ use crate::{
     report::notify,
 };
 
-/// Age at which the next change deletes an undo file.
-const MAX_FILE_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// Number of whole days after which the next change deletes an undo file.
+const MAX_AGE_DAYS: u64 = 7;
+const SECONDS_PER_DAY: u64 = 24 * 3_600;
 
 #[derive(Serialize, Deserialize)]
 struct UndoFile {
@@ -33,14 +38,26 @@ struct UndoFile {
 /// The earlier triage of the findings that a command is about to change.
 pub(super) struct Recording {
     steps: Vec<UndoStep>,
+    source: Source,
+}
+
+/// The way to read the findings' triage again after the change.
+enum Source {
+    Timeline(FindingId),
     /// The position in the tenant's triage before the change.
-    cursor: String,
+    Cursor(String),
 }
 
 impl Recording {
     pub(super) async fn start(ids: &[FindingId], update: TriageUpdate<'_>, cluster: &Cluster) -> Result<Self> {
+        // Reading all triage would slow down a script that changes one finding at a time.
+        if let [id] = ids
+            && let Some(triage) = read_one(cluster, *id).await
+        {
+            return Ok(Self { steps: triage.undo_steps(ids, update), source: Source::Timeline(*id) });
+        }
         let (triage, cursor) = read_triage(cluster, "").await?;
-        Ok(Self { steps: triage.undo_steps(ids, update), cursor })
+        Ok(Self { steps: triage.undo_steps(ids, update), source: Source::Cursor(cursor) })
     }
 
     /// Saves the undo file, and prints the command that uses it. Prints nothing if no finding would change.
@@ -48,8 +65,12 @@ impl Recording {
         if self.steps.is_empty() {
             return;
         }
+        let changed = match &self.source {
+            Source::Timeline(id) => read_one(cluster, *id).await,
+            Source::Cursor(cursor) => read_triage(cluster, cursor).await.ok().map(|(triage, _)| triage),
+        };
         // Without the user of the change, an undo still compares the values.
-        if let Ok((changed, _)) = read_triage(cluster, &self.cursor).await {
+        if let Some(changed) = changed {
             changed.set_undo_user(&mut self.steps);
         }
         match save(&UndoFile { tenant: cluster.tenant().to_string(), steps: self.steps }) {
@@ -68,8 +89,16 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
 
     let (triage, _) = read_triage(&ctx.cluster, "").await?;
     let plan = triage.plan_undo(&steps);
+    plan.execute(&ctx.cluster).await.context("the undo is incomplete; run the command again")?;
+    // The object of a kept finding may have been deleted since the finding was closed.
+    let mut reopened: Vec<FindingId> = Vec::new();
     for (update, ids) in &plan.updates {
-        ctx.cluster.update_triage(ids, *update).await.context("the undo is incomplete; run the command again")?;
+        if update.state.is_some_and(|state| state.is_open()) {
+            reopened.extend(ids);
+        }
+    }
+    if !reopened.is_empty() {
+        check_ids(&reopened, &ctx.cluster).await.into_iter().for_each(notify);
     }
     if let Some(warning) = plan.warning() {
         notify(format!("warning: {}", one_line(&warning)));
@@ -79,6 +108,22 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
         return ctx.out.value(&json!({ "restored": plan.restored, "skipped": skipped }));
     }
     ctx.out.line(format!("restored the triage of {}", plural(plan.restored, "finding")))
+}
+
+/// Returns the decision about one finding, or `None` if its timeline cannot be read or does not identify the decision.
+async fn read_one(cluster: &Cluster, id: FindingId) -> Option<Triage> {
+    let mut decisions = Vec::new();
+    for entry in cluster.timeline(id).await.ok()? {
+        match entry {
+            TimelineEntry::Decision(decision) => decisions.push((decision, vec![id])),
+            // The timeline mixes the decisions about all versions.
+            TimelineEntry::Version(_) => return None,
+        }
+    }
+    decisions.truncate(1);
+    let mut triage = Triage::default();
+    triage.apply(TriageChanges { decisions, ..TriageChanges::default() });
+    Some(triage)
 }
 
 /// Returns the decisions after `cursor`, and the position after them.
@@ -92,21 +137,24 @@ async fn read_triage(cluster: &Cluster, cursor: &str) -> Result<(Triage, String)
 
 /// Writes a new file that only this user can read, and returns its path.
 fn save(undo: &UndoFile) -> Result<PathBuf> {
-    let dir = cache_dir()?.join("undo");
+    let root = cache_dir()?.join("undo");
+    let today = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs() / SECONDS_PER_DAY);
+    remove_old_days(&root, today);
+    // With a directory for each day, no change has to list the files of all earlier ones.
+    let dir = root.join(today.to_string());
     let failed = || format!("failed to write to {}", dir.display());
     fs::create_dir_all(&dir).with_context(failed)?;
-    remove_old_files(&dir);
     let mut file = tempfile::Builder::new().prefix("triage-").suffix(".json").tempfile_in(&dir).with_context(failed)?;
     file.write_all(&serde_json::to_vec(undo)?).with_context(failed)?;
     let (_, path) = file.keep().with_context(failed)?;
     Ok(path)
 }
 
-fn remove_old_files(dir: &Path) {
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let modified = entry.metadata().and_then(|metadata| metadata.modified());
-        if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_FILE_AGE)) {
-            _ = fs::remove_file(entry.path());
+fn remove_old_days(root: &Path, today: u64) {
+    for entry in fs::read_dir(root).into_iter().flatten().flatten() {
+        let day = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+        if day.is_some_and(|day| today.saturating_sub(day) > MAX_AGE_DAYS) {
+            _ = fs::remove_dir_all(entry.path());
         }
     }
 }

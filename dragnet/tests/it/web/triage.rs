@@ -205,7 +205,8 @@ fn triage_warns_about_an_id_that_names_no_finding() {
     let run = |command: &str| {
         let output = web.cluster.command(&["triage"]).args(command.split(' ')).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        stderr(&output)
+        let notes = stderr(&output);
+        notes.lines().filter(|line| !line.starts_with("note: to undo this")).collect::<Vec<_>>().join("\n")
     };
     let (known, unknown) = (Vec::from_iter(ids(&items(&admin, "gone=true"))).join(" "), "0f".repeat(16));
     let warning = format!("there is no finding {unknown} in the current results");

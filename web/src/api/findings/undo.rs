@@ -29,6 +29,9 @@ pub(crate) struct TriageValues {
 #[serde(deny_unknown_fields)]
 pub(crate) struct UndoStep {
     ids: Vec<String>,
+    /// The earlier versions of these findings that the request named, and so resolved too. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<String>,
     before: TriageValues,
     after: TriageValues,
     /// The user who made the change, if that is known.
@@ -86,9 +89,7 @@ pub(super) async fn undo_triage(
     }
     let steps = request.steps.into_iter().map(UndoStep::parse).collect::<Result<Vec<_>, _>>()?;
     let plan = decisions(&scope).await?.plan_undo(&steps);
-    for (update, ids) in &plan.updates {
-        scope.cluster().update_triage(ids, *update).await?;
-    }
+    plan.execute(scope.cluster()).await?;
     let skipped = plan.skipped.into_iter().map(|(id, user)| SkippedFinding { id: id.to_string(), user }).collect();
     Ok(Json(UndoResponse { restored: plan.restored, skipped }))
 }
@@ -121,16 +122,27 @@ impl UndoStep {
         if self.before.note.chars().count() > MAX_NOTE_CHARS {
             return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
         }
-        let ids: Result<Vec<FindingId>, _> = self.ids.iter().map(|id| id.parse::<FindingId>()).collect();
-        let ids = ids.map_err(ApiError::invalid)?;
-        Ok(findings_index::UndoStep { ids, before: self.before.into(), after: self.after.into(), user: self.user })
+        let ids = parse_ids(&self.ids)?;
+        let earlier = parse_ids(&self.earlier)?;
+        Ok(findings_index::UndoStep {
+            ids,
+            earlier,
+            before: self.before.into(),
+            after: self.after.into(),
+            user: self.user,
+        })
     }
+}
+
+fn parse_ids(ids: &[String]) -> Result<Vec<FindingId>, ApiError> {
+    ids.iter().map(|id| id.parse::<FindingId>().map_err(ApiError::invalid)).collect()
 }
 
 impl From<findings_index::UndoStep> for UndoStep {
     fn from(step: findings_index::UndoStep) -> Self {
         let ids = step.ids.iter().map(ToString::to_string).collect();
-        Self { ids, before: step.before.into(), after: step.after.into(), user: step.user }
+        let earlier = step.earlier.iter().map(ToString::to_string).collect();
+        Self { ids, earlier, before: step.before.into(), after: step.after.into(), user: step.user }
     }
 }
 

@@ -9,10 +9,10 @@ mod similar;
 
 use anyhow::Result;
 use clap::Subcommand;
-use client::{Cluster, locate::Located};
+use client::{Cluster, hints::Term, locate::Located};
 use types::FileHash;
 
-use super::Context;
+use super::{Context, hints};
 use crate::{render::coverage::EXIT_UNKNOWN, report::CheckFailed};
 
 #[derive(Debug, Subcommand)]
@@ -95,11 +95,10 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Show { hash } => {
             let located = ctx.cluster.locate(hash).await;
-            let is_absent = matches!(located, Err(client::Error::NoSuchFile(_) | client::Error::Inconclusive(_)));
-            if is_absent && !ctx.out.is_json() {
+            if located.as_ref().is_err_and(is_absence) && !ctx.out.is_json() {
                 Box::pin(show::print_recorded(hash, ctx)).await?;
             }
-            let file = located.map_err(unknown_if_inconclusive)?;
+            let file = explain_absence(located, &[hash], &ctx.cluster).await?;
             Box::pin(show::run(&file, ctx)).await
         }
         Command::Strings { hash, all } => {
@@ -123,7 +122,24 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn locate(cluster: &Cluster, hash: FileHash) -> Result<Located> {
-    cluster.locate(hash).await.map_err(unknown_if_inconclusive)
+    explain_absence(cluster.locate(hash).await, &[hash], cluster).await
+}
+
+fn is_absence(error: &client::Error) -> bool {
+    matches!(error, client::Error::NoSuchFile(_) | client::Error::Inconclusive(_))
+}
+
+/// Prints the hints for the one of `hashes` that no file has, if that is the error in `result`.
+async fn explain_absence<T>(result: client::Result<T>, hashes: &[FileHash], cluster: &Cluster) -> Result<T> {
+    if let Err(error) = &result
+        && is_absence(error)
+    {
+        let message = error.to_string();
+        let absent = hashes.iter().map(ToString::to_string).filter(|hash| message.contains(hash.as_str()));
+        let terms: Vec<Term> = absent.map(Term::Hash).collect();
+        hints::print(cluster, &terms).await;
+    }
+    result.map_err(unknown_if_inconclusive)
 }
 
 /// Gives the exit code for an unknown answer to the error for a file that a gap may hide.

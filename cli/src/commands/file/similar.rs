@@ -13,8 +13,9 @@ use serde_json::json;
 use types::{FileHash, Name};
 
 use super::{
+    explain_absence,
     matches::{self, Matches},
-    parse_hash, unknown_if_inconclusive,
+    parse_hash,
 };
 use crate::{
     commands::Context,
@@ -66,8 +67,10 @@ struct Similar<'a> {
 
 pub(super) async fn run(options: Options, ctx: &mut Context) -> Result<()> {
     let Options { samples, rejected, known_good, corpora, seconds, limit, rule: prints_rule } = options;
+    let hashes = [samples.as_slice(), rejected.as_slice()].concat();
     let request = similar::Request { samples, rejected, known_good, corpora, seconds: Some(seconds) };
-    let draft = Box::pin(SimilarDraft::new(&ctx.cluster, &request)).await.map_err(unknown_if_inconclusive)?;
+    let draft = Box::pin(SimilarDraft::new(&ctx.cluster, &request)).await;
+    let draft = explain_absence(draft, &hashes, &ctx.cluster).await?;
     for note in &draft.notes {
         notify(format!("note: {}", one_line(note)));
     }

@@ -1,34 +1,92 @@
-//! Finds the conditions of a query that compare a well-known column with a string, to explain an empty result.
+//! Finds the conditions of a query that compare a well-known column with strings, to explain an empty result.
 
 use client::hints::Term;
 
-/// Returns a term for each condition of the form `COLUMN = 'TEXT'`.
+#[derive(Debug, PartialEq, Eq)]
+enum Token {
+    /// A name or a keyword, in lowercase.
+    Word(String),
+    Text(String),
+    Symbol(char),
+}
+
+/// Returns a term for each string in a condition of the form `COLUMN = 'TEXT'` or `COLUMN IN ('TEXT', ...)`.
 pub(super) fn of(query: &str) -> Vec<Term> {
+    use Token::{Symbol, Text, Word};
+
+    let tokens = tokenize(query);
     let mut terms = Vec::new();
-    let mut parts = query.split('\'');
-    while let Some(before) = parts.next()
-        && let Some(value) = parts.next()
-    {
-        let Some(left) = before.trim_end().strip_suffix('=') else { continue };
-        let left = left.trim_end_matches('=').trim_end();
-        // The column is empty for other operators, such as `!=`, and for the result of a function.
-        let column = left.rsplit(|character: char| !character.is_ascii_alphanumeric() && character != '_').next();
-        terms.extend(column.and_then(|column| term(column, value)));
+    // Collations change which values are equal.
+    if tokens.contains(&Word("collate".to_owned())) {
+        return terms;
+    }
+    for start in 0..tokens.len() {
+        match &tokens[start..] {
+            [Word(column), Symbol('='), Text(value), rest @ ..]
+            | [Word(column), Symbol('='), Symbol('='), Text(value), rest @ ..]
+                if rest.first() != Some(&Symbol('|')) =>
+            {
+                terms.extend(term(column, value));
+            }
+            [Word(column), Word(keyword), Symbol('('), list @ ..] if keyword == "in" => {
+                for item in list.chunks(2) {
+                    let [Text(value), Symbol(next @ (',' | ')'))] = item else { break };
+                    terms.extend(term(column, value));
+                    if *next == ')' {
+                        break;
+                    }
+                }
+            }
+            _ => {}
+        }
     }
     terms
 }
 
+/// Splits a query, and drops its comments, its white space and the quotes around names.
+fn tokenize(query: &str) -> Vec<Token> {
+    let is_word = |character: char| character.is_alphanumeric() || character == '_';
+    let mut tokens = Vec::new();
+    let mut rest = query;
+    while let Some(first) = rest.chars().next() {
+        if let Some(comment) = rest.strip_prefix("--") {
+            rest = comment.split_once('\n').map_or("", |(_, after)| after);
+        } else if let Some(comment) = rest.strip_prefix("/*") {
+            rest = comment.split_once("*/").map_or("", |(_, after)| after);
+        } else if first == '\'' {
+            // A doubled quote stands for one.
+            let mut parts = Vec::new();
+            while let Some(quoted) = rest.strip_prefix('\'') {
+                let (part, after) = quoted.split_once('\'').unwrap_or((quoted, ""));
+                parts.push(part);
+                rest = after;
+            }
+            tokens.push(Token::Text(parts.join("'")));
+        } else if is_word(first) {
+            let (word, after) = rest.split_at(rest.find(|character| !is_word(character)).unwrap_or(rest.len()));
+            tokens.push(Token::Word(word.to_ascii_lowercase()));
+            rest = after;
+        } else {
+            if !first.is_whitespace() && first != '"' {
+                tokens.push(Token::Symbol(first));
+            }
+            rest = &rest[first.len_utf8()..];
+        }
+    }
+    tokens
+}
+
 fn term(column: &str, value: &str) -> Option<Term> {
     let text = value.to_owned();
-    Some(match column.to_ascii_lowercase().as_str() {
+    Some(match column {
         "sha256" | "member_sha256" => Term::Sha256(text),
         "finding_id" => Term::FindingId(text),
+        "rule" if value.contains(['*', '%']) => Term::Exact(text),
         "rule" => Term::Rule(value.parse().ok()?),
         "ruleset" => Term::Ruleset(text),
         "corpus" => Term::Corpus(text),
-        "host" => Term::Host(text),
         "triage_assignee" => Term::Assignee(text),
-        "path" | "full_path" | "member_path" => Term::Path(text),
+        "host" | "path" | "full_path" | "member_path" => Term::Exact(text),
         _ => return None,
     })
 }
@@ -40,7 +98,20 @@ mod tests {
     #[test]
     fn only_comparisons_for_equality_count() {
         let query = "select * from findings f where f.SHA256='ab' and corpus != 'a' and lower(rule) = 'b' \
-            and path like '%c' and ruleset == 'd'";
+            and path like '%c' and ruleset == 'd' and corpus = 'e' || 'f'";
         assert_eq!(of(query), [Term::Sha256("ab".into()), Term::Ruleset("d".into())]);
+        assert!(of("select * from findings where corpus = 'A' collate nocase").is_empty());
+    }
+
+    #[test]
+    fn each_string_in_a_list_counts() {
+        let query = "select corpus IN ('a', 'b'), 'c', ruleset not in ('d') from findings";
+        assert_eq!(of(query), [Term::Corpus("a".into()), Term::Corpus("b".into())]);
+    }
+
+    #[test]
+    fn comments_and_doubled_quotes_are_understood() {
+        let query = "select 1 -- it's corpus = 'a'\n where /* corpus = 'b' */ \"triage_assignee\" = 'O''Brien'";
+        assert_eq!(of(query), [Term::Assignee("O'Brien".into())]);
     }
 }

@@ -26,6 +26,11 @@ pub(super) fn problem(term: &Term) -> Option<String> {
             Some(format!("{hash} was compared as an MD5; if it is a finding ID, use `dragnet findings --id {hash}`"))
         }
         Term::Hash(_) => None,
+        Term::Exact(text) if text.contains('*') || text.starts_with('%') || text.ends_with('%') => Some(format!(
+            "{} was compared with whole values, without wildcards; use GLOB for *, or LIKE for %",
+            quote(text)
+        )),
+        Term::Exact(_) => None,
         Term::Path(text) => path_problem(text, "paths"),
         Term::Text(text) => path_problem(text, "paths and notes"),
         Term::Note(text) => literal_problem(text, "notes"),
@@ -222,6 +227,7 @@ mod tests {
             (Term::Text(format!("{}…", hex(12))), "--sha256 aaaaaaaaaaaa`"),
             (Term::Text(format!("{}g", hex(63))), "'g' is not a hex digit"),
             (Term::Content("a.*b".into()), "the contents of files"),
+            (Term::Exact("*.php".into()), "use GLOB"),
             (Term::Host("ws-*".into()), "whole host names"),
             (range(5, Some(5), 9), "is empty"),
             (range(10, None, 9), "in the future"),

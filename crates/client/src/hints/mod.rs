@@ -39,6 +39,8 @@ pub enum Term {
     FindingId(String),
     /// A file's MD5, SHA-1 or SHA-256.
     Hash(String),
+    /// Text that must equal a whole value, as after `=` in SQL.
+    Exact(String),
     /// Text in a path.
     Path(String),
     /// Text in a note.

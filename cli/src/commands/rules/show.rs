@@ -71,8 +71,7 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
         return ctx.out.line("no rulesets yet; push one: dragnet rules push my-rules/");
     }
     let (left, right) = (Align::Left, Align::Right);
-    // The leader counts units, and a source that cannot be split is one unit with several rules.
-    let columns = [("name", left), ("version", right), ("digest", left), ("min. rules", right), ("sources", right)];
+    let columns = [("name", left), ("version", right), ("digest", left), ("rules", right), ("sources", right)];
     let more = [("state", left), ("priority", left), ("pushed", left), ("engine", left), ("hunts in", left)];
     let mut table = Table::new(&[columns, more].concat());
     for ruleset in &rulesets {
@@ -82,7 +81,8 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
             row.name.to_owned(),
             current.version.to_string(),
             current.digest.short(),
-            count(u64::from(current.units_new) + u64::from(current.units_carried)),
+            // The leader counts units, and a source that cannot be split is one unit with several rules.
+            format!("{}+", count(u64::from(current.units_new) + u64::from(current.units_carried))),
             bytes(current.source_bytes),
             row.state.to_owned(),
             row.priority.to_owned(),

@@ -7,33 +7,41 @@ use protocol::{
     ConvertError,
     v1::{self, search_client::SearchClient},
 };
+use types::Digest;
 
 use crate::{
     Cluster, Error, Result,
-    locate::{Located, member_sha256, read_first},
+    locate::{member_sha256, read_first},
     rule_tests::TEST_SETUP_TIMEOUT,
 };
 
 const OPERATION: &str = "search for similar files";
 
 impl Cluster {
-    /// Returns the candidates among the strings of `file` that the caller's role may read.
-    pub fn candidate_strings<'a>(&'a self, file: &'a Located) -> BoxFuture<'a, Result<v1::CandidateStrings>> {
+    /// Returns the candidates among the strings that the caller's role may read. Reads the content `sha256` from the
+    /// first of `files` that has it.
+    pub fn candidate_strings<'a>(
+        &'a self,
+        sha256: Digest,
+        files: &'a [v1::StoredFile],
+    ) -> BoxFuture<'a, Result<v1::CandidateStrings>> {
         Box::pin(async move {
             let inspection = v1::Inspection { candidates: v1::StringScope::All.into(), ..Default::default() };
-            self.inspect_located(file, inspection).await?.candidates.ok_or_else(unsupported)
+            self.inspect_content(sha256, files, inspection).await?.candidates.ok_or_else(unsupported)
         })
     }
 
-    /// Returns for each of the `strings` whether `file` has it.
+    /// Returns for each of the `strings` whether the content `sha256` has it. Reads the first of `files` that has that
+    /// content.
     pub fn has_strings<'a>(
         &'a self,
-        file: &'a Located,
+        sha256: Digest,
+        files: &'a [v1::StoredFile],
         strings: &'a [v1::StringPattern],
     ) -> BoxFuture<'a, Result<Vec<bool>>> {
         Box::pin(async move {
             let inspection = v1::Inspection { wanted_strings: strings.to_vec(), ..Default::default() };
-            let answers = self.inspect_located(file, inspection).await?.has_wanted_strings;
+            let answers = self.inspect_content(sha256, files, inspection).await?.has_wanted_strings;
             if answers.len() == strings.len() { Ok(answers) } else { Err(unsupported()) }
         })
     }
@@ -55,12 +63,18 @@ impl Cluster {
         })
     }
 
-    async fn inspect_located(&self, content: &Located, inspection: v1::Inspection) -> Result<v1::InspectFileResponse> {
+    async fn inspect_content(
+        &self,
+        sha256: Digest,
+        files: &[v1::StoredFile],
+        inspection: v1::Inspection,
+    ) -> Result<v1::InspectFileResponse> {
         let inspect = |file: v1::StoredFile| {
-            let member_sha256 = member_sha256(&file, content.sha256);
+            let member_sha256 = member_sha256(&file, sha256);
             self.inspect_file(file, v1::Inspection { member_sha256, ..inspection.clone() })
         };
-        let (_, response) = read_first(content.candidates(), inspect).await?;
+        let candidates: Vec<_> = files.iter().map(|file| ((), file.clone())).collect();
+        let ((), response) = read_first(candidates, inspect).await?;
         Ok(response)
     }
 }

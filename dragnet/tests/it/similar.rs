@@ -183,3 +183,42 @@ fn analyst_gets_only_strings_that_the_role_may_read() {
     assert!(analyst.post(DRAFT, &typo).error(404).contains("no corpus typo"));
     web.login("viewer", Some("default")).post(DRAFT, &request(&early)).error(403);
 }
+
+#[test]
+fn file_without_a_recorded_hash_is_named_by_its_place() {
+    let web = Web::start_in(vec![("DRAGNET_RULESET_WAIT", "1h")], |_| ());
+    let cluster = &web.cluster;
+    let sample = implant(0..15, 0..3);
+    let member = implant(8..15, 0..3);
+    let dir = cluster.write_dir("files", &[]).canonicalize().unwrap();
+    write(&dir, "sample", &sample);
+    write(&dir, "zipped", &member);
+    assert!(Command::new("zip").args(["-qm", "packed.zip", "zipped"]).current_dir(&dir).status().unwrap().success());
+    cluster.ok(&["corpus", "add", "files", dir.to_str().unwrap()]);
+    eventually("the files are listed", || cluster.objects(&["corpus", "show", "files"])[0]["files"] == 2);
+    let hash = sha256(&sample);
+    assert_eq!(cluster.run(&["file", "similar", &hash]).status.code(), Some(4));
+
+    let at = |name: &str| format!("{hash}@{}", dir.join(name).display());
+    let result = similar(cluster, &[&at("sample")]);
+    assert_eq!((&result["verdict"], &result["contents"][1]["sha256"]), (&json!("seen"), &json!(sha256(&member))));
+    let failure = |file: &str| stderr(&cluster.run(&["file", "similar", file]));
+    assert!(failure(&at("sampl")).contains("no stored file has the path"));
+    assert!(failure(&at("packed.zip")).contains("no longer has the requested SHA-256"));
+    assert!(failure(&hash[..12]).contains("this has 12 digits"));
+
+    let archive = dir.join("packed.zip");
+    let places = json!([
+        { "sha256": hash, "corpus": "files", "path": dir.join("sample") },
+        {
+            "sha256": sha256(&member),
+            "corpus": "files",
+            "path": archive,
+            "file_sha256": sha256(&fs::read(&archive).unwrap()),
+        },
+    ]);
+    let draft = web.admin().post(DRAFT, &json!({ "samples": [hash], "not": [sha256(&member)], "places": places })).ok();
+    let mut chosen = texts(&draft);
+    chosen.sort_unstable();
+    assert_eq!(chosen, lines("implant", 0..8).lines().collect::<Vec<_>>());
+}

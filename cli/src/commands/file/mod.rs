@@ -7,7 +7,7 @@ mod show;
 pub(super) mod sightings;
 mod similar;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use clap::Subcommand;
 use client::{Cluster, hints::Term, locate::Located};
 use types::FileHash;
@@ -82,7 +82,8 @@ Examples:
     #[command(after_help = "\
 Works for any format, and for archive members. Chooses up to 32 rare strings among those that your role may read, and \
 searches for the files that have a third of them. Packed files cannot be compared. Exits with 4 if the file has too few \
-rare strings, or if a file that may be similar could not be read.
+rare strings, or if a file that may be similar could not be read. Name a file whose hash is not recorded yet as \
+SHA256@PATH.
 
 Examples:
   dragnet file similar 44d88612fea8a8f36de82e1278abb02f --known-good clean-os
@@ -150,10 +151,11 @@ fn unknown_if_inconclusive(error: client::Error) -> anyhow::Error {
     }
 }
 
-fn parse_hash(text: &str) -> Result<FileHash, &'static str> {
-    text.trim()
-        .parse()
-        .map_err(|_| "expected 32, 40 or 64 hex digits; `dragnet lookup --path TEXT` finds a file's hash")
+fn parse_hash(text: &str) -> Result<FileHash> {
+    text.trim().parse().map_err(|_| match client::hints::hash_problem(text) {
+        Some(problem) => anyhow!(problem),
+        None => anyhow!("expected 32, 40 or 64 hex digits; `dragnet lookup --path TEXT` finds a file's hash"),
+    })
 }
 
 /// Parses a size, or a hexadecimal number as findings show offsets.

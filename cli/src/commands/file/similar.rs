@@ -2,15 +2,15 @@
 
 use std::num::NonZeroU64;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use authoring::{
     search::SearchCounts,
-    similar::{self, SimilarContent, SimilarDraft, SimilarRule, UnindexedCorpus},
+    similar::{self, KnownPlace, SimilarContent, SimilarDraft, SimilarRule, UnindexedCorpus},
 };
 use client::coverage::{Coverage, Verdict};
 use serde::Serialize;
 use serde_json::json;
-use types::{FileHash, Name};
+use types::{Digest, FileHash, Name};
 
 use super::{
     explain_absence,
@@ -29,11 +29,11 @@ const MAX_LISTED_PLACES: usize = 5;
 #[derive(Debug, clap::Args)]
 pub struct Options {
     /// The SHA-256, SHA-1 or MD5 of a file or archive member. With several, only strings that all have are used
-    #[arg(value_name = "HASH", value_parser = parse_hash, required = true)]
-    samples: Vec<FileHash>,
+    #[arg(value_name = "HASH", value_parser = parse_file, required = true)]
+    samples: Vec<NamedFile>,
     /// Use no string of this file, such as a wrong result. May be repeated
-    #[arg(long = "not", value_name = "HASH", value_parser = parse_hash)]
-    rejected: Vec<FileHash>,
+    #[arg(long = "not", value_name = "HASH", value_parser = parse_file)]
+    rejected: Vec<NamedFile>,
     /// Use no string of the files in this corpus [default: no string of unrelated files in the searched corpora]
     #[arg(long, value_name = "CORPUS")]
     known_good: Option<Name>,
@@ -49,6 +49,33 @@ pub struct Options {
     /// Print the YARA rule instead of searching
     #[arg(long, conflicts_with = "limit")]
     rule: bool,
+}
+
+/// A sample or a rejected file.
+#[derive(Clone, Debug)]
+enum NamedFile {
+    Hash(FileHash),
+    /// The hash need not be recorded.
+    AtPath {
+        sha256: Digest,
+        path: String,
+    },
+}
+
+impl NamedFile {
+    const fn hash(&self) -> FileHash {
+        match self {
+            Self::Hash(hash) => *hash,
+            Self::AtPath { sha256, .. } => FileHash::Sha256(*sha256),
+        }
+    }
+}
+
+/// Parses `HASH` or `SHA256@PATH`.
+fn parse_file(text: &str) -> Result<NamedFile> {
+    let Some((hash, path)) = text.split_once('@') else { return parse_hash(text).map(NamedFile::Hash) };
+    let FileHash::Sha256(sha256) = parse_hash(hash)? else { bail!("a path can follow only a SHA-256") };
+    Ok(NamedFile::AtPath { sha256, path: path.to_owned() })
 }
 
 /// The result of the search.
@@ -67,8 +94,16 @@ struct Similar<'a> {
 
 pub(super) async fn run(options: Options, ctx: &mut Context) -> Result<()> {
     let Options { samples, rejected, known_good, corpora, seconds, limit, rule: prints_rule } = options;
+    let mut places = Vec::new();
+    for file in samples.iter().chain(&rejected) {
+        if let NamedFile::AtPath { sha256, path } = file {
+            places.push(Box::pin(KnownPlace::at_path(&ctx.cluster, *sha256, path)).await?);
+        }
+    }
+    let samples: Vec<FileHash> = samples.iter().map(NamedFile::hash).collect();
+    let rejected: Vec<FileHash> = rejected.iter().map(NamedFile::hash).collect();
     let hashes = [samples.as_slice(), rejected.as_slice()].concat();
-    let request = similar::Request { samples, rejected, known_good, corpora, seconds: Some(seconds) };
+    let request = similar::Request { samples, rejected, places, known_good, corpora, seconds: Some(seconds) };
     let draft = Box::pin(SimilarDraft::new(&ctx.cluster, &request)).await;
     let draft = explain_absence(draft, &hashes, &ctx.cluster).await?;
     for note in &draft.notes {

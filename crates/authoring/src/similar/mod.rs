@@ -9,8 +9,9 @@
 
 mod choice;
 mod contents;
+mod examples;
 
-use client::{Cluster, Error, locate::Located};
+use client::{Cluster, Error};
 use protocol::{
     similar::{self, MIN_STRINGS},
     v1,
@@ -19,8 +20,14 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, FileHash, Name};
 use utoipa::ToSchema;
 
-use self::choice::Choice;
-pub use self::contents::{SimilarContent, group};
+use self::{
+    choice::Choice,
+    examples::{Example, locate_all},
+};
+pub use self::{
+    contents::{SimilarContent, group},
+    examples::KnownPlace,
+};
 
 /// Maximum number of samples. A worker reads each of them.
 pub const MAX_SAMPLES: usize = 16;
@@ -36,6 +43,8 @@ pub struct Request {
     pub samples: Vec<FileHash>,
     /// The rule has no string of these files.
     pub rejected: Vec<FileHash>,
+    /// The places of samples and rejected files whose hashes may not be recorded.
+    pub places: Vec<KnownPlace>,
     /// A corpus of harmless files. If it is set, only it is sampled.
     pub known_good: Option<Name>,
     /// The corpora that will be searched. Empty means all.
@@ -92,7 +101,7 @@ pub struct SimilarRarity {
     /// The corpus that was sampled. Null if the corpora to search were.
     #[schema(required)]
     pub known_good: Option<String>,
-    /// Number of files that were scanned. 0 if too few candidates were left to count them.
+    /// Number of files that were fully scanned. 0 if too few candidates were left to count them.
     pub sampled_files: u64,
     /// Number of files from which those were drawn.
     pub files: u64,
@@ -110,9 +119,10 @@ impl SimilarDraft {
     /// Chooses the strings for a request. Workers read the named files and a sample of the corpora.
     pub async fn new(cluster: &Cluster, request: &Request) -> client::Result<Self> {
         request.validate()?;
-        let unindexed = unindexed(&cluster.corpora().await?, request)?;
-        let samples = locate_all(cluster, &request.samples).await?;
-        let rejected = locate_all(cluster, &request.rejected).await?;
+        let corpora = cluster.corpora().await?;
+        let unindexed = unindexed(&corpora, request)?;
+        let samples = locate_all(cluster, &request.samples, &request.places).await?;
+        let rejected = locate_all(cluster, &request.rejected, &request.places).await?;
         if let Some(both) = rejected.iter().find(|file| samples.iter().any(|sample| sample.sha256 == file.sha256)) {
             return Err(Error::InvalidInput(format!("{} is both a sample and rejected; name it once", both.sha256)));
         }
@@ -145,6 +155,8 @@ impl Request {
             format!("name 1 to {MAX_SAMPLES} samples")
         } else if self.rejected.len() > MAX_REJECTED {
             format!("at most {MAX_REJECTED} files can be rejected; add the others to a known-good corpus")
+        } else if self.places.len() > MAX_SAMPLES + MAX_REJECTED {
+            "name at most one place for each file".to_owned()
         } else if self.seconds.is_some_and(|seconds| !(1..=60).contains(&seconds)) {
             "the time limit must be from 1 to 60 s".to_owned()
         } else {
@@ -188,33 +200,21 @@ pub fn pattern(strings: &[SimilarString]) -> v1::SearchPattern {
     v1::SearchPattern { strings: strings.iter().cloned().map(string).collect(), ..v1::SearchPattern::default() }
 }
 
-/// Finds the contents with these hashes, each once.
-async fn locate_all(cluster: &Cluster, hashes: &[FileHash]) -> client::Result<Vec<Located>> {
-    let mut files: Vec<Located> = Vec::new();
-    for hash in hashes {
-        let file = cluster.locate(*hash).await?;
-        if files.iter().all(|earlier| earlier.sha256 != file.sha256) {
-            files.push(file);
-        }
-    }
-    Ok(files)
-}
-
 /// Returns the candidates that all `samples` have, and no `rejected` file has.
-async fn shared_candidates(cluster: &Cluster, samples: &[Located], rejected: &[Located]) -> client::Result<Choice> {
+async fn shared_candidates(cluster: &Cluster, samples: &[Example], rejected: &[Example]) -> client::Result<Choice> {
     // The smallest sample has the largest share of its strings in common with the others.
-    let size = |file: &&Located| (file.result.places.first().map(|place| place.size), file.sha256);
+    let size = |file: &&Example| (file.bytes.unwrap_or(u64::MAX), file.sha256);
     let smallest = samples.iter().min_by_key(size).expect("a valid request has a sample");
-    let mut choice = Choice::new(cluster.candidate_strings(smallest).await?);
+    let mut choice = Choice::new(cluster.candidate_strings(smallest.sha256, &smallest.files).await?);
     for sample in samples.iter().filter(|sample| sample.sha256 != smallest.sha256) {
         if choice.strings().len() >= MIN_STRINGS {
-            let is_found = cluster.has_strings(sample, choice.strings()).await?;
+            let is_found = cluster.has_strings(sample.sha256, &sample.files, choice.strings()).await?;
             choice.keep_found(&is_found);
         }
     }
     for file in rejected {
         if choice.strings().len() >= MIN_STRINGS {
-            let is_found = cluster.has_strings(file, choice.strings()).await?;
+            let is_found = cluster.has_strings(file.sha256, &file.files, choice.strings()).await?;
             choice.drop_found(&is_found);
         }
     }

@@ -1,8 +1,8 @@
 //! Drafts a rule from a file's rare strings, and searches for the files that share them.
 
-use authoring::similar::{self, SimilarDraft, SimilarString};
+use authoring::similar::{self, KnownPlace, SimilarDraft, SimilarString};
 use serde::Deserialize;
-use types::{FileHash, Name};
+use types::{Digest, FileHash, Name};
 use utoipa::ToSchema;
 
 use super::related::RelatedPage;
@@ -19,6 +19,10 @@ pub(super) struct DraftSimilarRule {
     #[serde(default)]
     #[schema(max_items = 64)]
     not: Vec<String>,
+    /// Where some of those files are stored. A file needs a place only if its hash is not recorded yet.
+    #[serde(default)]
+    #[schema(max_items = 80)]
+    places: Vec<SimilarPlace>,
     /// A corpus of harmless files, whose strings are left out. Without it, those of unrelated files in `corpora` are.
     #[schema(value_type = Option<String>)]
     known_good: Option<Name>,
@@ -29,6 +33,28 @@ pub(super) struct DraftSimilarRule {
     /// The time limit for sampling files to find common strings. Default: 10.
     #[schema(minimum = 1, maximum = 60)]
     seconds: Option<u32>,
+}
+
+/// A stored file that is or contains a sample or a rejected file.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SimilarPlace {
+    /// SHA-256 of the sample or the rejected file.
+    sha256: String,
+    #[schema(value_type = String)]
+    corpus: Name,
+    /// Path of the stored file, as in findings.
+    path: String,
+    /// SHA-256 of the stored file, if the content is one of its archive members.
+    file_sha256: Option<String>,
+}
+
+impl SimilarPlace {
+    fn parse(&self) -> Result<KnownPlace, ApiError> {
+        let sha256 = parse_sha256(&self.sha256)?;
+        let file_sha256 = self.file_sha256.as_deref().map_or(Ok(sha256), parse_sha256)?;
+        Ok(KnownPlace { sha256, file: client::locate::stored_file(self.corpus.as_str(), &self.path, file_sha256) })
+    }
 }
 
 /// The strings of a drafted rule.
@@ -61,10 +87,11 @@ pub(super) async fn draft_similar_rule(
     scope: Scope,
     Json(request): Json<DraftSimilarRule>,
 ) -> Result<Json<SimilarDraft>, ApiError> {
-    let DraftSimilarRule { samples, not, known_good, corpora, seconds } = request;
+    let DraftSimilarRule { samples, not, places, known_good, corpora, seconds } = request;
     let samples = parse_hashes("samples", &samples)?;
     let rejected = parse_hashes("not", &not)?;
-    let request = similar::Request { samples, rejected, known_good, corpora, seconds };
+    let places = places.iter().map(SimilarPlace::parse).collect::<Result<Vec<_>, ApiError>>()?;
+    let request = similar::Request { samples, rejected, places, known_good, corpora, seconds };
     Ok(Json(Box::pin(SimilarDraft::new(scope.cluster(), &request)).await?))
 }
 
@@ -91,6 +118,17 @@ pub(super) async fn search_similar(
 }
 
 fn parse_hashes(field: &str, texts: &[String]) -> Result<Vec<FileHash>, ApiError> {
-    let invalid = |_| ApiError::invalid(format!("each item of {field} must be 32, 40 or 64 hex digits"));
-    texts.iter().map(|text| text.trim().parse().map_err(invalid)).collect()
+    let mut hashes = Vec::new();
+    for text in texts {
+        let Ok(hash) = text.trim().parse::<FileHash>() else {
+            let problem = client::hints::hash_problem(text).map(|problem| format!(": {problem}")).unwrap_or_default();
+            return Err(ApiError::invalid(format!("each item of {field} must be 32, 40 or 64 hex digits{problem}")));
+        };
+        hashes.push(hash);
+    }
+    Ok(hashes)
+}
+
+fn parse_sha256(text: &str) -> Result<Digest, ApiError> {
+    text.parse().map_err(|_| ApiError::invalid("each hash of a place must be 64 hex digits"))
 }

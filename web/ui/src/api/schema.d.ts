@@ -3274,6 +3274,8 @@ export interface components {
             known_good?: string | null;
             /** @description The hashes of files whose strings the rule must not use. */
             not?: string[];
+            /** @description Where some of those files are stored. A file needs a place only if its hash is not recorded yet. */
+            places?: components["schemas"]["SimilarPlace"][];
             /** @description The hashes of the files that the rule must match. */
             samples: string[];
             /**
@@ -7068,6 +7070,16 @@ export interface components {
             samples: string[];
             /** @description The corpora without a content index, which the search reads completely. */
             unindexed: components["schemas"]["UnindexedCorpus"][];
+        };
+        /** @description A stored file that is or contains a sample or a rejected file. */
+        SimilarPlace: {
+            corpus: string;
+            /** @description SHA-256 of the stored file, if the content is one of its archive members. */
+            file_sha256?: string | null;
+            /** @description Path of the stored file, as in findings. */
+            path: string;
+            /** @description SHA-256 of the sample or the rejected file. */
+            sha256: string;
         };
         /** @description The files in which the candidates were counted. */
         SimilarRarity: {

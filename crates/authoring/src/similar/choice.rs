@@ -64,7 +64,8 @@ impl Choice {
         known_good: Option<String>,
     ) -> client::Result<SimilarRarity> {
         let files = results.iter().map(|result| result.files).sum();
-        let sampled_files = results.iter().map(|result| result.sampled_files).sum();
+        let scanned = |result: &v1::SampleResult| result.sampled_files.saturating_sub(result.unscanned_files);
+        let sampled_files = results.iter().map(scanned).sum();
         let mut errors = results.iter().filter(|result| !result.error.is_empty());
         if results.iter().all(|result| result.scanned_bytes == 0) {
             let cause = errors.next().map_or("no file was scanned; see `dragnet corpus list`", |result| &result.error);
@@ -90,6 +91,20 @@ impl Choice {
         };
         self.retain(known_good.clone().map_or(Step::Sample, Step::KnownGood), is_rare);
         Ok(SimilarRarity { known_good, sampled_files, files })
+    }
+
+    /// Notes the sampled corpora whose files are not all known yet. Their samples look complete.
+    pub(super) fn note_unlisted(&mut self, results: &[v1::SampleResult], corpora: &[v1::Corpus]) {
+        for v1::SampleResult { corpus: name, .. } in results.iter().filter(|result| result.error.is_empty()) {
+            let is_unlisted = |corpus: &v1::Corpus| {
+                client::names::has_name(corpus.key.as_ref(), name)
+                    && (corpus.last_listed_at_ms.is_none() || !corpus.listing_error.is_empty())
+            };
+            if corpora.iter().any(is_unlisted) {
+                let note = format!("The listing of corpus {name} is incomplete, so some strings may be common.");
+                self.sampling_notes.push(note);
+            }
+        }
     }
 
     fn retain(&mut self, step: Step, is_kept: impl Fn(usize) -> bool) {
@@ -127,9 +142,9 @@ impl Choice {
             Step::Sample => ("are absent from unrelated files".to_owned(), "Try with a known-good corpus."),
         };
         let strings = if self.is_restricted { "the strings that your role may read" } else { "the file's strings" };
-        let action = if self.is_restricted { "A curator can choose among all strings." } else { action };
+        let remedy = if self.is_restricted { " A curator can choose among all strings." } else { "" };
         Some(format!(
-            "Too few of {strings} {cause}: a rule needs {MIN_STRINGS}, and there are {}. {action}",
+            "Too few of {strings} {cause}: a rule needs {MIN_STRINGS}, and there are {}. {action}{remedy}",
             self.strings.len()
         ))
     }
@@ -190,7 +205,8 @@ mod tests {
                         there are 3. That corpus may have the file or a version of it; try without it.";
         assert_eq!(common.reason().unwrap(), expected);
         let expected = "Too few of the strings that your role may read could identify it: a rule needs 4, and there are \
-                        2. A curator can choose among all strings.";
+                        2. If it is packed or compressed, start from the unpacked file or an archive member. A curator \
+                        can choose among all strings.";
         assert_eq!(choice(2, true).reason().unwrap(), expected);
     }
 
@@ -198,12 +214,17 @@ mod tests {
     fn incomplete_sample_is_noted_and_an_empty_one_is_an_error() {
         let failed = v1::SampleResult { corpus: "old".to_owned(), error: "suspended".to_owned(), ..Default::default() };
         let mut partly = choice(4, false);
-        partly.drop_common(&[v1::SampleResult { files: 2_000, ..result(&[0; 4]) }, failed.clone()], None).unwrap();
+        let large = v1::SampleResult { corpus: "new".to_owned(), files: 2_000, unscanned_files: 2, ..result(&[0; 4]) };
+        let results = [large, failed.clone()];
+        partly.drop_common(&results, None).unwrap();
+        let key = Some(v1::Key { tenant: "default".to_owned(), name: "new".to_owned() });
+        partly.note_unlisted(&results, &[v1::Corpus { key, ..Default::default() }]);
         let expected = [
             "Sampling corpus old ended early: suspended.",
-            "The strings were compared with 9 of 2,000 files, so some may be common.",
+            "The strings were compared with 7 of 2,000 files, so some may be common.",
         ];
         assert_eq!(partly.notes()[..2], expected);
+        assert_eq!(partly.notes()[3], "The listing of corpus new is incomplete, so some strings may be common.");
         let error = choice(4, false).drop_common(&[failed], Some("old".to_owned())).unwrap_err();
         assert_eq!(error.to_string(), "failed to sample the known-good corpus old: suspended");
     }

@@ -133,6 +133,7 @@ impl SimilarDraft {
         if choice.strings().len() >= MIN_STRINGS {
             let results = cluster.count_strings(request.to_count(cluster, choice.strings())).await?;
             rarity = choice.drop_common(&results, rarity.known_good)?;
+            choice.note_unlisted(&results, &corpora);
         }
 
         let digests: Vec<Digest> = samples.iter().map(|sample| sample.sha256).collect();

@@ -54,7 +54,7 @@ fn string_positions(finding: &Finding) -> BTreeSet<u32> {
 
 /// Returns whether a finding has a match of every pattern that matched. The engine divides its limit among the patterns,
 /// but a finding that exceeds the memory budget of its archive or its batch keeps only one match.
-fn has_all_patterns(finding: &Finding) -> bool {
+pub(super) fn has_all_patterns(finding: &Finding) -> bool {
     !finding.matches_truncated || finding.matches.len() > 1
 }
 

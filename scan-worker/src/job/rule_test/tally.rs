@@ -10,7 +10,10 @@ use findings::{Finding, Match};
 use protocol::v1;
 use types::{MEMBER_SEPARATOR, Name};
 
-use super::{files::SampledFile, strings::StringCounts};
+use super::{
+    files::SampledFile,
+    strings::{StringCounts, has_all_patterns},
+};
 use crate::{job::merge::Merged, origin::Origin};
 
 const MAX_LISTED: usize = 200;
@@ -86,7 +89,13 @@ impl Tally {
             files.iter().map(|file| file.entry.size).fold(current.sampled_bytes, u64::saturating_add);
         current.scanned_bytes += merged.done.scanned_bytes;
         current.matched_files += u64::from(merged.done.matched);
-        current.unscanned_files += incomplete.len() as u64;
+        let mut unscanned: BTreeSet<u32> = incomplete.keys().copied().collect();
+        if self.string_counts.is_some() {
+            // Some strings of these files cannot be counted.
+            let truncated = merged.rows.iter().filter(|finding| !has_all_patterns(finding));
+            unscanned.extend(truncated.map(|finding| finding.file));
+        }
+        current.unscanned_files += unscanned.len() as u64;
         let exceptions = incomplete.into_iter().filter_map(|(file, exception)| {
             let path = source.path_of(&files.get(file as usize)?.entry);
             Some(v1::SampleException { corpus: current.corpus.clone(), path, ..exception })

@@ -22,9 +22,6 @@ use crate::{
     report::{UsageError, notify},
 };
 
-/// Maximum number of unreadable files to print. This limit does not apply to `--json`.
-const MAX_UNREADABLE_LINES: usize = 20;
-
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The content index rules out most files, and the workers read the others, including the members of archives. A corpus \
@@ -173,10 +170,9 @@ impl Printer {
         for file in &page.unreadable {
             if out.is_json() {
                 out.value(&json!({ "unreadable": file }))?;
-            } else if self.unreadable_lines < MAX_UNREADABLE_LINES {
+            } else if self.unreadable_lines < coverage::MAX_UNREADABLE_LINES {
                 self.unreadable_lines += 1;
-                let reason = file.reason.as_ref().map_or(String::new(), |reason| format!(" ({reason})"));
-                notify(one_line(&format!("not fully read: {}  {}{reason}", file.outcome, file.path)));
+                coverage::notify_unreadable(file);
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Prints the gaps of an answer, and turns its verdict into an exit code.
 
 use anyhow::Result;
+use authoring::test_report::RuleTestUnscanned;
 use client::coverage::{Coverage, GapKind, SkippedEvidence, Verdict};
 
 use super::{bytes, one_line, plural};
@@ -8,6 +9,8 @@ use crate::report::{CheckFailed, notify};
 
 /// Exit code for an answer that is unknown or incomplete.
 pub const EXIT_UNKNOWN: u8 = 4;
+/// Maximum number of unreadable files that a search prints. This limit does not apply to `--json`.
+pub const MAX_UNREADABLE_LINES: usize = 20;
 
 /// Prints each gap that is not permanent, with its action. Omits the files after a limit that the user set.
 ///
@@ -38,6 +41,12 @@ pub fn notify_skipped(gaps: &Coverage) {
     for line in describe_skipped(gaps.skipped()) {
         notify(line);
     }
+}
+
+/// Prints a file that a search could not read completely.
+pub fn notify_unreadable(file: &RuleTestUnscanned) {
+    let reason = file.reason.as_ref().map_or(String::new(), |reason| format!(" ({reason})"));
+    notify(one_line(&format!("not fully read: {}  {}{reason}", file.outcome, file.path)));
 }
 
 /// Fails if it is unknown whether any file matches, or if a list of matches omits stored files that could not be read.

@@ -7,6 +7,7 @@ use authoring::{
     related::{FindingPlace, FindingsJoin, MatchFinding, MatchFindings},
     search::{SearchCounts, SearchMatch, SearchPage},
     search_export::SeenMatches,
+    test_report::RuleTestUnscanned,
 };
 use client::{
     Cluster,
@@ -21,7 +22,7 @@ use types::{Digest, MEMBER_SEPARATOR, Name};
 use crate::{
     commands::findings::for_each_finding,
     dirs,
-    render::{count, one_line, plural},
+    render::{count, coverage, one_line, plural},
     report::notify,
 };
 
@@ -37,6 +38,8 @@ pub(super) struct Matches {
     /// Whether the search stopped at `--limit`.
     pub(super) limited: bool,
     pub(super) gaps: Coverage,
+    /// Some of the files that `counts.unreadable_files` counts.
+    pub(super) unreadable: Vec<RuleTestUnscanned>,
 }
 
 pub(super) async fn search(
@@ -53,6 +56,7 @@ pub(super) async fn search(
     };
     let limit = limit.and_then(|limit| usize::try_from(limit.get()).ok()).unwrap_or(usize::MAX);
     let mut files = Vec::new();
+    let mut unreadable = Vec::new();
     let mut counts = SearchCounts::default();
     let mut seen = SeenMatches::default();
     loop {
@@ -60,12 +64,13 @@ pub(super) async fn search(
         seen.remove_repeats(&mut page);
         counts.include(&page.counts);
         files.append(&mut page.items);
+        unreadable.append(&mut page.unreadable);
         match page.next_cursor {
             Some(cursor) if files.len() < limit => request.cursor = cursor,
             cursor => {
                 let limited = cursor.is_some() || files.len() > limit;
                 files.truncate(limit);
-                return Ok(Matches { verdict: page.verdict, files, counts, limited, gaps: page.gaps });
+                return Ok(Matches { verdict: page.verdict, files, counts, limited, gaps: page.gaps, unreadable });
             }
         }
     }
@@ -138,6 +143,14 @@ pub(super) fn notify_omitted<'f>(files: impl IntoIterator<Item = &'f SearchMatch
     for file in files.into_iter().filter(|file| file.omitted_members > 0) {
         notify(one_line(&format!("not listed: {} of {}", plural(file.omitted_members, "more member"), file.path)));
     }
+}
+
+/// Reports the files that a search could not read or has skipped.
+pub(super) fn notify_unread(unreadable: &[RuleTestUnscanned], gaps: &Coverage) {
+    for file in unreadable.iter().take(coverage::MAX_UNREADABLE_LINES) {
+        coverage::notify_unreadable(file);
+    }
+    coverage::notify_skipped(gaps);
 }
 
 fn describe_findings(MatchFindings { items, total }: &MatchFindings) -> String {

@@ -103,7 +103,7 @@ fn select(details: FileDetails, wanted: &[By]) -> Result<Vec<FileTrait>> {
 }
 
 fn print(related: &Related, out: &mut Out) -> Result<()> {
-    let Related { shared, found: Matches { verdict, files, counts, limited, gaps } } = related;
+    let Related { shared, found: Matches { verdict, files, counts, limited, gaps, unreadable } } = related;
     out.line(format!("Same {}: {}", shared.by.noun(), one_line(&shared.text)))?;
     if !files.is_empty() {
         let columns = ["SHA-256", "host", "findings", "file"].map(|title| (title, Align::Left));
@@ -117,6 +117,7 @@ fn print(related: &Related, out: &mut Out) -> Result<()> {
     let headline = if files.is_empty() { verdict.text().to_owned() } else { plural(files.len() as u64, "file") };
     out.line(format!("{}\n", matches::summarize(&headline, files, counts, gaps)))?;
     matches::notify_omitted(files);
+    matches::notify_unread(unreadable, gaps);
     if *limited {
         notify(format!("the search for the {} stopped at the limit", shared.by.noun()));
     }

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use authoring::{
     search::SearchCounts,
     similar::{self, KnownPlace, SimilarContent, SimilarDraft, SimilarRule, UnindexedCorpus},
+    test_report::RuleTestUnscanned,
 };
 use client::coverage::{Coverage, Verdict};
 use serde::Serialize;
@@ -90,6 +91,8 @@ struct Similar<'a> {
     /// Whether the search stopped at `--limit`.
     limited: bool,
     gaps: Coverage,
+    /// Some of the files that `counts.unreadable_files` counts.
+    unreadable: Vec<RuleTestUnscanned>,
 }
 
 pub(super) async fn run(options: Options, ctx: &mut Context) -> Result<()> {
@@ -122,7 +125,7 @@ pub(super) async fn run(options: Options, ctx: &mut Context) -> Result<()> {
     }
 
     let search = matches::search(&ctx.cluster, similar::pattern(&rule.strings), &request.corpora, limit);
-    let Matches { mut files, counts, limited, gaps, verdict: _ } = search.await?;
+    let Matches { mut files, counts, limited, gaps, unreadable, verdict: _ } = search.await?;
     // The files are printed even if some findings cannot be read.
     let read = Box::pin(matches::add_findings(&ctx.cluster, files.iter_mut().collect())).await;
     let has_omitted = files.iter().any(|file| file.omitted_members > 0);
@@ -134,7 +137,7 @@ pub(super) async fn run(options: Options, ctx: &mut Context) -> Result<()> {
     } else {
         gaps.verdict(false, None)
     };
-    let result = Similar { draft: &draft, verdict, contents, counts, limited, gaps };
+    let result = Similar { draft: &draft, verdict, contents, counts, limited, gaps, unreadable };
     if ctx.out.is_json() { ctx.out.value(&json!(result)) } else { print(&result, rule, &mut ctx.out) }?;
     ctx.out.flush()?;
     coverage::warn(&result.gaps);
@@ -156,7 +159,7 @@ fn report_unknown(draft: &SimilarDraft, out: &mut Out) -> Result<()> {
 }
 
 fn print(result: &Similar<'_>, rule: &SimilarRule, out: &mut Out) -> Result<()> {
-    let Similar { verdict, contents, counts, limited, gaps, .. } = result;
+    let Similar { verdict, contents, counts, limited, gaps, unreadable, .. } = result;
     out.line(format!("Files with at least {} of {} rare strings", rule.required, rule.strings.len()))?;
     if !contents.is_empty() {
         out.line(table(contents))?;
@@ -177,6 +180,7 @@ fn print(result: &Similar<'_>, rule: &SimilarRule, out: &mut Out) -> Result<()> 
     out.line(matches::summarize(&headline, places(), counts, gaps))?;
     out.flush()?;
     matches::notify_omitted(contents.iter().flat_map(|content| &content.files));
+    matches::notify_unread(unreadable, gaps);
     if *limited {
         notify("the search stopped at the limit");
     }

@@ -80,6 +80,7 @@ pub use error::{Error, ErrorKind, Result};
 pub use members::Members;
 pub use notice::Notice;
 pub use rule_failures::{RuleFailure, RuleFailures};
+pub use similar::FileCandidates;
 pub use status::{StatusReport, member_status, required_trust_domain, status_report};
 pub use stream::next_message;
 pub use watch::HuntWatch;

@@ -17,6 +17,14 @@ use crate::{
 
 const OPERATION: &str = "search for similar files";
 
+/// The strings that could identify a file.
+#[derive(Clone, Debug)]
+pub struct FileCandidates {
+    pub strings: v1::CandidateStrings,
+    /// Whether the file is an archive. The candidates come only from its own bytes.
+    pub has_members: bool,
+}
+
 impl Cluster {
     /// Returns the candidates among the strings that the caller's role may read. Reads the content `sha256` from the
     /// first of `files` that has it.
@@ -24,10 +32,13 @@ impl Cluster {
         &'a self,
         sha256: Digest,
         files: &'a [v1::StoredFile],
-    ) -> BoxFuture<'a, Result<v1::CandidateStrings>> {
+    ) -> BoxFuture<'a, Result<FileCandidates>> {
         Box::pin(async move {
-            let inspection = v1::Inspection { candidates: v1::StringScope::All.into(), ..Default::default() };
-            self.inspect_content(sha256, files, inspection).await?.candidates.ok_or_else(unsupported)
+            let candidates = v1::StringScope::All.into();
+            let inspection = v1::Inspection { candidates, details: true, ..Default::default() };
+            let response = self.inspect_content(sha256, files, inspection).await?;
+            let has_members = !response.members.is_empty();
+            Ok(FileCandidates { strings: response.candidates.ok_or_else(unsupported)?, has_members })
         })
     }
 

@@ -137,6 +137,17 @@ fn variants_are_found_and_rejecting_a_file_refines_the_rule() {
     assert!(texts(&both).iter().all(|text| !text.starts_with("library")), "{both}");
     assert_eq!(both["contents"].as_array().unwrap().iter().filter(|content| content["is_sample"] == true).count(), 2);
 
+    let tar = cluster.write_dir("tars", &[("inner", &lines("stored", 0..10))]);
+    assert!(Command::new("tar").args(["-cf", "outer.tar", "inner"]).current_dir(&tar).status().unwrap().success());
+    fs::write(tar.join("large"), vec![0; 100_000]).unwrap();
+    cluster.ok(&["corpus", "add", "tars", tar.to_str().unwrap(), "--max-file-size", "64KiB"]);
+    let outer = sha256(&fs::read(tar.join("outer.tar")).unwrap());
+    eventually("the archive is hashed", || cluster.run(&["file", "show", &outer]).status.success());
+    let incomplete = cluster.run(&["file", "similar", &outer, "--corpus", "tars"]);
+    assert_eq!(incomplete.status.code(), Some(4));
+    assert!(stderr(&incomplete).contains("note: The file was not unpacked."), "{incomplete:?}");
+    assert!(stderr(&incomplete).contains("not fully read: too_large"), "{incomplete:?}");
+
     let plain = cluster.run(&["file", "similar", &sha256(b"ordinary text 0")]);
     assert_eq!(plain.status.code(), Some(4));
     assert!(stderr(&plain).contains("a rule needs 4, and there are 1"), "{plain:?}");

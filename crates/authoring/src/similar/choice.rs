@@ -1,7 +1,7 @@
 //! Narrows a file's candidate strings down to those of a rule, and explains the outcome. Does no I/O.
 
 use client::{
-    Error,
+    Error, FileCandidates,
     text::{count, plural},
 };
 use protocol::{
@@ -17,6 +17,7 @@ pub(super) struct Choice {
     candidates: usize,
     is_restricted: bool,
     is_packed: bool,
+    has_members: bool,
     last_step: Step,
     sampling_notes: Vec<String>,
 }
@@ -31,10 +32,19 @@ enum Step {
 }
 
 impl Choice {
-    pub(super) fn new(v1::CandidateStrings { items, is_restricted, is_packed }: v1::CandidateStrings) -> Self {
+    pub(super) fn new(FileCandidates { strings, has_members }: FileCandidates) -> Self {
+        let v1::CandidateStrings { items, is_restricted, is_packed } = strings;
         let candidates = items.len();
         let last_step = Step::Candidates;
-        Self { strings: items, candidates, is_restricted, is_packed, last_step, sampling_notes: Vec::new() }
+        Self {
+            strings: items,
+            candidates,
+            is_restricted,
+            is_packed,
+            has_members,
+            last_step,
+            sampling_notes: Vec::new(),
+        }
     }
 
     pub(super) fn strings(&self) -> &[v1::StringPattern] {
@@ -158,6 +168,10 @@ impl Choice {
         if self.rule_strings().is_none() {
             return notes;
         }
+        if self.has_members {
+            let note = "The file was not unpacked. To find the variants of one of its members, start from that member.";
+            notes.push(note.to_owned());
+        }
         if self.is_restricted {
             let note = "Your role may read only the file's first strings. A curator can choose among all of them.";
             notes.push(note.to_owned());
@@ -173,7 +187,8 @@ mod tests {
 
     fn choice(strings: usize, is_restricted: bool) -> Choice {
         let items = (0..strings).map(|number| v1::StringPattern { text: number.to_string(), wide: false }).collect();
-        Choice::new(v1::CandidateStrings { items, is_restricted, is_packed: false })
+        let strings = v1::CandidateStrings { items, is_restricted, is_packed: false };
+        Choice::new(FileCandidates { strings, has_members: false })
     }
 
     fn result(string_counts: &[u32]) -> v1::SampleResult {

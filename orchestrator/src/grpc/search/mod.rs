@@ -341,7 +341,8 @@ async fn search(
 /// Adds a page's unreadable files to `gaps`. Workers report those with a permanent cause, and the others are open gaps.
 fn move_gaps(corpus: &str, page: &mut v1::SearchResponse, gaps: &mut v1::AnswerCoverage) {
     let (permanent, mut counts) = (page.gaps.take().unwrap_or_default(), page.counts.unwrap_or_default());
-    for gap in &permanent.gaps {
+    // A container that was searched member by member counts as read.
+    for gap in permanent.gaps.iter().filter(|gap| gap.kind() != v1::CoverageGapKind::ContainerBytes) {
         counts.unreadable_files = counts.unreadable_files.saturating_sub(gap.count);
     }
     let others = v1::SearchResponse { counts: Some(counts), errors: page.errors.clone(), ..Default::default() };
@@ -378,4 +379,25 @@ fn describe(pattern: &v1::SearchPattern) -> String {
     let modifiers = [(pattern.wide, "wide "), (pattern.nocase, "nocase ")];
     let modifiers: String = modifiers.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect();
     format!("{modifiers}{kind}")
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::v1::CoverageGapKind as Kind;
+
+    use super::*;
+
+    #[test]
+    fn large_container_does_not_hide_an_unreadable_file() {
+        let reported = [Kind::ContainerBytes, Kind::IncompleteArchives].map(|kind| v1::CoverageGap::new(kind, "a", 1));
+        let mut page = v1::SearchResponse {
+            counts: Some(v1::SearchCounts { unreadable_files: 2, ..Default::default() }),
+            gaps: Some(v1::AnswerCoverage { gaps: reported.to_vec(), skipped: None }),
+            ..Default::default()
+        };
+        let mut gaps = v1::AnswerCoverage::default();
+        move_gaps("a", &mut page, &mut gaps);
+        let unread = gaps.gaps.iter().find(|gap| gap.kind() == Kind::PartlyRead);
+        assert_eq!(unread.map(|gap| gap.count), Some(1));
+    }
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::Result;
-use client::site::check_missing_cells;
+use client::{hints::Term, site::check_missing_cells};
 use sql::{Query, Scope};
 
 use self::{command::Command, print::Format};
@@ -108,10 +108,14 @@ async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrup
         return Err(interrupted.into());
     }
     let rows = rows?;
-    // Names can be checked only within one tenant.
-    if rows == 0 && matches!(options.scope, Scope::Tenant) {
+    let mut terms = terms::of(text);
+    // A count of nothing is still a row. Checking a hash's form takes no request, and names belong to one tenant.
+    if rows > 0 || !matches!(options.scope, Scope::Tenant) {
+        terms.retain(|term| matches!(term, Term::Sha256(_) | Term::FindingId(_)));
+    }
+    if !terms.is_empty() {
         ctx.out.flush()?;
-        hints::print(&ctx.cluster, &terms::of(text)).await;
+        hints::print(&ctx.cluster, &terms).await;
     }
     let snapshot = query.log_index.map_or("one snapshot per tenant".to_owned(), |index| format!("log index {index}"));
     match options.format {

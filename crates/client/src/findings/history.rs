@@ -50,6 +50,8 @@ pub struct RuleCatalog {
     /// The names of the rules, by namespace.
     names: HashMap<String, HashSet<String>>,
     tags: HashSet<String>,
+    /// The names of the rules that never report a finding, by namespace.
+    private: HashMap<String, HashSet<String>>,
 }
 
 impl RuleCatalog {
@@ -62,9 +64,14 @@ impl RuleCatalog {
     }
 
     pub(crate) fn of(artifact: RulesetArtifact) -> Self {
-        let mut catalog = Self { units: HashSet::new(), names: HashMap::new(), tags: HashSet::new() };
+        let mut catalog =
+            Self { units: HashSet::new(), names: HashMap::new(), tags: HashSet::new(), private: HashMap::new() };
         for source in &artifact.sources {
             catalog.tags.extend(declared_tags(&source.text).map(str::to_owned));
+            let private = private_rules(&source.text);
+            if !private.is_empty() {
+                catalog.private.insert(source.namespace.clone(), private);
+            }
         }
         for unit in artifact.units {
             catalog.units.insert(unit.digest);
@@ -85,8 +92,14 @@ impl RuleCatalog {
         self.names.iter().filter(move |(_, names)| names.contains(rule)).map(|(namespace, _)| namespace.as_str())
     }
 
-    pub(crate) fn rule_names(&self) -> impl Iterator<Item = &str> {
-        self.names.values().flatten().map(String::as_str)
+    /// Returns the names of the private rules, or of the others.
+    pub(crate) fn rule_names(&self, private: bool) -> Vec<&str> {
+        let mut found = Vec::new();
+        for (namespace, names) in &self.names {
+            let is_private = |name: &str| self.private.get(namespace).is_some_and(|names| names.contains(name));
+            found.extend(names.iter().map(String::as_str).filter(|name| is_private(name) == private));
+        }
+        found
     }
 
     pub(crate) fn tags(&self) -> impl Iterator<Item = &str> {
@@ -113,6 +126,21 @@ fn declared_tags(source: &str) -> impl Iterator<Item = &str> {
         tags.split(|character: char| !is_word(character) && !character.is_whitespace()).next()
     });
     declarations.flat_map(str::split_whitespace)
+}
+
+/// Returns the names that start a line as private rules, and never as public ones, which may replace one in a comment.
+fn private_rules(source: &str) -> HashSet<String> {
+    let mut private = HashSet::new();
+    let mut public = HashSet::new();
+    for line in source.lines() {
+        let words = line.split([' ', '\t', '{', ':']).filter(|word| !word.is_empty() && *word != "global");
+        match words.take(3).collect::<Vec<_>>().as_slice() {
+            ["private", "rule", name] => _ = private.insert(*name),
+            ["rule", name, ..] => _ = public.insert(*name),
+            _ => {}
+        }
+    }
+    private.difference(&public).map(|name| (*name).to_owned()).collect()
 }
 
 /// Searches the results of earlier ruleset versions for a finding, newest version first.
@@ -167,5 +195,11 @@ mod tests {
     fn tags_are_read_from_declarations() {
         let source = "rule a : web php { condition: true } rule b { strings: $a = \"x\" } rule my_rule:apt\n{}";
         assert_eq!(declared_tags(source).collect::<Vec<_>>(), ["web", "php", "apt"]);
+    }
+
+    #[test]
+    fn rule_is_private_only_if_each_of_its_declarations_is() {
+        let source = "global private rule a{}\n/*\nprivate rule b {}\n*/\nrule b {}\n// private rule c";
+        assert_eq!(private_rules(source), HashSet::from(["a".to_owned()]));
     }
 }

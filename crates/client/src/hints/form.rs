@@ -135,8 +135,8 @@ fn literal_problem(text: &str, searched: &str) -> Option<String> {
     }
     if is_pattern(text) {
         return Some(format!(
-            "{} was searched for as literal text in {searched}, without wildcards or regular expressions; give only a \
-             fixed part of it",
+            "{} was searched for as literal text in {searched}, without wildcards or regular expressions; if it is a \
+             pattern, give only a fixed part of it",
             quote(text)
         ));
     }
@@ -176,12 +176,11 @@ fn is_hex(text: &str) -> bool {
 }
 
 fn is_pattern(text: &str) -> bool {
-    // A question mark also starts the query of a URL.
-    let has_wildcard = text.contains('?') && !text.contains('=');
-    has_wildcard
-        || text.starts_with('^')
-        || text.ends_with('$')
-        || PATTERN_MARKS.iter().any(|mark| text.contains(*mark))
+    // A question mark also starts the query of a URL, and ends a question.
+    let has_wildcard = text.contains('?') && !text.contains(['=', ' ']);
+    // A dollar sign also ends the names of Windows shares and machine accounts, which have no extension.
+    let is_anchored = text.starts_with('^') || (text.ends_with('$') && text.contains('.') && !text.contains('\\'));
+    has_wildcard || is_anchored || PATTERN_MARKS.iter().any(|mark| text.contains(*mark))
 }
 
 fn unquote(text: &str) -> &str {
@@ -249,6 +248,8 @@ mod tests {
             Term::Path("202701041200".into()),
             Term::Text(String::new()),
             Term::Content("/gate.php?id=".into()),
+            Term::Content("Are you sure?".into()),
+            Term::Content("IPC$".into()),
             Term::Host("ws-01".into()),
             range(5, Some(6), 9),
             range(5, None, 0),

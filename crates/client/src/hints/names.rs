@@ -29,9 +29,10 @@ pub(super) async fn check(cluster: &Cluster, catalogs: &dyn Catalogs, terms: &[T
     if terms.iter().any(needs_rules)
         && let Some(rulesets) = read_rulesets(cluster, catalogs).await
     {
-        let rules: Vec<&str> = rulesets.iter().flat_map(|catalog| catalog.rule_names()).collect();
+        let rules: Vec<&str> = rulesets.iter().flat_map(|catalog| catalog.rule_names(false)).collect();
+        let private: Vec<&str> = rulesets.iter().flat_map(|catalog| catalog.rule_names(true)).collect();
         let tags: Vec<&str> = rulesets.iter().flat_map(|catalog| catalog.tags()).collect();
-        hints.extend(terms.iter().filter_map(|term| check_rules(term, &rules, &tags)));
+        hints.extend(terms.iter().filter_map(|term| check_rules(term, &rules, &private, &tags)));
     }
 }
 
@@ -84,9 +85,9 @@ async fn read_rulesets(cluster: &Cluster, catalogs: &dyn Catalogs) -> Option<Vec
     Some(all)
 }
 
-fn check_rules(term: &Term, rules: &[&str], tags: &[&str]) -> Option<Hint> {
+fn check_rules(term: &Term, rules: &[&str], private: &[&str], tags: &[&str]) -> Option<Hint> {
     match term {
-        Term::Rule(glob) => check_rule(glob, rules),
+        Term::Rule(glob) => check_rule(glob, rules, private),
         Term::Tag(tag) if !tags.contains(&tag.as_str()) => {
             let advice = match tags.iter().find(|other| other.eq_ignore_ascii_case(tag)) {
                 Some(other) => format!("case matters, so use {other}"),
@@ -103,9 +104,14 @@ fn check_rules(term: &Term, rules: &[&str], tags: &[&str]) -> Option<Hint> {
     }
 }
 
-fn check_rule(glob: &Glob, rules: &[&str]) -> Option<Hint> {
+fn check_rule(glob: &Glob, rules: &[&str], private: &[&str]) -> Option<Hint> {
     if rules.iter().any(|rule| glob.matches(rule)) {
         return None;
+    }
+    if let Some(rule) = private.iter().filter(|rule| glob.matches(rule)).min() {
+        return Some(Hint::new(format!(
+            "{rule} is a private rule, which reports no findings; give a rule that uses it"
+        )));
     }
     let pattern = glob.as_str().to_ascii_lowercase();
     let similar = first_match(&pattern, rules).or_else(|| first_match(&format!("*{pattern}*"), rules));
@@ -128,7 +134,7 @@ mod tests {
     use super::*;
 
     fn hint(term: &Term) -> Option<Hint> {
-        check_rules(term, &["PHP_Eval", "PHP_Eval_2"], &["web"])
+        check_rules(term, &["PHP_Eval", "PHP_Eval_2"], &["is_php"], &["web"])
     }
 
     fn rule(pattern: &str) -> Option<Hint> {
@@ -140,6 +146,7 @@ mod tests {
         assert_eq!([rule("PHP_Eval"), rule("PHP_*")], [None, None]);
         assert_eq!(rule("php_eval").unwrap().rule.as_deref(), Some("PHP_Eval"));
         assert_eq!(rule("eval_2").unwrap().rule.as_deref(), Some("PHP_Eval_2"));
+        assert!(rule("is_php").unwrap().message.contains("private"));
         assert_eq!(rule("asp").unwrap().rule, None);
         assert_eq!(hint(&Term::Text("php_eval".into())).unwrap().rule.as_deref(), Some("PHP_Eval"));
         assert_eq!(hint(&Term::Text("php".into())), None);

@@ -14,7 +14,7 @@ function marked(content: Buffer, match: Buffer, offset = 0): string | undefined 
   const matches = [{ offset: content.indexOf(match), length: match.length }];
   const encoding = detectEncoding(block);
   if (!encoding) return undefined;
-  const runs = markMatches(withoutCutEdges(decode(block, encoding), matches), matches);
+  const runs = markMatches(withoutCutEdges(decode(block, encoding), matches, content.length), matches);
   return runs.map(({ matched, text }) => (matched ? `[${text}]` : text)).join("");
 }
 
@@ -27,6 +27,12 @@ test("text is decoded in its encoding, and binary data is not", () => {
   expect(marked(Buffer.from(text.slice(1)), plain)).toBe(expected);
   expect(marked(Buffer.from(text), plain, 6)).toBe("\n[eval](ü)");
   expect(marked(Buffer.from("« café » eval(ü)", "latin1"), plain)).toBe("« café » [eval](ü)");
+  expect(marked(Buffer.from("eval café", "latin1"), plain)).toBe("[eval] café");
+  const chinese = "一个一个一个";
+  expect(marked(Buffer.from(`${chinese}eval${chinese}`, "utf16le"), wide)).toBe(`${chinese}[eval]${chinese}`);
+  const word = Buffer.from("пароль", "utf16le");
+  expect(marked(Buffer.from("мой пароль тут", "utf16le"), word)).toBe("мой [пароль] тут");
+  expect(marked(Buffer.from("get\0evals\0printer\0connect\0xy"), plain)).toBeUndefined();
   for (const content of [Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
     expect(marked(content, wide)).toBe(expected);
     expect(marked(content, wide, 6)).toBe("\n[eval](ü)");

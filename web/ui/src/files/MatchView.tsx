@@ -110,7 +110,7 @@ function TextBlock({ block, windows, size, textLink }: BlockProps) {
         <span className="dump-patterns">{patternsIn(block, windows)}</span>
       </div>
       <MarkedText
-        runs={textRuns(block, windows)}
+        runs={textRuns(block, windows, size)}
         isCutBefore={size !== undefined && block.offset > 0}
         isCutAfter={size !== undefined && block.offset + block.bytes.length < size}
       />
@@ -120,11 +120,11 @@ function TextBlock({ block, windows, size, textLink }: BlockProps) {
 }
 
 /** Decodes text. Of binary data, only the ASCII characters are kept. */
-function textRuns(block: Block, windows: Windows): TextRun[] {
+function textRuns(block: Block, windows: Windows, size?: number): TextRun[] {
   const encoding = detectEncoding(block);
   if (encoding) {
     const matches = windows.map(({ match_offset, match_length }) => ({ offset: match_offset, length: match_length }));
-    return markMatches(withoutCutEdges(decode(block, encoding), matches), matches);
+    return markMatches(withoutCutEdges(decode(block, encoding), matches, size), matches);
   }
   // The text around a wide match is usually wide too.
   const isWide = matchesIn(block, windows).some(({ wide_text, xor_key }) => wide_text && !xor_key);

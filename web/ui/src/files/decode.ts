@@ -43,16 +43,23 @@ export function detectEncoding(block: Block): Encoding | undefined {
   return unusual <= limit ? encoding : undefined;
 }
 
-function likelyEncoding({ offset, bytes }: Block): Encoding {
+function likelyEncoding(block: Block): Encoding {
+  const { offset, bytes } = block;
   if (offset === 0 && bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
   if (offset === 0 && bytes[0] === 0xfe && bytes[1] === 0xff) return "utf-16be";
-  // In UTF-16, the high byte of an ASCII character is zero.
-  const zeros = (parity: number) => bytes.filter((byte, index) => byte === 0 && (offset + index) % 2 === parity).length;
-  const even = zeros(0);
-  const odd = zeros(1);
-  if (odd >= 4 && odd > 4 * even) return "utf-16le";
-  if (even >= 4 && even > 4 * odd) return "utf-16be";
+  if (looksLikeUtf16(block, true)) return "utf-16le";
+  if (looksLikeUtf16(block, false)) return "utf-16be";
   return "8-bit";
+}
+
+/** Zero bytes alone prove nothing, because a table of C strings also decodes as Chinese. */
+function looksLikeUtf16(block: Block, isLittleEndian: boolean): boolean {
+  const characters = decode16(block, isLittleEndian).map(({ text }) => text);
+  if (/[\t\n\r -~]{4}/.test(characters.join(""))) return true;
+  // Latin, Greek, Cyrillic, Hebrew and Arabic letters come before this code point.
+  const alphabetic = characters.filter((text) => text < "\u0700").length;
+  const spaces = characters.filter((text) => text === " ").length;
+  return spaces >= 2 && alphabetic >= 0.9 * characters.length;
 }
 
 /** Returns the characters of a block. A byte order mark, and the CR of a CRLF, have no text. */
@@ -105,12 +112,13 @@ function decode16({ offset, bytes }: Block, isLittleEndian: boolean): Character[
   return characters;
 }
 
-/** Removes the remains of characters that the edges of a block have cut, unless they matched. */
-export function withoutCutEdges(characters: Character[], matches: readonly Range[]): Character[] {
+/** Removes the remains of characters that the edges of a block have cut, unless they matched. `size` is the file's. */
+export function withoutCutEdges(characters: Character[], matches: readonly Range[], size?: number): Character[] {
   const isWhole = (character: Character) => !character.isFragment || overlapsAny(character, matches);
   const start = characters[0]?.offset === 0 ? 0 : characters.findIndex(isWhole);
-  const end = characters.findLastIndex(isWhole) + 1;
   const count = characters.length;
+  const last = characters.at(-1);
+  const end = last && last.offset + last.length === size ? count : characters.findLastIndex(isWhole) + 1;
   return characters.slice(
     start >= 0 && start <= MAX_FRAGMENT_BYTES ? start : 0,
     count - end <= MAX_FRAGMENT_BYTES ? end : count,

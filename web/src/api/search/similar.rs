@@ -122,7 +122,7 @@ fn parse_hashes(field: &str, texts: &[String]) -> Result<Vec<FileHash>, ApiError
     for text in texts {
         let Ok(hash) = text.trim().parse::<FileHash>() else {
             let problem = client::hints::hash_problem(text).map(|problem| format!(": {problem}")).unwrap_or_default();
-            return Err(ApiError::invalid(format!("each item of {field} must be 32, 40 or 64 hex digits{problem}")));
+            return Err(ApiError::invalid(format!("each item of {field:?} must be 32, 40 or 64 hex digits{problem}")));
         };
         hashes.push(hash);
     }

@@ -69,7 +69,7 @@ test("goes from a finding to its similar files, a rule and a deployment", async 
     const pane = page.getByRole("region", { name: "Finding", exact: true });
     await pane.getByRole("link", { name: "Similar files" }).click();
     await expect(contents).toHaveText(withUnrelated);
-    await expect(count).toHaveText(/^Similar files3of 10 searched$/);
+    await expect(count).toHaveText(/^Similar files3in 10 searched files$/);
     await expect(page.getByText(/reads 10 files .* that no content index covers, in endpoints/)).toBeVisible();
     await content("agent.bin").getByRole("button", { name: "2 places on 2 hosts" }).click();
     await expect(page.getByRole("list", { name: "Other places" }).getByRole("listitem")).toHaveText([/^agent\.bin/]);
@@ -97,7 +97,7 @@ test("goes from a finding to its similar files, a rule and a deployment", async 
   await test.step("a second sample narrows the strings", async () => {
     await content("helper.bin").getByRole("button", { name: "Add as sample" }).click();
     await expect(contents).toHaveText([/11 of 11 stringsSample$/, /11 of 11 stringsSample$/, /9 of 11 strings/]);
-    await expect(count).toHaveText(/^Similar files1of/);
+    await expect(count).toHaveText(/^Similar files1in/);
     await button("Remove helper.bin").click();
     await expect(contents).toHaveText(withoutUnrelated);
   });
@@ -132,4 +132,18 @@ test("goes from a finding to its similar files, a rule and a deployment", async 
     await page.getByRole("link", { name: "Show findings" }).click();
     await expect(page.getByRole("row").filter({ hasText: "service.bin" })).toContainText("pc-06");
   });
+});
+
+test("compares files whose hashes are not recorded yet", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  // Without rules, the files stay unhashed.
+  const directory = cluster.addCorpus(tenant, "new", { "a:gent.bin": SAMPLE, "viewer.bin": UNRELATED });
+  await expect.poll(() => cluster.run("--tenant", tenant, "lookup", "--path", ".bin")).toContain("viewer.bin");
+  const place = new URLSearchParams({ corpus: "new", path: join(directory, "a:gent.bin") });
+  await signIn({ role: "analyst", tenant, path: `/files/${sha256(SAMPLE)}?${place}` });
+  await page.getByRole("link", { name: "Similar files" }).click();
+  await page.getByRole("button", { name: "Not this" }).click();
+  await expect(page.getByText("No similar files found")).toBeVisible();
+  await expect(page.getByRole("article")).toHaveText([/^a:gent\.bin.*12 of 12 stringsSample$/]);
+  await expect(page.getByRole("button", { name: "Take back viewer.bin" })).toBeVisible();
 });

@@ -62,7 +62,7 @@ export function FilePage({ sha256 }: { sha256: string }) {
   const isUnknown = !named && status === 409;
   const actions = file && (
     <>
-      <SimilarLink sha256={file.sha256} />
+      <SimilarLink sha256={file.sha256} source={source ?? location} />
       <TestRulesMenu sha256={file.sha256} />
       <SuppressButton sha256={file.sha256} />
       <DownloadButton file={file} source={source} />

@@ -88,7 +88,11 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
             </Badge>
           ))}
           <span className="spacer" />
-          <SimilarLink sha256={content.sha256} small />
+          <SimilarLink
+            sha256={content.sha256}
+            source={{ corpus: finding.corpus, path: finding.path, file_sha256: finding.sha256 }}
+            small
+          />
         </div>
         <div className="hash">
           <Text value={fullPath(path, finding.member?.path)} />

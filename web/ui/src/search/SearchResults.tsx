@@ -81,13 +81,22 @@ export function SearchProgress({ search: { totals, error, running, complete, pau
   );
 }
 
+interface SearchCountsProps {
+  totals: SearchTotals;
+  label: string;
+  found: number;
+  /** Whether `found` counts archive members, so that it can exceed the number of searched files. */
+  countsMembers?: boolean;
+}
+
 /** Shows the number of results under `label`, and the files that the search covers. */
-export function SearchCounts({ totals, label, found }: { totals: SearchTotals; label: string; found: number }) {
+export function SearchCounts({ totals, label, found, countsMembers }: SearchCountsProps) {
   const { sum, searched } = totals;
   const unread = sum("unreadable_files");
+  const hint = countsMembers ? `in ${plural(searched, "searched file")}` : `of ${formatCount(searched)} searched`;
   return (
     <div className="stats" role="status">
-      <Stat label={label} value={formatCount(found)} hint={`of ${formatCount(searched)} searched`} />
+      <Stat label={label} value={formatCount(found)} hint={hint} />
       <Stat
         label="Excluded by the index"
         value={formatCount(sum("excluded_files"))}

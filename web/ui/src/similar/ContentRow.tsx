@@ -49,7 +49,7 @@ export function ContentRow({ content, rule }: { content: Content; rule: Rule }) 
         <Progress label="Shared strings" value={count / rule.strings.length} />
       </div>
       <div className="similar-actions row">
-        {isSample ? <Badge tone="accent">Sample</Badge> : sha256 && <Refine sha256={sha256} />}
+        {isSample ? <Badge tone="accent">Sample</Badge> : sha256 && <Refine sha256={sha256} match={first} />}
       </div>
       {showsPlaces && <OtherPlaces places={others} />}
       {showsStrings && <Comparison strings={rule.strings} shared={shared} />}
@@ -109,13 +109,13 @@ function OtherPlaces({ places }: { places: Match[] }) {
 }
 
 /** The buttons that draft the rule again with this content as an example. */
-function Refine({ sha256 }: { sha256: string }) {
+function Refine({ sha256, match }: { sha256: string; match: Match }) {
   const samples = useSamples();
   const rejected = useRejected();
   const adds = ({ hashes, limit, add }: Examples, noun: string, effect: string) => ({
     disabled: hashes.length >= limit,
     title: hashes.length >= limit ? `The limit is ${limit} ${noun}. Remove one first.` : effect,
-    onClick: () => add(sha256),
+    onClick: () => add(sha256, { corpus: match.corpus, path: match.path, file_sha256: match.sha256 }),
   });
   return (
     <>

@@ -50,8 +50,9 @@ export function DraftedRule({ draft: { candidates, rarity }, rule, corpora }: Dr
       <p>
         A file is similar if it has at least {rule.required} of {rule.strings.length} rare strings.{" "}
         <span className="muted">
-          They were chosen from {plural(candidates, "candidate")}, after a check of {formatCount(rarity.sampled_files)}{" "}
-          of {plural(rarity.files, "file")}
+          They were chosen from {plural(candidates, "candidate")}, after a check of{" "}
+          {rarity.sampled_files < rarity.files && `${formatCount(rarity.sampled_files)} of `}
+          {plural(rarity.files, "file")}
           {rarity.known_good && ` in ${rarity.known_good}`}.
         </span>
       </p>

@@ -33,6 +33,11 @@ export function ExampleLists() {
   );
 }
 
+/** Names a file whose hash is not recorded. A member's own name is unknown. */
+function describePlace({ path, file_sha256 }: Schemas["SimilarPlace"]): string {
+  return `${file_sha256 ? "Member of " : ""}${fileName(path, undefined)}`;
+}
+
 interface ExampleListProps {
   label: string;
   examples: Examples;
@@ -47,11 +52,12 @@ function ExampleList({ label, examples, places, action }: ExampleListProps) {
     <ul className="similar-examples row wrap" aria-label={label}>
       {examples.hashes.map((hash) => {
         const place = places.get(hash);
-        const name = place && fileName(place.path, place.member);
+        const named = examples.places.find(({ sha256 }) => sha256 === hash);
+        const name = place ? fileName(place.path, place.member) : named && describePlace(named);
         const short = hash.slice(0, 12);
         return (
           <li key={hash} className="row">
-            <Link className="row" to={filePage(place?.sha256 ?? encodeURIComponent(hash))}>
+            <Link className="row" to={filePage(place?.sha256 ?? encodeURIComponent(hash), named)}>
               {name && <Text value={name} truncate />}
               <span className="muted">
                 <Text value={short} mono />

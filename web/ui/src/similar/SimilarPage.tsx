@@ -41,7 +41,10 @@ function Similar({ names }: { names: string[] }) {
   const knownGood = knownGoodCorpus(names, params);
   const isSearchable = (name: string) => name !== "" && name !== knownGood;
   const corpora = params.getAll("corpus").filter(isSearchable);
-  const request = { samples: useSamples().hashes, not: useRejected().hashes, known_good: knownGood, corpora };
+  const samples = useSamples();
+  const rejected = useRejected();
+  const places = [...samples.places, ...rejected.places];
+  const request = { samples: samples.hashes, not: rejected.hashes, places, known_good: knownGood, corpora };
   return (
     <>
       <div className="similar-inputs">

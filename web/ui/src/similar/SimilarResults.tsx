@@ -1,6 +1,6 @@
 // Searches for the files that a drafted rule matches, and asks first if that reads much data.
 
-import { Play, SearchX } from "lucide-react";
+import { CircleHelp, Play, SearchX } from "lucide-react";
 import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
@@ -57,16 +57,20 @@ function Search({ draft, rule, corpora }: DraftProps) {
   if (!totals) return error ? <ErrorState error={error} onRetry={search.resume} /> : <Loading label="Searching" />;
   const contents = groupByContent(totals.matches, draft.samples);
   const similar = contents.filter(({ isSample }) => !isSample);
+  // The server's verdict counts the samples as matches.
+  const isUnknown =
+    totals.gaps.some(({ permanent }) => !permanent) ||
+    totals.matches.some(({ omitted_members }) => omitted_members > 0);
   return (
     <div className="related stack">
-      <SearchCounts totals={totals} label="Similar files" found={similar.length} />
+      <SearchCounts totals={totals} label="Similar files" found={similar.length} countsMembers />
       <SearchProgress search={search} />
       <Gaps gaps={totals.gaps} />
       <FindingsCoverage pages={search.pages} />
       {similar.length === 0 && search.complete && (
-        <EmptyState icon={SearchX} title="No similar files found">
-          No other searched file has {rule.required} of the {strings.length} strings. This does not mean that there are
-          no variants: packed files cannot be compared.
+        <EmptyState icon={isUnknown ? CircleHelp : SearchX} title={isUnknown ? "Unknown" : "No similar files found"}>
+          No other searched file has {rule.required} of the {strings.length} strings
+          {isUnknown && ", but the search is incomplete"}. Packed variants cannot be found.
         </EmptyState>
       )}
       {contents.length > 0 && <Contents contents={contents} rule={rule} />}

@@ -66,6 +66,12 @@ impl Lanes {
         self.break_even
     }
 
+    /// Replaces the measured [`break_even`](Self::break_even), so that a test behaves the same on every CPU.
+    #[must_use]
+    pub fn with_break_even(self, break_even: usize) -> Self {
+        Self { break_even, ..self }
+    }
+
     /// Adds the same number of bytes to each message: the whole blocks of the shortest piece. Returns that number.
     ///
     /// # Panics

@@ -54,7 +54,7 @@ struct Job {
 impl Scene {
     fn new() -> Self {
         let queue = Arc::new(Queue::new(Buffer::new(1 << 20)));
-        queue.lock().unhashed.lanes = Some(Lanes::forced());
+        queue.lock().unhashed.lanes = Some(Lanes::forced().with_break_even(2));
         let seat = Seat::new(Role::Regular, Arc::clone(&queue));
         let pool = Handle { queue, prefilter: true, memory: SegmentMemory::new(1) };
         Self { pool, seat, dir: tempfile::tempdir().unwrap() }

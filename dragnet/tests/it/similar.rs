@@ -53,7 +53,8 @@ fn add_corpora(web: &Web, files: &[(&str, Vec<u8>)]) {
     for number in 0..PLAIN_FILES {
         write(&dir, &format!("pc-9/plain-{number}"), format!("ordinary text {number}").as_bytes());
     }
-    let clean = cluster.write_dir("clean", &[("os/shell", &lines("runtime", 0..2_000))]);
+    let clean = cluster.write_dir("clean", &[]);
+    write(&clean, "os/shell", lines("runtime", 0..2_000).as_bytes());
     for (name, url) in [("files", dir), ("clean", clean)] {
         let settings = json!({ "url": url, "index_percent": 8, "host_pattern": "{host}/" });
         web.admin().put(&format!("/tenants/default/corpora/{name}"), &settings).ok();

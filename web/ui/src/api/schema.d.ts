@@ -881,7 +881,8 @@ export interface paths {
         put?: never;
         /**
          * Undo triage
-         * @description Gives findings the state, note and assignee that they had before a triage request with `undoable`.
+         * @description Gives findings the state, note and assignee that they had before a triage request with `undoable`. A finding with a
+         *     later decision keeps it. A failed request is safe to repeat.
          */
         post: operations["undo_triage"];
         delete?: never;
@@ -2218,7 +2219,8 @@ export interface paths {
         put?: never;
         /**
          * Search for similar files
-         * @description Returns the files that have a third of the strings, including the samples, with their hosts and findings.
+         * @description Returns the files that have enough of the strings of a drafted rule, with their hosts, findings and `shared_strings`.
+         *     The samples are among them. Pages, coverage and the audit record are those of any search.
          */
         post: operations["search_similar_files"];
         delete?: never;
@@ -2238,7 +2240,8 @@ export interface paths {
         put?: never;
         /**
          * Draft a rule for similar files
-         * @description Chooses rare strings that all samples have. Takes up to about 10 s.
+         * @description Chooses rare strings among those that the caller's role may read. Workers read the named files and a random sample of
+         *     the corpora, and the reads are recorded in the audit log. Nothing is stored.
          */
         post: operations["draft_similar_rule"];
         delete?: never;
@@ -3266,21 +3269,26 @@ export interface components {
             /** @description The parts of the document that could not be read. */
             warnings: string[];
         };
-        /** @description The files to draft a rule for. */
+        /** @description The files from which to draft a rule. Each is the SHA-256, SHA-1 or MD5 of a stored file or archive member. */
         DraftSimilarRule: {
-            /** @description The corpora to search. Empty means all of the tenant's corpora. */
+            /** @description The corpora that will be searched. Empty means all of the tenant's corpora. */
             corpora?: string[];
-            /** @description A corpus of harmless files, whose strings the rule must not use. */
+            /** @description A corpus of harmless files, whose strings are left out. Without it, those of unrelated files in `corpora` are. */
             known_good?: string | null;
-            /** @description The hashes of files whose strings the rule must not use. */
+            /** @description The rule has no string of these files. */
             not?: string[];
             /** @description Where some of those files are stored. A file needs a place only if its hash is not recorded yet. */
             places?: components["schemas"]["SimilarPlace"][];
-            /** @description The hashes of the files that the rule must match. */
+            /**
+             * @description The rule has only strings that all of these files have.
+             * @example [
+             *       "44d88612fea8a8f36de82e1278abb02f"
+             *     ]
+             */
             samples: string[];
             /**
              * Format: int32
-             * @description Time limit for checking how rare the strings are.
+             * @description The time limit for sampling files to find common strings. Default: 10.
              */
             seconds?: number | null;
         };
@@ -5920,7 +5928,7 @@ export interface components {
          * @enum {string}
          */
         RelatedBy: "imphash" | "signer" | "pdb_path";
-        /** @description One page of a search for related files. Each item has `findings`. */
+        /** @description One page of a search for related or similar files. Each item has `findings`. */
         RelatedPage: components["schemas"]["SearchPage"] & {
             /** @description Whether the items may have more findings than are listed. */
             findings_coverage: components["schemas"]["FindingsCoverage"];
@@ -6876,7 +6884,7 @@ export interface components {
             member_sha256: string | null;
             /**
              * @description Up to 5 occurrences. `pattern` is `$text`, `$wide`, `$refanged`, `$refanged_wide` or `$hex`, or `$value` in a
-             *     search for related files.
+             *     search for related files. In a search for similar files, `$s1` is the first string.
              */
             occurrences: components["schemas"]["RuleTestPattern"][];
             /**
@@ -6889,8 +6897,8 @@ export interface components {
             /** @description SHA-256 of the stored file. */
             sha256: string;
             /**
-             * @description The ascending indexes of the request's `strings` that the file has. Present only in a search for similar files, and
-             *     absent if an archive had too many matches to tell.
+             * @description In a search for similar files, the positions of the strings that the file has, ascending from 0. Absent if its
+             *     archive has so many matches that they were not kept.
              */
             shared_strings?: number[];
         };
@@ -6947,13 +6955,13 @@ export interface components {
              */
             value: string;
         };
-        /** @description The strings of a drafted rule to search for. */
+        /** @description The strings of a drafted rule. */
         SearchSimilar: {
             /** @description The corpora to search. Empty means all of the tenant's corpora. */
             corpora?: string[];
             /** @description The `next_cursor` of the previous page. */
             cursor?: string | null;
-            /** @description The `strings` of the rule. */
+            /** @description A file must have a third of these, and at least 4. */
             strings: components["schemas"]["SimilarString"][];
         };
         /** @description Identifies a row of the list of rules. */
@@ -7053,22 +7061,19 @@ export interface components {
             /** @description The secret with which the receiver verifies signatures. It cannot be retrieved again. */
             secret: string;
         };
-        /** @description A rule that matches the files that are similar to the samples. */
+        /** @description A rule for the files that are similar to some samples, or the reason why there is none. */
         SimilarDraft: {
-            /**
-             * Format: int64
-             * @description Number of strings that were considered.
-             */
+            /** @description Number of strings among which the rule's were chosen. */
             candidates: number;
-            /** @description Sentences about the limits of the result. */
+            /** @description Circumstances that make the rule less reliable, as sentences. */
             notes: string[];
             rarity: components["schemas"]["SimilarRarity"];
-            /** @description Why there is no rule, and what to do. Null if there is one. */
+            /** @description Why `rule` is null, and what to do. */
             reason: string | null;
             rule: components["schemas"]["SimilarRule"] | null;
             /** @description The SHA-256 of each sample. */
             samples: string[];
-            /** @description The corpora without a content index, which the search reads completely. */
+            /** @description The corpora of which a search must read files that no content index covers. */
             unindexed: components["schemas"]["UnindexedCorpus"][];
         };
         /** @description A stored file that is or contains a sample or a rejected file. */
@@ -7081,38 +7086,38 @@ export interface components {
             /** @description SHA-256 of the sample or the rejected file. */
             sha256: string;
         };
-        /** @description The files in which the candidates were counted. */
+        /** @description The files by which strings were judged to be common. */
         SimilarRarity: {
             /**
              * Format: int64
-             * @description Number of files from which they were sampled.
+             * @description Number of files from which those were drawn.
              */
             files: number;
-            /** @description The known-good corpus, if one was used. */
+            /** @description The corpus that was sampled. Null if the corpora to search were. */
             known_good: string | null;
             /**
              * Format: int64
-             * @description Number of files that were scanned.
+             * @description Number of files that were fully scanned. 0 if too few candidates were left to count them.
              */
             sampled_files: number;
         };
-        /** @description A rule that requires some of the samples' rare strings. */
+        /** @description A rule that matches the files with enough of its strings. */
         SimilarRule: {
             name: string;
-            /**
-             * Format: int64
-             * @description Number of strings that a file must have.
-             */
+            /** @description Number of the strings that a similar file has. */
             required: number;
-            /** @description The YARA source, with the samples as `hash` metadata. */
+            /** @description The YARA source. It matches exactly the files that a search for `strings` finds. */
             source: string;
-            /** @description 4 to 32 strings. */
             strings: components["schemas"]["SimilarString"][];
         };
-        /** @description A string of a drafted rule. */
+        /** @description A string that similar files share. */
         SimilarString: {
+            /**
+             * @description Printable ASCII, without escapes.
+             * @example failed to reach the relay
+             */
             text: string;
-            /** @description Whether the string is in UTF-16LE. */
+            /** @description Whether files store the string as UTF-16LE. */
             wide: boolean;
         };
         /** @description The directory entries that the last complete listing skipped. They are not counted as files. */
@@ -7176,7 +7181,8 @@ export interface components {
         /** @description A finding that an undo left alone. */
         SkippedFinding: {
             id: string;
-            user: string | null;
+            /** @description The user of the later decision, if that is known. */
+            user?: string | null;
         };
         SkippedRule: {
             line: number;
@@ -7409,6 +7415,8 @@ export interface components {
         };
         /** @description The result of a triage request. */
         TriageResponse: {
+            /** @description The steps that `POST /findings/triage/undo` takes. Absent without `undoable`, or if no finding changed. */
+            undo?: components["schemas"]["UndoStep"][];
             /**
              * Format: int64
              * @description Number of findings that were selected and now have the requested values.
@@ -7419,8 +7427,6 @@ export interface components {
              *     are none.
              */
             warnings?: string[];
-            /** @description The steps that `POST /findings/triage/undo` takes. Absent without `undoable`, or if no finding changed. */
-            undo?: components["schemas"]["UndoStep"][];
         };
         /**
          * @description The triage state of a finding. A finding that was never triaged is `new`.
@@ -7429,39 +7435,42 @@ export interface components {
         TriageState: "new" | "in_progress" | "resolved" | "false_positive";
         /** @description The parts of a finding's triage that a user sets. */
         TriageValues: {
-            state: components["schemas"]["TriageState"];
-            note: string;
+            /** @description Empty if the finding is unassigned. */
             assignee: string;
+            note: string;
+            state: components["schemas"]["TriageState"];
         };
         /** @description Undoes a triage request. */
         UndoRequest: {
+            /** @description Steps from the `undo` of a triage response. Send a long list in several requests. */
             steps: components["schemas"]["UndoStep"][];
         };
         /** @description The result of an undo. */
         UndoResponse: {
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description Number of findings that now have their earlier triage.
+             */
             restored: number;
+            /** @description The findings that were left alone, because they have a later decision. */
             skipped: components["schemas"]["SkippedFinding"][];
         };
         /** @description The effect of a triage request on up to 10,000 findings that had the same triage. */
         UndoStep: {
-            ids: string[];
-            before: components["schemas"]["TriageValues"];
             after: components["schemas"]["TriageValues"];
+            before: components["schemas"]["TriageValues"];
+            /** @description The earlier versions of these findings that the request named, and so resolved too. Absent if there are none. */
+            earlier?: string[];
+            ids: string[];
+            /** @description The user who made the change, if that is known. */
             user?: string | null;
         };
-        /** @description A corpus without a content index. */
+        /** @description An estimate of the files that a search reads whatever its strings are. */
         UnindexedCorpus: {
-            /**
-             * Format: int64
-             * @description Their total size.
-             */
+            /** Format: int64 */
             bytes: number;
             corpus: string;
-            /**
-             * Format: int64
-             * @description Number of stored files.
-             */
+            /** Format: int64 */
             files: number;
         };
         /** @description The warning that no destination would receive the findings of some rules. */
@@ -12653,7 +12662,7 @@ export interface operations {
                 headers: {
                     /** @description Number of findings that could not be read. */
                     "Dragnet-Unreadable-Findings"?: number;
-                    /** @description The start of `coverage.warnings`, if there are any. */
+                    /** @description The start of the warnings and hints of `coverage`. */
                     "Dragnet-Warnings"?: string;
                     [name: string]: unknown;
                 };
@@ -13437,7 +13446,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The findings have the requested values. */
+            /** @description Each finding was restored or skipped. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -13473,15 +13482,6 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description An ID matches no finding. Nothing was changed. */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["ErrorResponse"];
-                };
-            };
             /** @description The body stalled */
             408: {
                 headers: {
@@ -13491,7 +13491,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The number of findings is not `expected`, some are still being indexed, or the cluster is being upgraded. */
+            /** @description The cluster is being upgraded. */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -21988,7 +21988,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description There is no corpus, a named corpus is suspended, or no worker can search */
+            /** @description A file or corpus cannot be read, or no worker can compare files */
             409: {
                 headers: {
                     [name: string]: unknown;

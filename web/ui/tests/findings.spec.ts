@@ -290,6 +290,7 @@ test("a note changes no state, and started work outlives its corpus", async ({ p
 
   await page.goto("/");
   await expect(page.getByRole("group", { name: "Open findings" })).toContainText(/^Open findings\s*2/);
+  await page.goto("/corpora");
   await page.getByRole("button", { name: "Remove hosts" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Remove corpus" }).click();
   await expect(page.getByRole("dialog")).toBeHidden();

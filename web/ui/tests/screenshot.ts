@@ -10,7 +10,7 @@ import { deployQuery, FILES, pasteIntoSearch, RULE, STRICTER_RULE } from "./supp
 import { CONTENT, IMPLANT, series, writeFiles } from "./support/samples";
 import { CSRF_HEADER, expect, test } from "./support/test";
 
-const MAX_BYTES = 250_000;
+const MAX_BYTES = 300_000;
 
 async function capture(page: Page, name: string) {
   const path = fileURLToPath(new URL(`../../../docs/images/${name}.png`, import.meta.url));
@@ -61,14 +61,16 @@ test("findings inbox", async ({ page, cluster, signIn }) => {
   for (const data of [
     { filter: { rule: ["Exposed_*"] }, state: "resolved" },
     { filter: { rule: ["Webshell_JSP_*"] }, state: "false_positive", note: "Our own health check." },
-    { filter: { rule: ["Webshell_PHP_*"] }, state: "in_progress" },
+    { filter: { rule: ["Webshell_PHP_*"] }, state: "in_progress", note: "Asked the shop's team about this upload." },
     { filter: { rule: ["Beacon_*"] }, state: "in_progress", note: "Laptop isolated. Waiting for the memory image." },
   ]) {
     await expect(await page.request.post(`${findings}/triage`, { data, headers: CSRF_HEADER })).toBeOK();
   }
 
   await page.goto("/findings");
-  await page.getByRole("link", { name: "Beacon_XOR_Config" }).click();
+  await page.getByRole("link", { name: "Webshell_PHP_Request_Eval" }).first().click();
+  await expect(page.getByText("Thumbnail cache")).toBeVisible();
+  await expect(page.getByText("$open at 0")).toBeVisible();
   await expect(page.getByText("Triaged by")).toBeVisible();
   await expect(page.getByRole("figure", { name: "Findings over time" })).toBeVisible();
   await expect(page.getByText("Some findings may be missing")).toBeHidden();

@@ -13,8 +13,10 @@ pub(crate) fn command_line() -> clap::Command {
     let cli = cli::args::Args::command();
     // The reference lists `up` right after `scan`, because clap sorts commands with equal positions by name.
     let position = cli.find_subcommand("scan").map_or(0, clap::Command::get_display_order);
-    let up = clap::Command::new("up").about("Run a local cluster in the foreground").display_order(position);
-    cli::help::with_groups(cli.subcommand(up::Args::augment_args(up)))
+    // The description comes last, because the doc comment of a flattened struct would replace it.
+    let up = up::Args::augment_args(clap::Command::new("up"));
+    let up = up.about("Run a local cluster in the foreground").long_about(None).display_order(position);
+    cli::help::with_groups(cli.subcommand(up))
 }
 
 fn programs() -> Vec<clap::Command> {
@@ -55,6 +57,17 @@ mod tests {
             assert_eq!(count, 1, "add {name} to one of the groups in cli/src/help.rs:\n{help}");
         }
         assert!(help.contains("\nInvestigate:\n  report ") && help.contains("--cluster"), "{help}");
+    }
+
+    #[test]
+    fn no_command_is_described_by_a_flattened_struct() {
+        let mut commands = BUNDLE.all_command_lines();
+        while let Some(command) = commands.pop() {
+            for about in command.get_about().into_iter().chain(command.get_long_about()) {
+                assert!(!about.to_string().contains("flatten"), "{}: {about}", command.get_name());
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
     }
 
     #[test]

@@ -143,7 +143,7 @@ impl Triage {
             let mut restored = BTreeSet::new();
             for &id in &step.ids {
                 let target = self.target(id, update.state);
-                let current = self.decision(&target);
+                let current = self.decision_to_undo(id, target);
                 let user = current.map(|decision| &decision.user);
                 let is_same_user = step.user.is_none() || user == step.user.as_ref();
                 if step.before.are_those_of(current) {
@@ -168,6 +168,15 @@ impl Triage {
             }
         }
         plan
+    }
+
+    /// Returns the decision that an undo of `id` must still find before it changes `target`.
+    ///
+    /// A false positive returns to its own version of a file, although the decision that replaced it has moved on to
+    /// the version that continued the item. That version stays open.
+    fn decision_to_undo(&self, id: FindingId, target: FindingId) -> Option<&Decision> {
+        let own = self.decision(&target);
+        if own.is_none_or(Decision::is_reset) { self.decision(&self.target(id, None)).or(own) } else { own }
     }
 
     /// Returns the finding whose triage the cluster changes if a request names `id` and sets `state`.
@@ -240,12 +249,36 @@ mod tests {
         assert_eq!(plan.skipped, [(id(4), Some("ada".to_owned())), (id(5), Some("bob".to_owned()))]);
     }
 
-    #[test]
-    fn step_names_the_version_that_the_cluster_changes() {
+    /// Records that finding 2 continues finding 1.
+    fn continue_item(triage: &mut Triage) {
         let links = [(1, Transition::Opened), (2, Transition::Continued)];
         let links = links.map(|(finding, transition)| Link { finding, alert: None, transition, at: None }).to_vec();
-        let mut triage = Triage::default();
         triage.apply(TriageChanges { chains: vec![Chain { links, is_trimmed: false }], ..TriageChanges::default() });
+    }
+
+    #[test]
+    fn false_positive_returns_to_its_version_after_the_file_has_changed() {
+        let mut triage = Triage::default();
+        decide(&mut triage, &[1], TriageState::FalsePositive, "ada");
+        let mut steps = triage.undo_steps(&[id(1)], set_state(TriageState::InProgress));
+        decide(&mut triage, &[1], TriageState::InProgress, "ada");
+        triage.set_undo_user(&mut steps);
+        continue_item(&mut triage);
+        decide(&mut triage, &[2], TriageState::InProgress, "ada");
+        decide(&mut triage, &[1], TriageState::New, "dragnet");
+
+        let plan = triage.plan_undo(&steps);
+        assert_eq!(plan.updates, [(set_state(TriageState::FalsePositive), vec![id(1)])]);
+        assert_eq!(plan.warning(), None);
+
+        decide(&mut triage, &[2], TriageState::Resolved, "bob");
+        assert_eq!(triage.plan_undo(&steps).skipped, [(id(1), Some("bob".to_owned()))]);
+    }
+
+    #[test]
+    fn step_names_the_version_that_the_cluster_changes() {
+        let mut triage = Triage::default();
+        continue_item(&mut triage);
         let changed = |state: TriageState| triage.undo_steps(&[id(1)], set_state(state)).remove(0).ids;
         assert_eq!(changed(TriageState::Resolved), [id(2)]);
         assert_eq!(changed(TriageState::FalsePositive), [id(1)]);

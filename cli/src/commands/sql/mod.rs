@@ -109,9 +109,9 @@ async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrup
     }
     let rows = rows?;
     let mut terms = terms::of(text);
-    // A count of nothing is still a row. Checking a hash's form takes no request, and names belong to one tenant.
+    // A count of nothing is still a row. Checking a value's form takes no request, and names belong to one tenant.
     if rows > 0 || !matches!(options.scope, Scope::Tenant) {
-        terms.retain(|term| matches!(term, Term::Sha256(_) | Term::FindingId(_)));
+        terms.retain(|term| matches!(term, Term::Sha256(_) | Term::FindingId(_) | Term::OneOf { .. }));
     }
     if !terms.is_empty() {
         ctx.out.flush()?;

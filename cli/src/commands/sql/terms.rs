@@ -1,6 +1,9 @@
 //! Finds the conditions of a query that compare a well-known column with strings, to explain an empty result.
 
-use client::hints::Term;
+use std::collections::HashSet;
+
+use client::{hints::Term, triage::TriageState};
+use types::Severity;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Token {
@@ -20,8 +23,10 @@ pub(super) fn of(query: &str) -> Vec<Term> {
     if tokens.contains(&Word("collate".to_owned())) {
         return terms;
     }
+    let aliases = aliases(&tokens);
     for start in 0..tokens.len() {
         match &tokens[start..] {
+            [Word(column), ..] if aliases.contains(column.as_str()) => {}
             [Word(column), Symbol('='), Text(value), rest @ ..]
             | [Word(column), Symbol('='), Symbol('='), Text(value), rest @ ..]
                 if rest.first() != Some(&Symbol('|')) =>
@@ -41,6 +46,19 @@ pub(super) fn of(query: &str) -> Vec<Term> {
         }
     }
     terms
+}
+
+/// Returns the names that a query defines with `AS`. Such a column can have any values.
+fn aliases(tokens: &[Token]) -> HashSet<&str> {
+    let mut names = HashSet::new();
+    for pair in tokens.windows(2) {
+        if let [Token::Word(keyword), Token::Word(name)] = pair
+            && keyword == "as"
+        {
+            names.insert(name.as_str());
+        }
+    }
+    names
 }
 
 /// Splits a query, and drops its comments, its white space and the quotes around names.
@@ -80,7 +98,9 @@ fn term(column: &str, value: &str) -> Option<Term> {
     let text = value.to_owned();
     Some(match column {
         "sha256" | "member_sha256" => Term::Sha256(text),
-        "finding_id" => Term::FindingId(text),
+        "finding_id" | "item_id" | "alert_id" | "latest_id" => Term::FindingId(text),
+        "triage_state" => Term::OneOf { text, values: TriageState::ALL.map(|state| state.to_string()).to_vec() },
+        "severity_level" => Term::OneOf { text, values: Severity::ALL.map(|level| level.to_string()).to_vec() },
         "rule" if value.contains(['*', '%']) => Term::Exact(text),
         "rule" => Term::Rule(value.parse().ok()?),
         "ruleset" => Term::Ruleset(text),
@@ -107,6 +127,18 @@ mod tests {
     fn each_string_in_a_list_counts() {
         let query = "select corpus IN ('a', 'b'), 'c', ruleset not in ('d') from findings";
         assert_eq!(of(query), [Term::Corpus("a".into()), Term::Corpus("b".into())]);
+    }
+
+    #[test]
+    fn column_that_the_query_defines_does_not_count() {
+        let query = "select substr(sha256, 1, 2) AS sha256 from findings where sha256 = 'ab' and item_id = 'c'";
+        assert_eq!(of(query), [Term::FindingId("c".into())]);
+    }
+
+    #[test]
+    fn column_with_fixed_values_has_them_all() {
+        let values = ["new", "in_progress", "resolved", "false_positive"].map(String::from).to_vec();
+        assert_eq!(of("select 1 where triage_state = 'open'"), [Term::OneOf { text: "open".into(), values }]);
     }
 
     #[test]

@@ -31,6 +31,10 @@ pub(super) fn problem(term: &Term) -> Option<String> {
             quote(text)
         )),
         Term::Exact(_) => None,
+        Term::OneOf { text, values } if !values.contains(text) => {
+            Some(format!("{} matches nothing; use one of {}", quote(text), values.join(", ")))
+        }
+        Term::OneOf { .. } => None,
         Term::Path(text) => path_problem(text, "paths"),
         Term::Text(text) => path_problem(text, "paths and notes"),
         Term::Note(text) => literal_problem(text, "notes"),
@@ -227,6 +231,7 @@ mod tests {
             (Term::Text(format!("{}g", hex(63))), "'g' is not a hex digit"),
             (Term::Content("a.*b".into()), "the contents of files"),
             (Term::Exact("*.php".into()), "use GLOB"),
+            (Term::OneOf { text: "High".into(), values: vec!["low".into(), "high".into()] }, "one of low, high"),
             (Term::Host("ws-*".into()), "whole host names"),
             (range(5, Some(5), 9), "is empty"),
             (range(10, None, 9), "in the future"),
@@ -251,6 +256,7 @@ mod tests {
             Term::Content("Are you sure?".into()),
             Term::Content("IPC$".into()),
             Term::Host("ws-01".into()),
+            Term::OneOf { text: "high".into(), values: vec!["low".into(), "high".into()] },
             range(5, Some(6), 9),
             range(5, None, 0),
         ] {

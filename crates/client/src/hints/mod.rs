@@ -41,6 +41,11 @@ pub enum Term {
     Hash(String),
     /// Text that must equal a whole value, as after `=` in SQL.
     Exact(String),
+    /// Text that must equal one of a fixed set of values.
+    OneOf {
+        text: String,
+        values: Vec<String>,
+    },
     /// Text in a path.
     Path(String),
     /// Text in a note.

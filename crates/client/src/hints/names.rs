@@ -11,6 +11,9 @@ use crate::{
     names::{key_name, unknown},
 };
 
+/// Only the current rulesets are read, but unfinished work outlives its rule.
+const REMOVED_RULES: &str = "If the rule was removed, `dragnet findings --open` still lists work that was started";
+
 /// Adds a hint for each term that names nothing. The caller may cancel this and keep the hints so far.
 pub(super) async fn check(cluster: &Cluster, catalogs: &dyn Catalogs, terms: &[Term], hints: &mut Vec<Hint>) {
     if let Ok(found) = check_assignees(cluster, terms).await {
@@ -91,7 +94,7 @@ fn check_rules(term: &Term, rules: &[&str], private: &[&str], tags: &[&str]) -> 
         Term::Tag(tag) if !tags.contains(&tag.as_str()) => {
             let advice = match tags.iter().find(|other| other.eq_ignore_ascii_case(tag)) {
                 Some(other) => format!("case matters, so use {other}"),
-                None => "check its spelling".to_owned(),
+                None => format!("check its spelling. {REMOVED_RULES}"),
             };
             Some(Hint::new(format!("no ruleset has a rule with the tag {}; {advice}", quote(tag))))
         }
@@ -117,7 +120,7 @@ fn check_rule(glob: &Glob, rules: &[&str], private: &[&str]) -> Option<Hint> {
     let similar = first_match(&pattern, rules).or_else(|| first_match(&format!("*{pattern}*"), rules));
     let advice = match similar {
         Some(rule) => format!("the whole name must match, and case matters, as in {rule}"),
-        None => "check its spelling, or use * for a part of the name".to_owned(),
+        None => format!("check its spelling, or use * for a part of the name. {REMOVED_RULES}"),
     };
     let message = format!("no ruleset has a rule named {}; {advice}", quote(glob.as_str()));
     Some(Hint { message, rule: similar.map(str::to_owned) })
@@ -148,6 +151,7 @@ mod tests {
         assert_eq!(rule("eval_2").unwrap().rule.as_deref(), Some("PHP_Eval_2"));
         assert!(rule("is_php").unwrap().message.contains("private"));
         assert_eq!(rule("asp").unwrap().rule, None);
+        assert!(rule("asp").unwrap().message.contains("--open"));
         assert_eq!(hint(&Term::Text("php_eval".into())).unwrap().rule.as_deref(), Some("PHP_Eval"));
         assert_eq!(hint(&Term::Text("php".into())), None);
     }

@@ -18,6 +18,12 @@ const MIN_BYTES: usize = 3;
 const MAX_BYTES: usize = 16;
 /// Maximum number of case-insensitive letters per pattern. 4 letters expand to 16 combinations of upper and lower case.
 const MAX_LETTERS: usize = 4;
+/// The cost of a pattern whose first byte is below 0x10, as a frequency per file position.
+///
+/// The searcher (Teddy) tests the high and the low halves of a few bytes separately, for several patterns at once. If no
+/// first byte has a high half of 0, runs of zeros always fail that test. Otherwise they can pass it at every position,
+/// which makes the search of programs up to 30 times slower.
+const LOW_START_COST: f64 = 1e-4;
 
 /// A fast test for ruling out files when there are few literals. It searches for a substring (pattern) of each literal.
 /// A file that contains none of them cannot match any unit.
@@ -80,8 +86,9 @@ fn rarest_substring(literal: &Literal) -> Option<Vec<Vec<u8>>> {
             return None;
         }
         let folded: Vec<_> = literal.bytes[piece.clone()].iter().map(|byte| fold_byte(*byte)).collect();
+        let start_cost = if literal.bytes[piece.start] < 0x10 { LOW_START_COST } else { 0.0 };
         // Each additional pattern slows down the whole search.
-        Some(frequency(&folded) + 1e-7 * f64::from(1_u32 << letters))
+        Some(frequency(&folded) + start_cost + 1e-7 * f64::from(1_u32 << letters))
     };
     let costs = pieces.filter_map(|piece| Some((cost(&piece)?, piece)));
     let (_, piece) = costs.min_by(|one, other| one.0.total_cmp(&other.0))?;
@@ -101,4 +108,27 @@ fn case_variants(bytes: &[u8], mask: &[u8]) -> Vec<Vec<u8>> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn patterns(bytes: &[u8]) -> Vec<Vec<u8>> {
+        rarest_substring(&Literal { bytes: bytes.to_vec(), mask: vec![0xff; bytes.len()] }).unwrap()
+    }
+
+    #[test]
+    fn pattern_of_a_wide_string_starts_with_a_letter() {
+        for text in ["Software\\Microsoft\\Windows", "cmd.exe /c ping", "GetProcAddress", "the quiz", "Content-Type"] {
+            let wide: Vec<u8> = text.bytes().flat_map(|byte| [byte, 0]).collect();
+            let [pattern] = &patterns(&wide)[..] else { panic!("{text} has several patterns") };
+            assert_ne!(pattern[0], 0, "{text}");
+        }
+    }
+
+    #[test]
+    fn literal_of_low_bytes_still_has_a_pattern() {
+        assert_eq!(patterns(&[1, 9, 4]), [[1, 9, 4]]);
+    }
 }

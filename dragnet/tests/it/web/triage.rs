@@ -88,6 +88,11 @@ fn undo_restores_each_finding_unless_it_has_a_later_decision() {
     web.login("analyst", Some("default")).post(&triage, &json!({"ids": [later], "state": "resolved"})).ok();
 
     web.login("viewer", Some("default")).post(&undo, &request).error(403);
+    for values in ["before", "after"] {
+        let mut too_long = request.clone();
+        too_long["steps"][0][values]["note"] = json!("x".repeat(2001));
+        assert!(admin.post(&undo, &too_long).error(400).contains("at most 2000"));
+    }
     // The second request is a retry.
     for _ in 0..2 {
         let expected = json!({"restored": 2, "skipped": [{"id": later, "user": "analyst"}]});

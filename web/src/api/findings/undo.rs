@@ -119,7 +119,7 @@ pub(super) async fn finish(scope: &Scope, mut steps: Vec<findings_index::UndoSte
 
 impl UndoStep {
     fn parse(self) -> Result<findings_index::UndoStep, ApiError> {
-        if self.before.note.chars().count() > MAX_NOTE_CHARS {
+        if [&self.before, &self.after].iter().any(|values| values.note.chars().count() > MAX_NOTE_CHARS) {
             return Err(ApiError::invalid(format!("note must be at most {MAX_NOTE_CHARS} characters long")));
         }
         let ids = parse_ids(&self.ids)?;

@@ -22,7 +22,7 @@ const MAX_LETTERS: usize = 4;
 ///
 /// The searcher (Teddy) tests the high and the low halves of a few bytes separately, for several patterns at once. If no
 /// first byte has a high half of 0, runs of zeros always fail that test. Otherwise they can pass it at every position,
-/// which makes the search of programs up to 30 times slower.
+/// which can make the search of programs over 10 times slower.
 const LOW_START_COST: f64 = 1e-4;
 
 /// A fast test for ruling out files when there are few literals. It searches for a substring (pattern) of each literal.

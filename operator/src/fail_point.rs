@@ -7,7 +7,7 @@
 use std::sync::OnceLock;
 
 /// Exit code of a process that reached a fail point.
-pub const EXIT_CODE: i32 = 70;
+pub const EXIT_CODE: u8 = 70;
 
 macro_rules! points {
     ($($constant:ident = $name:literal: $meaning:literal),+ $(,)?) => {
@@ -55,17 +55,17 @@ pub fn enable(points: Vec<&'static str>) {
     let _ = ENABLED.set(points);
 }
 
-/// Exits the process if `point` is enabled.
+/// Logs `point` and exits the process, if the point is enabled.
 pub fn hit(point: &'static str) {
     if ENABLED.get().is_some_and(|enabled| enabled.contains(&point)) {
         tracing::error!(point, "fail point reached");
-        std::process::exit(EXIT_CODE);
+        telemetry::exit::now(EXIT_CODE);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{collections::BTreeSet, env, process::Command};
 
     use super::*;
 
@@ -76,5 +76,26 @@ mod tests {
         assert_eq!(parse("after-join, after-found"), Ok(vec![AFTER_JOIN, AFTER_BOOTSTRAP]));
         assert_eq!(parse("after-join,after-lunch"), Err("after-lunch".to_owned()));
         assert_eq!(parse("all").unwrap().len(), ALL.len());
+    }
+
+    /// The test starts itself as a child process, which queues more lines than a pipe holds and then hits a fail point.
+    #[test]
+    fn fail_point_is_logged_before_the_exit() {
+        const IS_CHILD: &str = "DRAGNET_TEST_FAIL_POINT_CHILD";
+        if env::var_os(IS_CHILD).is_some() {
+            let _telemetry = telemetry::init(&telemetry::Args::default());
+            enable(vec![AFTER_JOIN]);
+            telemetry::output::write_stderr("an earlier line\n".repeat(60_000).as_bytes());
+            hit(AFTER_PROMOTE);
+            hit(AFTER_JOIN);
+            return;
+        }
+        let name = "fail_point::tests::fail_point_is_logged_before_the_exit";
+        let mut command = Command::new(env::current_exe().unwrap());
+        let output = command.args(["--exact", name]).env(IS_CHILD, "1").output().unwrap();
+        assert_eq!(output.status.code(), Some(EXIT_CODE.into()));
+        let log = String::from_utf8(output.stderr).unwrap();
+        let last_line = log.lines().last().unwrap_or_default();
+        assert!(last_line.contains("fail point reached") && last_line.contains(AFTER_JOIN), "{last_line}");
     }
 }

@@ -19,7 +19,7 @@ const NO_BREAK_SPACE: char = '\u{e000}';
 /// Parses a command line whose first item is the program name. On a usage error or a request for help, prints the error
 /// or the help and exits.
 pub fn parse<A: Parser>(args: impl IntoIterator<Item = OsString>) -> A {
-    try_parse(args).unwrap_or_else(|error| std::process::exit(print(&error).into()))
+    try_parse(args).unwrap_or_else(|error| crate::exit::now(print(&error)))
 }
 
 /// Parses a command line without exiting. Pass the error to [`print()`].

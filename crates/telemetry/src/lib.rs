@@ -26,7 +26,6 @@ pub use build::build_info;
 pub use chain::chain;
 pub use exposition::exposition;
 pub use listen::{bind_any, listen};
-pub use output::flush;
 #[cfg(feature = "traces")]
 pub use traced::{Traced, init_traced};
 
@@ -49,6 +48,13 @@ pub mod exit {
     pub const FAILURE: u8 = 1;
     /// The command line or the configuration is wrong. 64 is `EX_USAGE` of BSD's `sysexits.h`.
     pub const USAGE: u8 = 64;
+
+    /// Ends the process without running destructors, after waiting up to 2 s for the queued log lines.
+    #[expect(clippy::exit, reason = "the log is flushed")]
+    pub fn now(code: u8) -> ! {
+        crate::output::flush();
+        std::process::exit(code.into())
+    }
 }
 
 /// A handle showing that logging is initialized. `main` uses it to report a fatal error. Dropping it flushes the log.

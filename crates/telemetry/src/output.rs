@@ -67,7 +67,7 @@ pub fn write_stderr(lines: &[u8]) {
     write(lines, Importance::Ordinary);
 }
 
-/// Waits up to 2 s for the queued lines. Call this before `process::exit`.
+/// Waits up to 2 s for the queued lines.
 pub fn flush() {
     if let Some(queue) = queue() {
         queue.flush();

@@ -6,7 +6,7 @@
 //! by the share of a core that a thread gets, so a loop that lacks CPU time gets longer.
 
 use std::{
-    fs, io, process,
+    fs, io,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -103,9 +103,8 @@ impl Watchdog {
                 (Verdict::Healthy, false) | (Verdict::Stalled, true) => {}
                 (Verdict::Exit, _) => {
                     tracing::error!(kind, seconds, "exiting because this member has stalled; check the disk of --dir");
-                    telemetry::flush();
                     // An orderly shutdown would wait for the loop. All acknowledged entries are on disk.
-                    process::exit(telemetry::exit::FAILURE.into());
+                    telemetry::exit::now(telemetry::exit::FAILURE);
                 }
             }
         }

@@ -163,7 +163,8 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
             return Ok(());
         }
         let missed: Vec<_> = points.iter().filter(|point| !self.reached.contains(**point)).collect();
-        bail!("the operator did not crash at {missed:?}; reached so far: {:?}", self.reached)
+        let crashes = self.exited.len();
+        bail!("the operator reported no crash at {missed:?}; its {crashes} crashes named {:?}", self.reached)
     }
 
     fn wait_for(&mut self, description: &str, poll: impl Fn(&TestContext<'_>) -> Result<Option<()>>) -> Result<()> {

@@ -2,7 +2,8 @@
 //!
 //! Clocks of different machines are never compared. A standby takes over once it has seen no renewal for a full lease
 //! duration (the term). The leader stops acting before then, because its timer starts earlier: just before it sends a
-//! renewal, rather than when the renewal becomes visible.
+//! renewal, rather than when the renewal becomes visible. The term is the one that the holder wrote to the Lease, because
+//! the replicas' settings differ while a change to them is rolled out.
 //!
 //! Writes are a compare-and-swap on the resource version, so only one of two concurrent writers wins.
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 /// Leader election timeouts, all derived from the lease duration (`term`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timeouts {
-    /// Lease duration. A replica considers the Lease expired after seeing no renewal for this long on its own clock.
+    /// Lease duration. Other replicas consider the Lease expired after seeing no renewal for this long on their clocks.
     pub(crate) term: Duration,
     /// Time without a successful renewal after which the leader stops acting. This is shorter than the lease duration,
     /// to allow for clock drift and shutdown.
@@ -39,6 +40,8 @@ pub(crate) struct LeaseState {
     /// Resource version of the Lease, which changes with every write.
     pub(crate) version: String,
     pub(crate) transitions: i32,
+    /// The holder's lease duration, if the Lease states one.
+    pub(crate) term: Option<Duration>,
 }
 
 /// Election state of one replica. Times are measured on the replica's own clock, from an arbitrary starting point.
@@ -101,12 +104,13 @@ impl Election {
         match &self.observed {
             None => Step::Create,
             Some((lease, since)) => {
+                let expires_at = *since + lease.term.unwrap_or(self.timeouts.term);
                 // A Lease that already has this replica's identity can be taken immediately, because no other replica
                 // uses that identity.
-                if lease.holder.is_empty() || lease.holder == self.identity || now >= *since + self.timeouts.term {
+                if lease.holder.is_empty() || lease.holder == self.identity || now >= expires_at {
                     Step::Write { version: lease.version.clone(), transitions: lease.transitions.saturating_add(1) }
                 } else {
-                    Step::Wait { until: *since + self.timeouts.term }
+                    Step::Wait { until: expires_at }
                 }
             }
         }
@@ -145,7 +149,7 @@ mod tests {
     }
 
     fn held_by(holder: &str, version: &str) -> LeaseState {
-        LeaseState { holder: holder.to_owned(), version: version.to_owned(), transitions: 3 }
+        LeaseState { holder: holder.to_owned(), version: version.to_owned(), transitions: 3, term: Some(secs(30)) }
     }
 
     #[test]
@@ -166,6 +170,15 @@ mod tests {
         election.record_read(secs(129), Some(held_by("b", "2")));
         assert_eq!(election.step(secs(131)), Step::Wait { until: secs(159) });
         assert_eq!(election.step(secs(159)), Step::Write { version: "2".to_owned(), transitions: 4 });
+    }
+
+    #[test]
+    fn lease_expires_after_the_term_of_its_holder() {
+        for (term, until) in [(Some(60), 160), (Some(6), 106), (None, 130)] {
+            let mut election = election_for_a();
+            election.record_read(secs(100), Some(LeaseState { term: term.map(secs), ..held_by("b", "1") }));
+            assert_eq!(election.step(secs(101)), Step::Wait { until: secs(until) });
+        }
     }
 
     #[test]

@@ -206,9 +206,11 @@ impl Leadership {
 
 fn lease_state(lease: &Lease) -> LeaseState {
     let spec = lease.spec.as_ref();
+    let seconds = spec.and_then(|spec| u64::try_from(spec.lease_duration_seconds?).ok());
     LeaseState {
         holder: spec.and_then(|spec| spec.holder_identity.clone()).unwrap_or_default(),
         version: lease.resource_version().unwrap_or_default(),
         transitions: spec.and_then(|spec| spec.lease_transitions).unwrap_or(0),
+        term: seconds.map(Duration::from_secs),
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::election::{Election, LeaseState, Step, Timeouts};
 
-const TERM: Duration = Duration::from_secs(30);
+/// The replicas' lease durations in seconds. They differ, as they do while a new `leaseSeconds` is rolled out.
+const TERMS: [u64; 3] = [30, 30, 12];
 
 /// A small seeded random number generator. A failing test prints the seed, so that the failure can be reproduced.
 struct Rng(u64);
@@ -26,23 +27,24 @@ struct Server {
 }
 
 impl Server {
-    fn create(&mut self, holder: &str) -> Option<LeaseState> {
+    fn create(&mut self, holder: &str, term: Duration) -> Option<LeaseState> {
         if self.lease.is_some() {
             return None;
         }
-        Some(self.put(holder, 1))
+        Some(self.put(holder, term, 1))
     }
 
-    fn write(&mut self, holder: &str, version: &str, transitions: i32) -> Option<LeaseState> {
+    fn write(&mut self, holder: &str, term: Duration, version: &str, transitions: i32) -> Option<LeaseState> {
         if self.lease.as_ref()?.version != version {
             return None;
         }
-        Some(self.put(holder, transitions))
+        Some(self.put(holder, term, transitions))
     }
 
-    fn put(&mut self, holder: &str, transitions: i32) -> LeaseState {
+    fn put(&mut self, holder: &str, term: Duration, transitions: i32) -> LeaseState {
         self.writes += 1;
-        let lease = LeaseState { holder: holder.to_owned(), version: self.writes.to_string(), transitions };
+        let lease =
+            LeaseState { holder: holder.to_owned(), version: self.writes.to_string(), transitions, term: Some(term) };
         self.lease = Some(lease.clone());
         lease
     }
@@ -86,7 +88,7 @@ impl Replica {
     fn new(index: usize, rng: &mut Rng) -> Self {
         let name = format!("replica-{index}");
         Self {
-            election: Election::new(name.clone(), Timeouts::from_term(TERM)),
+            election: Election::new(name.clone(), Timeouts::from_term(Duration::from_secs(TERMS[index]))),
             name,
             offset: rng.below(10_000_000),
             rate: 970 + rng.below(61),
@@ -106,7 +108,7 @@ impl Replica {
 fn run(seed: u64) -> usize {
     let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let mut server = Server::default();
-    let mut replicas: Vec<Replica> = (0..3).map(|index| Replica::new(index, &mut rng)).collect();
+    let mut replicas: Vec<Replica> = (0..TERMS.len()).map(|index| Replica::new(index, &mut rng)).collect();
     let mut leader_steps = 0;
     for tick in 0..6000_u64 {
         let now = tick * 100;
@@ -137,7 +139,7 @@ fn step_replica(replica: &mut Replica, now: u64, server: &mut Server, rng: &mut 
     if let Some(at) = replica.restart_at {
         if now >= at {
             replica.restart_at = None;
-            replica.election = Election::new(replica.name.clone(), Timeouts::from_term(TERM));
+            replica.election = Election::new(replica.name.clone(), replica.election.timeouts());
         }
         return;
     }
@@ -188,9 +190,10 @@ fn deliver(replica: &mut Replica, now: u64, server: &mut Server) {
     let Some(pending_write) = replica.pending_write.take_if(|pending_write| now >= pending_write.delivered) else {
         return;
     };
+    let term = replica.election.timeouts().term;
     let lease = match &pending_write.step {
-        Step::Create => server.create(&pending_write.holder),
-        Step::Write { version, transitions } => server.write(&pending_write.holder, version, *transitions),
+        Step::Create => server.create(&pending_write.holder, term),
+        Step::Write { version, transitions } => server.write(&pending_write.holder, term, version, *transitions),
         Step::Wait { .. } | Step::Lost => None,
     };
     if !pending_write.lost && pending_write.holder == replica.name {

@@ -68,6 +68,10 @@ pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> 
         let missing = plural(receipt.missing_files, "file");
         lines.push(format!("  not confirmed gone: {missing}; files that the next listing finds are rescanned"));
     }
+    if receipt.changing_files > 0 {
+        let changing = client::findings::incomplete::changing_files(receipt.changing_files);
+        lines.push(format!("  {changing}; the outcomes are those of earlier versions"));
+    }
     if receipt.not_listed.total() > 0 {
         let skipped_text = skipped::text(receipt.not_listed);
         lines.push(format!("  not listed: {skipped_text} (dragnet corpus show {})", receipt.corpus));

@@ -37,6 +37,8 @@ pub struct Receipt<'a> {
     /// the hunt is caught up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listing_overdue_since_ms: Option<u64>,
+    /// Number of files that are counted under the outcome of an earlier version, because their rescans are backed off.
+    pub changing_files: u64,
     /// Number of matched files that were not fully scanned. They do not add to the receipt's total.
     pub partly_scanned: u64,
     /// Files for which only some rules have a result. These files are already counted under their outcomes, so they do
@@ -117,6 +119,7 @@ impl<'a> Receipt<'a> {
             not_listed: hunt.skipped.unwrap_or_default().into(),
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
             listing_overdue_since_ms: hunt.listing_overdue_since_ms,
+            changing_files: hunt.changing_files,
             partly_scanned: hunt.partly_scanned,
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),

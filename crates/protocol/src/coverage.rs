@@ -51,6 +51,7 @@ impl Kind {
             | Self::DeletedFiles
             | Self::DeletedContents
             | Self::ContainerBytes
+            | Self::ChangingFiles
             | Self::LostRecords
             | Self::Excluded
             | Self::Symlinks
@@ -146,9 +147,15 @@ impl v1::AnswerCoverage {
         }
         let v1::Skipped { special, symlinks, unreadable, vanished, filtered } = corpus.skipped.unwrap_or_default();
         let unopened = if subject == Subject::Contents && corpus.archives.is_none() { present } else { 0 };
+        // A change leaves a file's path as it is, but not the names of its members.
+        let changing = match &corpus.discovery {
+            Some(discovery) if subject == Subject::Contents => discovery.changing_files,
+            Some(_) | None => 0,
+        };
         for (kind, count) in [
             (Kind::UnreadableEntries, unreadable),
             (Kind::QueuedEvents, corpus.discovery.as_ref().map_or(0, |discovery| discovery.queued_keys)),
+            (Kind::ChangingFiles, changing),
             (Kind::ArchivesOff, unopened),
             (Kind::Excluded, filtered),
             (Kind::Symlinks, symlinks),

@@ -1,6 +1,11 @@
 //! Tests that look-ups, searches, file pages and rule tests report the same gaps and verdicts.
 
-use std::{fs, os::unix::fs::symlink, process::Command};
+use std::{
+    fs::{self, OpenOptions},
+    io::Write as _,
+    os::unix::fs::symlink,
+    process::Command,
+};
 
 use serde_json::{Value, json};
 use types::Digest;
@@ -63,6 +68,34 @@ fn permanent_gaps_are_counted_and_a_failed_listing_makes_every_answer_unknown() 
 
     fs::rename(&away, &mail).unwrap();
     eventually("the listing recovers", || cluster.run(&["lookup", &absent]).status.success());
+}
+
+#[test]
+fn answers_and_receipts_count_a_file_whose_rescan_is_backed_off() {
+    let cluster = Cluster::start();
+    let files = cluster.write_dir("files", &[("log", "started"), ("note", "present")]);
+    cluster.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "200ms"]);
+    let rules = cluster.write_dir("words", &[("words.yar", "rule never { strings: $a = \"needle\" condition: $a }")]);
+    cluster.ok(&["rules", "push", rules.to_str().unwrap()]);
+    let absent = sha256(ABSENT);
+    let summary = || run(&cluster, &["lookup", &absent]).1.pop().unwrap()["summary"].take();
+    let receipt = || run(&cluster, &["receipt"]).1.remove(0);
+    let grow = || OpenOptions::new().append(true).open(files.join("log")).unwrap().write_all(b"a line\n").unwrap();
+
+    let gap = eventually("a look-up counts the log", || {
+        grow();
+        summary()["gaps"].as_array().unwrap().iter().find(|gap| gap["kind"] == "changing_files").cloned()
+    });
+    assert_eq!(gap["message"], "1 frequently changing file not rescanned yet in corpus files");
+    assert_eq!((&gap["count"], &gap["permanent"]), (&json!(1), &json!(true)));
+    eventually("the receipt counts the log", || {
+        grow();
+        receipt()["changing_files"] == 1
+    });
+
+    cluster.wait_until_stored("files");
+    eventually("nothing is counted", || receipt()["changing_files"] == 0);
+    assert!(!kinds(&summary()).contains(&"changing_files"));
 }
 
 #[test]

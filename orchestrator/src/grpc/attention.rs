@@ -4,7 +4,7 @@ use protocol::v1;
 use scheduling::{Stall, StallPhase, StalledWork, State};
 use types::{CorpusId, RulesetId, RulesetVersion, Timestamp};
 
-use crate::metrics::Stalls;
+use crate::metrics::{ChangingFiles, Stalls};
 
 pub(super) fn stalls_of(stalls: &Stalls, corpus: CorpusId, now: Timestamp) -> Vec<v1::Stall> {
     stalls.of(corpus).into_iter().map(|stall| message(stall, now)).collect()
@@ -31,11 +31,21 @@ fn message(Stall { corpus: _, work, phase, since, worker, lost_jobs }: Stall, no
 
 /// Flags the active hunts whose corpus has a stalled listing. Their state does not change.
 pub(super) fn flag_overdue_listings(stalls: &Stalls, hunts: &mut [v1::Hunt]) {
-    for hunt in hunts.iter_mut().filter(|hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp))
-    {
+    for hunt in active(hunts) {
         let listing = stalls.of(CorpusId(hunt.corpus_id)).into_iter().find(|stall| stall.work == StalledWork::Listing);
         hunt.listing_overdue_since_ms = listing.map(|stall| stall.since.0);
     }
+}
+
+/// Sets [`v1::Hunt::changing_files`] of the active hunts. Their state does not change.
+pub(super) fn count_changing_files(changing: &ChangingFiles, hunts: &mut [v1::Hunt]) {
+    for hunt in active(hunts) {
+        hunt.changing_files = changing.get(CorpusId(hunt.corpus_id));
+    }
+}
+
+fn active(hunts: &mut [v1::Hunt]) -> impl Iterator<Item = &mut v1::Hunt> {
+    hunts.iter_mut().filter(|hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp))
 }
 
 /// Sets [`v1::Hunt::unscanned_without_action`] of the current hunts.

@@ -255,6 +255,7 @@ impl scan_server::Scan for Service {
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         views::flag_awaited_datasets(&state, &self.0.metrics.sessions, &mut response.hunts);
         super::attention::flag_overdue_listings(&self.0.metrics.sessions.stalls, &mut response.hunts);
+        super::attention::count_changing_files(&self.0.metrics.changing_files, &mut response.hunts);
         if count_without_action {
             super::attention::count_without_action(&state, &mut response.hunts);
         }
@@ -309,6 +310,7 @@ impl scan_server::Scan for Service {
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 views::flag_awaited_datasets(&state, &node.metrics.sessions, &mut hunts.hunts);
                 super::attention::flag_overdue_listings(&node.metrics.sessions.stalls, &mut hunts.hunts);
+                super::attention::count_changing_files(&node.metrics.changing_files, &mut hunts.hunts);
                 node.read_budgets.explain(&mut hunts.hunts);
                 let progress = node.metrics.sessions.progress.add_to(&state, &mut hunts.hunts);
                 redactor.hunts(&state, &mut hunts.hunts);

@@ -3,7 +3,7 @@
 //! After a few changes in a row, a file's next version is stored only after half the time for which the file has been
 //! changing, or as soon as it stops changing. This is leader policy and is not replicated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
 use scheduling::State;
@@ -120,25 +120,42 @@ impl RescanBackoff {
         Some(v1::RescanBackoff { files: files.collect(), missing: missing.collect() })
     }
 
-    /// Returns the keys whose postponed version can now be stored, and forgets the files that have stopped changing.
+    /// Returns the keys whose postponed version can now be stored.
     pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<(CorpusId, Vec<Vec<u8>>)> {
         let mut due = Vec::new();
-        self.corpora.retain(|id, Files { by_key, bytes }| {
+        for (id, files) in &mut self.corpora {
             let mut keys = Vec::new();
-            by_key.retain(|key, file| {
+            for (key, file) in &mut files.by_key {
                 let is_waiting = file.postponed.is_some() && now >= file.look_up_at;
                 if is_waiting && (file.has_settled(now) || !file.is_backed_off(now)) {
                     file.look_up_at = now.plus_ms(LOOK_UP_RETRY_MS);
                     keys.push(key.clone());
                 }
-                let is_recent = now < file.changed_at.plus_ms(FORGET_AFTER_MS);
-                *bytes -= if is_recent { 0 } else { key.len() + FILE_OVERHEAD };
-                is_recent
-            });
+            }
             due.extend((!keys.is_empty()).then_some((*id, keys)));
+        }
+        due
+    }
+
+    /// Forgets the files that have stopped changing. Returns the corpora in which such a file's version was not stored.
+    pub(super) fn forget_unchanged(&mut self, now: Timestamp) -> BTreeSet<CorpusId> {
+        let mut outdated = BTreeSet::new();
+        self.corpora.retain(|id, Files { by_key, bytes }| {
+            for (key, file) in by_key.extract_if(.., |_, file| now >= file.changed_at.plus_ms(FORGET_AFTER_MS)) {
+                *bytes -= key.len() + FILE_OVERHEAD;
+                if file.postponed.is_some() {
+                    outdated.insert(*id);
+                }
+            }
             !by_key.is_empty()
         });
-        due
+        outdated
+    }
+
+    /// Returns the number of files in each corpus whose latest version is not stored yet.
+    pub(super) fn count_postponed(&self) -> BTreeMap<CorpusId, u64> {
+        let count = |files: &Files| files.by_key.values().filter(|file| file.postponed.is_some()).count() as u64;
+        self.corpora.iter().map(|(id, files)| (*id, count(files))).collect()
     }
 }
 
@@ -178,8 +195,20 @@ mod tests {
         assert_eq!(backoff.take_due(Timestamp(105_000)), []);
         assert_eq!(backoff.take_due(Timestamp(106_000)), [(CORPUS, vec![b"log".to_vec()])]);
         assert_eq!(backoff.take_due(Timestamp(106_100)), [], "the look-up is running");
+        assert_eq!(backoff.count_postponed()[&CORPUS], 1);
         assert!(look_up(&mut backoff, 999, 106_200));
-        assert_eq!(backoff.take_due(Timestamp(106_200 + FORGET_AFTER_MS)), []);
+        assert_eq!(backoff.count_postponed()[&CORPUS], 0);
+        assert!(backoff.forget_unchanged(Timestamp(106_200 + FORGET_AFTER_MS)).is_empty());
         assert!(backoff.corpora.is_empty());
+    }
+
+    #[test]
+    fn corpus_is_outdated_if_a_postponed_version_is_forgotten() {
+        let mut backoff = RescanBackoff::default();
+        let stored: Vec<_> = (0..5).filter(|version| look_up(&mut backoff, *version, 0)).collect();
+        assert_eq!(stored, [0, 1, 2, 3]);
+        assert!(backoff.forget_unchanged(Timestamp(FORGET_AFTER_MS - 1)).is_empty());
+        assert_eq!(backoff.forget_unchanged(Timestamp(FORGET_AFTER_MS)), BTreeSet::from([CORPUS]));
+        assert!(backoff.count_postponed().is_empty());
     }
 }

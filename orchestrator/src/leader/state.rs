@@ -306,12 +306,17 @@ impl LeaderState {
             mut message => {
                 if let worker_message::Message::AppendSegments(append) = &mut message {
                     let now = view.time();
+                    let has_postponed = append.changes.as_ref().is_some_and(|changes| !changes.postponed.is_empty());
                     let lost = view.read(|state| {
                         append.is_tracked &= state.has_lifecycle();
                         let lost = self.changed.record(state, from.session, append, now);
                         lost.filter(|command| self.planning.is_readable(state, command))
                     });
                     self.queue.extend(lost.map(|command| (command, Origin::Driver)));
+                    // The job may end before the next tick, and answers must have the count by then.
+                    if has_postponed {
+                        self.metrics.changing_files.replace(self.changed.backoff.count_postponed());
+                    }
                 }
                 if let worker_message::Message::SettleListing(settle) = &message {
                     view.read(|state| self.events.record_result(state, from.session, settle));
@@ -420,8 +425,15 @@ impl LeaderState {
     }
 
     /// Queues look-ups for the changed files whose backoff has ended, and for the unverified files whose jobs have
-    /// ended. Corpora without events or verdicts wait for their next listing instead.
+    /// ended. Corpora without events or verdicts wait for their next listing instead, which is requested if the backoff
+    /// forgets a file first.
     pub(crate) fn look_up_postponed(&mut self, view: &StateView) {
+        for corpus in self.changed.backoff.forget_unchanged(view.time()) {
+            if view.read(|state| state.corpus(corpus).is_some_and(|corpus| !has_look_ups(corpus))) {
+                self.queue.push_back((Command::Relist { corpus }, Origin::Driver));
+            }
+        }
+        self.metrics.changing_files.replace(self.changed.backoff.count_postponed());
         let mut due = Vec::new();
         for (corpus, keys) in self.changed.backoff.take_due(view.time()) {
             // The postponed change may be an event's retry of an unreadable file. Storing the file ends these look-ups,

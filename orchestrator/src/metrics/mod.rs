@@ -1,6 +1,7 @@
 //! Prometheus metrics that are updated as events occur. `server` reads those of the replicated state and of Raft at
 //! scrape time.
 
+mod changing;
 mod events;
 mod progress;
 mod sessions;
@@ -15,6 +16,7 @@ use prometheus_client::{
 };
 use scheduling::Event;
 
+pub(crate) use changing::ChangingFiles;
 pub(crate) use events::{EventStatus, EventStatuses, Received};
 pub(crate) use progress::ProgressSnapshot;
 pub(crate) use sessions::{Sessions, WorkerFeature};
@@ -57,6 +59,7 @@ pub(crate) struct Metrics {
     /// Per-session throughput since this node became the leader.
     pub(crate) sessions: Sessions,
     pub(crate) events: EventStatuses,
+    pub(crate) changing_files: ChangingFiles,
 }
 
 impl Default for Metrics {
@@ -84,6 +87,7 @@ impl Default for Metrics {
             listed_objects: Counter::default(),
             sessions: Sessions::default(),
             events: EventStatuses::default(),
+            changing_files: ChangingFiles::default(),
         }
     }
 }
@@ -114,6 +118,7 @@ impl Metrics {
             listed_objects,
             sessions: _,
             events: _,
+            changing_files: _,
         } = self;
         let seconds = || Unit::Seconds;
         let help = "Time from proposing a log entry until it is applied on the leader";

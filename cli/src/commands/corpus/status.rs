@@ -37,6 +37,8 @@ pub(super) struct Status {
     files_from_events: u64,
     files_missed_by_events: u64,
     queued_keys: u64,
+    /// Number of files whose rescans are backed off.
+    changing_files: u64,
     watched_by: Option<String>,
     events_error: Option<String>,
     events_warning: Option<String>,
@@ -74,6 +76,7 @@ impl Status {
             files_from_events: discovery.files_from_events,
             files_missed_by_events: discovery.files_missed_by_events,
             queued_keys: discovery.queued_keys,
+            changing_files: discovery.changing_files,
             watched_by: Some(discovery.watched_by).filter(|worker| !worker.is_empty()),
             events_error: Some(discovery.events_error).filter(|error| !error.is_empty()),
             events_warning: Some(discovery.events_warning).filter(|warning| !warning.is_empty()),
@@ -134,6 +137,9 @@ impl Status {
             lines.push(format!("gated by     {}", join_names(&settings.gating_rulesets)));
         }
         lines.extend(self.gate_problems.iter().map(|problem| format!("holding      {}", one_line(problem))));
+        if self.changing_files > 0 {
+            lines.push(format!("backed off   {}", client::findings::incomplete::changing_files(self.changing_files)));
+        }
         lines.extend(self.stalls.iter().map(|stall| format!("stalled      {}", one_line(stall))));
         if let Some(index) = self.hash_index {
             let (covered, runs) = (count(index.segments.into()), plural(index.runs.into(), "run"));

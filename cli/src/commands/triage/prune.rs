@@ -89,8 +89,11 @@ fn last_untraceable_change(hunts: &[v1::Hunt], corpora: &[v1::Corpus]) -> Option
 /// Returns the IDs among `ids` that belong to no finding, not even of a gone file. Fails if findings may be missing.
 async fn unlisted(cluster: &Cluster, mut ids: HashSet<FindingId>) -> Result<HashSet<FindingId>> {
     let mut hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, None, None);
-    // Files that no listing has found yet have no decisions.
-    hunts.iter_mut().for_each(|hunt| hunt.listing_overdue_since_ms = None);
+    // Files and versions that are not stored yet have no decisions.
+    for hunt in &mut hunts {
+        hunt.listing_overdue_since_ms = None;
+        hunt.changing_files = 0;
+    }
     let unfinished = incomplete::reasons(&hunts);
     ensure!(
         unfinished.is_empty(),

@@ -3,7 +3,10 @@
 use types::HashKind;
 
 use super::GapKind;
-use crate::text::{count, plural};
+use crate::{
+    findings::incomplete::changing_files,
+    text::{count, plural},
+};
 
 /// Describes `number` affected files in `corpora`, as in `2 archives not fully opened in corpus mail`.
 pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpora: &[&str]) -> String {
@@ -42,6 +45,7 @@ pub(super) fn describe(kind: GapKind, number: u64, hash: Option<HashKind>, corpo
         }
         GapKind::UnopenedHosts => format!("{} not searched", plural(number, "collected file")),
         GapKind::ContainerBytes => format!("{} searched only member by member", plural(number, "large container")),
+        GapKind::ChangingFiles => changing_files(number),
         GapKind::IncompleteArchives => format!("{} not fully opened", plural(number, "archive")),
         GapKind::UnopenedArchives | GapKind::ArchivesOff => {
             format!("{} not opened", plural(number, "possible archive"))
@@ -112,6 +116,7 @@ pub(super) fn action(kind: GapKind, corpus: &str) -> Option<String> {
                 .to_owned()
         }
         GapKind::RuleDisabled => "enable the rule, and run `dragnet report refresh REPORT`".to_owned(),
+        GapKind::ChangingFiles => "try again in 5 minutes, or sooner if the files have stopped changing".to_owned(),
         GapKind::ArchivesOff => format!("run `{set} --archives`"),
         GapKind::TooLarge => {
             format!("run `{set} --scan-large-files`, or raise `--max-file-size` or `--max-container-size`")

@@ -31,6 +31,11 @@ pub fn overdue_listing(corpus: &str) -> String {
     format!("the listing of corpus {corpus} is overdue, so new files may be missing")
 }
 
+/// Describes a number of files whose rescans are backed off.
+pub fn changing_files(files: u64) -> String {
+    format!("{} not rescanned yet", plural(files, "frequently changing file"))
+}
+
 /// Returns the reasons why findings may be incomplete. Empty if every file has a result.
 pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     let mut reasons = Vec::new();
@@ -50,6 +55,10 @@ pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
     for (corpus, hunt) in corpora {
         if hunt.no_rules && hunts.iter().all(|other| other.no_rules || other.corpus != hunt.corpus) {
             reasons.push(format!("in corpus {corpus}, {}", types::Cause::NO_RULES_TEXT));
+        }
+        let changing = hunts.iter().filter(|other| other.corpus == hunt.corpus).map(|other| other.changing_files).max();
+        if let Some(files) = changing.filter(|files| *files > 0) {
+            reasons.push(format!("{} in corpus {corpus}", changing_files(files)));
         }
         if !hunt.listing_error.is_empty() {
             reasons.push(format!("listing corpus {corpus} failed: {}", hunt.listing_error));
@@ -80,6 +89,9 @@ mod tests {
         let fresh = v1::Hunt { listed_once: false, ..hunt("b", 0) };
         let expected = ["listing corpus a failed: it is gone", "corpus b is being listed for the first time"];
         assert_eq!(reasons(&[failing, fresh]), expected);
+        let changing = v1::Hunt { changing_files: 2, ..hunt("a", 0) };
+        let expected = ["2 frequently changing files not rescanned yet in corpus a"];
+        assert_eq!(reasons(&[changing.clone(), changing, hunt("a", 0)]), expected);
     }
 
     #[test]

@@ -134,6 +134,7 @@ fn warnings(hunt: &v1::Hunt, receipt: &Receipt<'_>) -> Vec<String> {
         (!receipt.adds_up()).then(|| "the receipt does not add up; this is a bug in Dragnet".to_owned()),
         receipt.listing_error.map(|error| format!("the last listing failed, so files may be missing: {error}")),
         receipt.listing_overdue_since_ms.map(|_| client::findings::incomplete::overdue_listing(receipt.corpus)),
+        (receipt.changing_files > 0).then(|| client::findings::incomplete::changing_files(receipt.changing_files)),
         (unreadable > 0).then(|| format!("the listing could not read {}", plural(unreadable, "path"))),
         hunt.no_rules.then(|| types::Cause::NO_RULES_TEXT.to_owned()),
         hunt.retries.as_ref().map(retries),

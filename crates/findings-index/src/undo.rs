@@ -45,6 +45,8 @@ pub struct UndoPlan<'a> {
     pub restored: u64,
     /// The findings that have a later decision, each with its user if that is known.
     pub skipped: Vec<(FindingId, Option<String>)>,
+    /// The findings that stay open, because their files have changed and the undo would resolve the new versions.
+    pub changed: Vec<FindingId>,
 }
 
 impl TriageValues {
@@ -75,8 +77,22 @@ impl UndoPlan<'_> {
         cluster.forget_triage(&self.resets).await
     }
 
-    /// Returns a warning if the undo leaves findings alone.
-    pub fn warning(&self) -> Option<String> {
+    /// Returns a warning for each reason why the undo leaves findings alone.
+    pub fn warnings(&self) -> Vec<String> {
+        self.later_decisions_warning().into_iter().chain(self.changed_files_warning()).collect()
+    }
+
+    fn changed_files_warning(&self) -> Option<String> {
+        let id = self.changed.first()?;
+        Some(match self.changed.len() as u64 {
+            1 => format!("{id} stays open, because its file has changed since"),
+            all => {
+                format!("{} stay open, such as {id}, because their files have changed since", plural(all, "finding"))
+            }
+        })
+    }
+
+    fn later_decisions_warning(&self) -> Option<String> {
         let (id, user) = self.skipped.first()?;
         let by = user.as_ref().map(|user| format!(" by {user}")).unwrap_or_default();
         Some(match self.skipped.len() as u64 {
@@ -149,11 +165,14 @@ impl Triage {
                 if step.before.are_those_of(current) {
                     // An earlier attempt may have restored it.
                     restored.insert(target);
-                } else if step.after.are_those_of(current) && is_same_user {
+                } else if !step.after.are_those_of(current) || !is_same_user {
+                    plan.skipped.push((id, user.cloned()));
+                } else if update.state == Some(TriageState::Resolved) && target != self.chains().resolve(id) {
+                    // Nobody has reviewed this version. It would have reopened an item that was still resolved.
+                    plan.changed.push(id);
+                } else {
                     restored.insert(target);
                     ids.push(id);
-                } else {
-                    plan.skipped.push((id, user.cloned()));
                 }
             }
             plan.restored += restored.len() as u64;
@@ -269,10 +288,26 @@ mod tests {
 
         let plan = triage.plan_undo(&steps);
         assert_eq!(plan.updates, [(set_state(TriageState::FalsePositive), vec![id(1)])]);
-        assert_eq!(plan.warning(), None);
+        assert!(plan.warnings().is_empty());
 
         decide(&mut triage, &[2], TriageState::Resolved, "bob");
         assert_eq!(triage.plan_undo(&steps).skipped, [(id(1), Some("bob".to_owned()))]);
+    }
+
+    #[test]
+    fn undo_does_not_resolve_a_later_version() {
+        let mut triage = Triage::default();
+        decide(&mut triage, &[1], TriageState::Resolved, "ada");
+        let mut steps = triage.undo_steps(&[id(1)], set_state(TriageState::InProgress));
+        decide(&mut triage, &[1], TriageState::InProgress, "ada");
+        triage.set_undo_user(&mut steps);
+        assert_eq!(triage.plan_undo(&steps).updates, [(set_state(TriageState::Resolved), vec![id(1)])]);
+
+        continue_item(&mut triage);
+        decide(&mut triage, &[2], TriageState::InProgress, "ada");
+        let plan = triage.plan_undo(&steps);
+        assert_eq!(plan, UndoPlan { changed: vec![id(1)], ..UndoPlan::default() });
+        assert_eq!(plan.warnings(), [format!("{} stays open, because its file has changed since", id(1))]);
     }
 
     #[test]

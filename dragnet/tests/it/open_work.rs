@@ -67,7 +67,7 @@ fn check_undo_after_collections(cluster: &Cluster, a: &str, b: &str) {
         collect_garbage(cluster);
     }
     assert!(inbox(cluster).is_empty());
-    assert_eq!(cluster.objects(&["triage", "undo", file]), [json!({"restored": 2, "skipped": []})]);
+    assert_eq!(cluster.objects(&["triage", "undo", file]), [json!({"restored": 2, "skipped": [], "changed": []})]);
     eventually("the findings are kept again", || inbox(cluster) == ["a kept", "b kept"]);
     let rows = cluster.objects(&["triage", "list"]);
     let rows: Vec<_> = rows.iter().map(|row| json!([row["id"], row["state"], row["assignee"], row["note"]])).collect();
@@ -120,7 +120,7 @@ fn undo_brings_back_a_kept_finding_after_a_restart() {
     for _ in 0..3 {
         collect_garbage(&cluster);
     }
-    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": []})]);
+    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": [], "changed": []})]);
     eventually("the finding is kept again", || inbox(&cluster) == ["a kept"]);
 }
 
@@ -131,7 +131,7 @@ fn undo_also_resets_the_earlier_version_that_was_named() {
     eventually("the finding is continued", || cluster.ok(&["triage", "history", &a]).contains("continued"));
     let file = change(&cluster, &["triage", "set", "resolved", &a]);
     assert_eq!(cluster.objects(&["triage", "list"]).len(), 2);
-    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": []})]);
+    assert_eq!(cluster.objects(&["triage", "undo", &file]), [json!({"restored": 1, "skipped": [], "changed": []})]);
     assert!(cluster.objects(&["triage", "list"]).is_empty());
 }
 

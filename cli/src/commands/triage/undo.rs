@@ -100,12 +100,12 @@ pub(super) async fn run(path: &Path, ctx: &mut Context) -> Result<()> {
     if !reopened.is_empty() {
         check_ids(&reopened, &ctx.cluster).await.into_iter().for_each(notify);
     }
-    if let Some(warning) = plan.warning() {
+    for warning in plan.warnings() {
         notify(format!("warning: {}", one_line(&warning)));
     }
     if ctx.out.is_json() {
         let skipped: Vec<_> = plan.skipped.iter().map(|(id, user)| json!({ "id": id, "user": user })).collect();
-        return ctx.out.value(&json!({ "restored": plan.restored, "skipped": skipped }));
+        return ctx.out.value(&json!({ "restored": plan.restored, "skipped": skipped, "changed": plan.changed }));
     }
     ctx.out.line(format!("restored the triage of {}", plural(plan.restored, "finding")))
 }

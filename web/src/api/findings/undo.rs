@@ -54,6 +54,9 @@ pub(crate) struct UndoResponse {
     restored: u64,
     /// The findings that were left alone, because they have a later decision.
     skipped: Vec<SkippedFinding>,
+    /// The IDs of the findings that stay open, because their files have changed and the undo would resolve the new
+    /// versions.
+    changed: Vec<String>,
 }
 
 /// A finding that an undo left alone.
@@ -91,7 +94,8 @@ pub(super) async fn undo_triage(
     let plan = decisions(&scope).await?.plan_undo(&steps);
     plan.execute(scope.cluster()).await?;
     let skipped = plan.skipped.into_iter().map(|(id, user)| SkippedFinding { id: id.to_string(), user }).collect();
-    Ok(Json(UndoResponse { restored: plan.restored, skipped }))
+    let changed = plan.changed.iter().map(ToString::to_string).collect();
+    Ok(Json(UndoResponse { restored: plan.restored, skipped, changed }))
 }
 
 /// Returns the steps that will undo `update`. Call this before the change.

@@ -12,17 +12,24 @@ const MAX_BYTES = 900_000;
 /** Gives findings their earlier triage, and returns a message. `label` names the finding if there is only one. */
 export async function restore(tenant: string, steps: Step[], label?: string): Promise<string> {
   let restored = 0;
+  let changed = 0;
   const skipped: Schemas["SkippedFinding"][] = [];
   for (const part of split(steps)) {
     const request = { params: { path: { tenant } }, body: { steps: part } };
     const response = await unwrap(api.POST("/tenants/{tenant}/findings/triage/undo", request));
     restored += response.restored;
+    changed += response.changed.length;
     for (const finding of response.skipped) skipped.push(finding);
   }
   const done = `Restored ${label ?? plural(restored, "finding")}`;
-  if (skipped.length === 0) return restored > 0 ? done : "That decision changed nothing";
-  const users = [...new Set(skipped.flatMap(({ user }) => user ?? []))].join(", ");
-  const kept = `${users || "Another user"} changed ${label ?? plural(skipped.length, "finding")} after you`;
+  const reasons: string[] = [];
+  if (skipped.length > 0) {
+    const users = [...new Set(skipped.flatMap(({ user }) => user ?? []))].join(", ");
+    reasons.push(`${users || "Another user"} changed ${label ?? plural(skipped.length, "finding")} after you`);
+  }
+  if (changed > 0) reasons.push(`${label ?? plural(changed, "finding")} stayed open for a new file version`);
+  if (reasons.length === 0) return restored > 0 ? done : "That decision changed nothing";
+  const kept = reasons.join("; ");
   return restored > 0 ? `${done}. Not undone: ${kept}` : `Not undone: ${kept}`;
 }
 

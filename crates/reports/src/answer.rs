@@ -191,7 +191,9 @@ impl Gaps {
         };
         let Evidence { hash_gaps: hashes, name_gaps: names, finding_gaps: mut pass, record_gap, .. } = evidence;
         pass.extend(status.gaps.take().unwrap_or_default().gaps.into_iter().map(convert));
-        let common = pass.extract_if(.., |gap| gap.kind == GapKind::UnopenedHosts).chain(record_gap).collect();
+        let is_about_hosts =
+            |gap: &mut Gap| gap.kind == GapKind::UnopenedHosts || (gap.kind == GapKind::ArchivesOff && !gap.permanent);
+        let common = pass.extract_if(.., is_about_hosts).chain(record_gap).collect();
         let known: HashMap<&str, &str> =
             entries.iter().flat_map(|&entry| entry.rules().map(move |rule| (rule, entry.indicator.name()))).collect();
         let mut by_rule = HashMap::<String, Vec<Gap>>::new();
@@ -235,10 +237,10 @@ impl Gaps {
         for gap in distinct.into_values() {
             // The pass and the look-ups count the same files, but may differ in the deleted ones.
             let is_equal = |it: &&mut Gap| {
-                it.permanent && (it.kind, &it.corpus, it.hash_kind) == (gap.kind, &gap.corpus, gap.hash_kind)
+                gap.permanent && (it.kind, &it.corpus, it.hash_kind) == (gap.kind, &gap.corpus, gap.hash_kind)
             };
             match gaps.iter_mut().find(is_equal) {
-                Some(known) if known.count < gap.count => *known = gap,
+                Some(known) if known.permanent && known.count < gap.count => *known = gap,
                 Some(_) => {}
                 None => gaps.push(gap),
             }

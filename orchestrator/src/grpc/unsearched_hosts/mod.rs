@@ -61,8 +61,23 @@ pub(super) async fn add(
         response.gaps.get_or_insert_default().add(v1::CoverageGap::new(Kind::Unfinished, "", 0));
         Arc::default()
     });
+    for corpus in corpora.iter().filter_map(|id| state.corpus(*id)) {
+        add_archives_off(response, corpus);
+    }
     response.recorded_hits = record.is_settled.then(|| record.hit_count());
     Box::pin(add_hosts(&node.storage.store, state, (Some(ruleset), &*record), corpora, response)).await;
+}
+
+/// Adds an open gap for a corpus of hosts that opens no archives, because a collection is often a single archive.
+fn add_archives_off(response: &mut v1::GetReportResponse, corpus: &Corpus) {
+    let present = corpus.files.saturating_sub(corpus.gone_files);
+    if corpus.spec.host_pattern.is_none() || corpus.spec.archives.is_some() || present == 0 {
+        return;
+    }
+    let name = corpus.key.name.as_str();
+    let coverage = response.gaps.get_or_insert_default();
+    coverage.gaps.retain(|gap| gap.kind() != Kind::ArchivesOff || gap.corpus != name);
+    coverage.add(v1::CoverageGap { permanent: false, ..v1::CoverageGap::new(Kind::ArchivesOff, name, present) });
 }
 
 /// Returns a report's record, or `None` if it cannot be read in time.

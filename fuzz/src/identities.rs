@@ -2,7 +2,7 @@
 //! must not decode to other identities, because a look-up would then report a stored file as never seen.
 
 use corpus::{Contents, Identities, Identity, MemberIdentity, Predecessor, Summary};
-use types::{ContentEncoding, ContentHashes, Digest, FileOrdinal, MAX_SEGMENT_FILES, Timestamp};
+use types::{ContentEncoding, ContentHashes, Digest, EvidenceBytes, FileOrdinal, MAX_SEGMENT_FILES, Timestamp};
 
 pub(crate) fn check(data: &[u8]) {
     let manifest = Digest::from_bytes([1; 32]);
@@ -15,7 +15,9 @@ pub(crate) fn check(data: &[u8]) {
     let encodings = (0..).map(FileOrdinal).zip(rows()).filter_map(encoding).collect();
     let replaced = (0..).map(FileOrdinal).zip(rows()).filter_map(|(file, row)| Some((file, predecessor(row)?)));
     let predecessors = replaced.collect();
-    let identities = Identities { files: rows().map(identity).collect(), versions, encodings, predecessors };
+    let evidence = |row: &[u8]| Some(EvidenceBytes { searched: (*row.get(2)?).into(), skipped: row.len() as u64 });
+    let opaque = (0..).map(FileOrdinal).zip(rows()).filter_map(|(file, row)| Some((file, evidence(row)?))).collect();
+    let identities = Identities { files: rows().map(identity).collect(), versions, encodings, opaque, predecessors };
     let (object, summary) = (identities.encode(&manifest).to_vec(), Summary::of(&identities));
     assert_eq!(Identities::decode(&manifest, &object).unwrap(), identities);
     assert_eq!(Summary::decode(&manifest, &object[..Summary::encoded_len(&object).unwrap()]).unwrap(), summary);
@@ -26,11 +28,13 @@ pub(crate) fn check(data: &[u8]) {
     let position = usize::from(u16::from_le_bytes([low, high])) % object.len();
     let mut flipped = object.clone();
     flipped[position] ^= mask;
-    // Damage to the modification times, the version IDs, the encodings or the predecessors only makes them unknown.
+    // Damage to a frame after the rows only makes its contents unknown.
     let mut undated = identities.clone();
     undated.files.iter_mut().flatten().for_each(|file| file.modified_at = None);
     for damaged in [flipped, object[..position].to_vec(), [&object[..position], data].concat()] {
-        if let Ok(Identities { files, versions, encodings, predecessors }) = Identities::decode(&manifest, &damaged) {
+        if let Ok(decoded) = Identities::decode(&manifest, &damaged) {
+            let Identities { files, versions, encodings, opaque, predecessors } = decoded;
+            assert!(opaque == identities.opaque || opaque.is_empty());
             assert!(files == identities.files || files == undated.files);
             assert!(versions == identities.versions || versions.is_empty());
             assert!(encodings == identities.encodings || encodings.is_empty());

@@ -78,6 +78,7 @@ impl StoredIdentities {
                 let is_new: Vec<_> = newer.files.iter().map(Option::is_some).collect();
                 let versions = newer.versions.clone();
                 let encodings = newer.encodings.clone();
+                let opaque = newer.opaque.clone();
                 // A keyed hash detects a change without a copy of the member lists.
                 let hasher = RandomState::new();
                 let before = stored.as_deref().map(|stored| hasher.hash_one(stored));
@@ -86,7 +87,7 @@ impl StoredIdentities {
                 let (bytes, counts) = (is_changed.then(|| merged.encode(&manifest)), count_members(&merged));
                 // Another attempt takes the new rows from the result, because a copy can need hundreds of megabytes.
                 let files = merged.files.into_iter().zip(is_new).map(|(row, is_new)| row.filter(|_| is_new)).collect();
-                (bytes, counts, Identities { versions, encodings, ..Identities::new(files) })
+                (bytes, counts, Identities { versions, encodings, opaque, ..Identities::new(files) })
             };
             let (bytes, counts, rows) = spawn_blocking(encode).await?;
             newer = rows;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// A file or member that was searched in full counts with its own size. A container with a problem counts with its
 /// members instead, so wrapping it in further containers changes nothing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct EvidenceBytes {
     pub searched: u64,
     pub skipped: u64,

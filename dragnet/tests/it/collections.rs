@@ -265,3 +265,66 @@ fn random_file_is_clean_but_leaves_its_host_unsearched() {
     assert_eq!(host["status"], "incomplete", "{host}");
     assert_eq!(host["skipped"]["bytes"], 200_000, "{host}");
 }
+
+/// Writes an encrypted file for the host `plain`, and the same in a ZIP file for the host `zipped`.
+const ENCRYPT: &str = "mkdir -p files/plain files/zipped
+head -c 200000 /dev/zero | openssl enc -aes-128-ctr -K 01 -iv 02 > files/plain/collection
+zip -qj files/zipped/collection.zip files/plain/collection";
+
+fn start_with_encrypted_hosts() -> CorpusFixture {
+    let fixture = CorpusFixture::start();
+    assert!(Command::new("sh").args(["-ec", ENCRYPT]).current_dir(fixture.path("")).status().unwrap().success());
+    fixture
+}
+
+fn assert_encrypted_hosts_are_incomplete(fixture: &CorpusFixture) {
+    for name in ["plain", "zipped"] {
+        let host = lines(fixture, &["host", "show", name]).remove(0);
+        assert_eq!(host["status"], "incomplete", "{host}");
+        assert_eq!(host["skipped"]["bytes"], 200_000, "{host}");
+    }
+}
+
+#[test]
+fn random_file_that_the_index_excludes_leaves_its_host_unsearched() {
+    let fixture = start_with_encrypted_hosts();
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--host-pattern={host}/", "--index"]);
+    fixture.hunt("first");
+    eventually("the files are indexed", || fixture.corpus()["indexed_segments"] == fixture.corpus()["segments"]);
+    fixture.ok(&["rules", "retire", "first"]);
+    let phrase = "a phrase that is long enough for the index to rule out every file of this corpus";
+    fixture.write("second.yar", &format!("rule phrase {{ strings: $a = \"{phrase}\" condition: $a }}"));
+    fixture.ok(&["rules", "push", "second.yar"]);
+    eventually("the index excludes both files", || lines(&fixture, &["receipt", "second"])[0]["index_excluded"] == 2);
+    assert_encrypted_hosts_are_incomplete(&fixture);
+}
+
+#[test]
+fn random_file_that_its_hash_excludes_leaves_its_host_unsearched() {
+    let fixture = start_with_encrypted_hosts();
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--host-pattern={host}/"]);
+    fixture.hunt("first");
+    fixture.ok(&["rules", "retire", "first"]);
+    let condition = format!("hash.sha256(0, filesize) == \"{}\"", Digest::of(b"absent"));
+    fixture.write("second.yar", &format!("import \"hash\" rule listed {{ condition: {condition} }}"));
+    fixture.ok(&["rules", "push", "second.yar"]);
+    eventually("both files are clean", || lines(&fixture, &["receipt", "second"])[0]["clean"] == 2);
+    assert_encrypted_hosts_are_incomplete(&fixture);
+}
+
+#[test]
+fn report_is_unknown_for_hosts_whose_archives_are_not_opened() {
+    let fixture = start_with_encrypted_hosts();
+    let _worker = fixture.worker("worker-a");
+    fixture.ok(&["corpus", "add", "files", "files", "--host-pattern={host}/", "--no-archives"]);
+    fixture.hunt("rules");
+    for indicator in ["absent.lantern[.]example".to_owned(), Digest::of(b"absent").to_string()] {
+        fixture.write("report.txt", &indicator);
+        let answer = lines(&fixture, &["report", "add", "report.txt", "--title", &indicator]);
+        let result = answer.iter().find_map(|line| line.get("result")).unwrap();
+        assert_eq!(result["verdict"], "unknown", "{result}");
+        assert!(result.to_string().contains("2 possible archives not opened"), "{result}");
+    }
+}

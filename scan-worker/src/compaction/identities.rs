@@ -34,6 +34,7 @@ impl MergedIdentities {
                 rows.files[new.0 as usize] = stored.files.get_mut(old.0 as usize).and_then(Option::take);
                 rows.versions.extend(stored.versions.remove(&old).map(|id| (new, id)));
                 rows.encodings.extend(stored.encodings.remove(&old).map(|encoding| (new, encoding)));
+                rows.opaque.extend(stored.opaque.remove(&old).map(|bytes| (new, bytes)));
                 rows.predecessors.extend(stored.predecessors.remove(&old).map(|predecessor| (new, predecessor)));
             }
         }

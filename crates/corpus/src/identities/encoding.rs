@@ -10,15 +10,15 @@
 //! ```
 //!
 //! `optional` is the byte 0, or the byte 1 and a value. Numbers and lengths are `u32`. Integers are little-endian.
-//! [`content_encodings`], [`predecessors`], [`member_times`], [`versions`] and [`modified_times`] describe the frames
-//! that may follow.
+//! [`content_encodings`], [`opaque`], [`predecessors`], [`member_times`], [`versions`] and [`modified_times`] describe
+//! the frames that may follow.
 
 use bytes::Bytes;
 use types::{ContentHashes, Digest, MAX_SEGMENT_FILES, Timestamp};
 
 use super::{
     Contents, Identities, Identity, MemberBudget, MemberIdentity, Summary, content_encodings, member_times,
-    modified_times, predecessors, versions,
+    modified_times, opaque, predecessors, versions,
 };
 use crate::{
     Error,
@@ -63,6 +63,7 @@ impl Identities {
         drop(payload);
         object.extend_from_slice(&rows);
         object.extend(content_encodings::encode(&digest, &self.encodings));
+        object.extend(opaque::encode(&digest, &self.opaque));
         object.extend(predecessors::encode(&digest, &self.predecessors));
         object.extend(member_times::encode(&digest, &self.files));
         object.extend(versions::encode(&digest, &self.versions));
@@ -83,6 +84,7 @@ impl Identities {
         identities.versions = versions::take(&digest, &mut rest).unwrap_or_default();
         member_times::decode_into(&mut identities.files, &digest, &mut rest);
         identities.predecessors = predecessors::take(&digest, &mut rest).unwrap_or_default();
+        identities.opaque = opaque::take(&digest, &mut rest).unwrap_or_default();
         identities.encodings = content_encodings::decode(&digest, rest).unwrap_or_default();
         Ok(identities)
     }

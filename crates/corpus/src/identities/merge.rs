@@ -29,9 +29,14 @@ impl Identities {
         }
         self.versions = versions;
         let mut encodings = mem::take(&mut self.encodings);
-        encodings.retain(|file, _| newer.get(*file).is_none() || sha256(&newer, *file) == sha256(self, *file));
+        let mut opaque = mem::take(&mut self.opaque);
+        let is_unchanged = |file| newer.get(file).is_none() || sha256(&newer, file) == sha256(self, file);
+        encodings.retain(|file, _| is_unchanged(*file));
+        opaque.retain(|file, _| is_unchanged(*file));
         encodings.extend(newer.encodings);
         self.encodings = encodings;
+        opaque.extend(newer.opaque);
+        self.opaque = opaque;
         for (stored, newer) in self.files.iter_mut().zip(newer.files) {
             let Some(newer) = newer else { continue };
             *stored = Some(match stored.take() {
@@ -59,6 +64,7 @@ impl Identities {
             if row.is_none() {
                 self.versions.remove(&file);
                 self.encodings.remove(&file);
+                self.opaque.remove(&file);
             }
             let identity = row.get_or_insert(Identity {
                 hashes: ContentHashes::new(sha256),

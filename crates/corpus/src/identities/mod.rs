@@ -1,11 +1,11 @@
 //! The identities of a segment's files: their hashes, the times they were first seen, and their archive members.
 //!
-//! The stored object has up to seven parts. Most look-ups read only the first.
+//! The stored object has up to eight parts. Most look-ups read only the first.
 //!
 //! ```text
 //! summary (counts and hash prefixes) | frame with one row per file
-//!     | content encodings, if any | predecessors, if any | members' times, if any
-//!     | version IDs, if any | modification times, if any
+//!     | content encodings, if any | opaque files, if any | predecessors, if any
+//!     | members' times, if any | version IDs, if any | modification times, if any
 //! ```
 
 mod budget;
@@ -14,6 +14,7 @@ pub(crate) mod encoding;
 pub(crate) mod member_times;
 mod merge;
 mod modified_times;
+mod opaque;
 mod predecessors;
 mod summary;
 #[cfg(test)]
@@ -25,7 +26,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{
-    ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveReport, ContentEncoding, ContentHashes, FileOrdinal, Timestamp,
+    ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveReport, ContentEncoding, ContentHashes, EvidenceBytes, FileOrdinal,
+    Timestamp,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -42,6 +44,9 @@ pub struct Identities {
     /// The `Content-Encoding` with which a scan unpacked each object in a bucket. It is the default for an archive that
     /// had none. Other files have no entry, and neither do those that release 0.6 scanned.
     pub encodings: BTreeMap<FileOrdinal, ContentEncoding>,
+    /// The [`ArchiveReport::evidence`] of each file that a scan read in full, but that mostly looks encrypted. A hunt
+    /// that does not read the file reports these bytes.
+    pub opaque: BTreeMap<FileOrdinal, EvidenceBytes>,
     /// The entries that files replaced, until those files are hashed.
     pub predecessors: BTreeMap<FileOrdinal, Predecessor>,
 }
@@ -89,9 +94,9 @@ pub struct MemberIdentity {
 }
 
 impl Identities {
-    /// Creates identities without version IDs, encodings and predecessors.
+    /// Creates identities that have only these rows.
     pub fn new(files: Vec<Option<Identity>>) -> Self {
-        Self { files, versions: BTreeMap::new(), encodings: BTreeMap::new(), predecessors: BTreeMap::new() }
+        Self { files, ..Self::default() }
     }
 
     /// Creates the identities of a segment with `files` files. All are initially unknown.

@@ -292,6 +292,19 @@ fn encodings_round_trip_beside_the_other_frames() {
 }
 
 #[test]
+fn opaque_files_round_trip_and_stay_with_their_content() {
+    let opaque = [(FileOrdinal(0), types::EvidenceBytes { searched: 7, skipped: 1 << 40 })];
+    let mut identities = Identities { opaque: opaque.into(), ..versioned(Some(1), Some("v1")) };
+    identities.encodings.insert(FileOrdinal(0), ContentEncoding::parse("br"));
+    assert_eq!(Identities::decode(&MANIFEST, &identities.encode(&MANIFEST)).unwrap(), identities);
+    for (content, is_kept) in [(None, true), (Some(1), true), (Some(2), false)] {
+        let mut merged = identities.clone();
+        merged.merge(versioned(content, None));
+        assert_eq!(merged.opaque.contains_key(&FileOrdinal(0)), is_kept, "{content:?}");
+    }
+}
+
+#[test]
 fn encoding_stays_with_its_content() {
     for (content, is_kept) in [(None, true), (Some(1), true), (Some(2), false)] {
         let mut merged = versioned(Some(1), None);

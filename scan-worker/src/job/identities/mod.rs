@@ -105,6 +105,9 @@ fn take_rows(files: &SegmentFiles, results: &mut [FileResult], hashes: &Hashes) 
         if computed.sha256 != sha256 {
             continue;
         }
+        if let Some(archive) = archive.as_ref().filter(|archive| archive.report.has_all_members()) {
+            rows.opaque.extend(archive.report.evidence.map(|bytes| (*file, bytes)));
+        }
         let contents = match (settings, archive) {
             (None, _) => Contents::Unknown,
             (Some(_), None) => Contents::NOT_ARCHIVE,

@@ -186,7 +186,8 @@ impl IndexPlan {
         self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
 
-    /// Returns the report of each archive that was excluded, so that receipts count it as if it had been read.
+    /// Returns the report of each archive that was excluded, so that receipts count it as if it had been read. A file
+    /// that looks encrypted gets its report too, or its host would count as searched.
     pub(in crate::job) fn excluded_archives(
         &self,
         files: &SegmentFiles,
@@ -207,7 +208,16 @@ impl IndexPlan {
             }
             Some((*file, report))
         };
-        self.by_hash.iter().flatten().filter_map(report).chain(self.archives.clone()).collect()
+        let mut reports: BTreeMap<_, _> =
+            self.by_hash.iter().flatten().filter_map(report).chain(self.archives.clone()).collect();
+        if files.has_container_limit() {
+            for (file, bytes) in &identities.opaque {
+                if self.excluded.iter().chain(&self.by_hash).any(|excluded| excluded.contains(file)) {
+                    reports.entry(*file).or_default().evidence = Some(*bytes);
+                }
+            }
+        }
+        reports
     }
 
     /// Removes files that need no scan from `passes`, and returns how many of them the content index excluded. A file

@@ -198,9 +198,9 @@ pub fn merge(
     }
     if parts.delta.adds_units() {
         for (file, report) in segment.excluded_archives {
-            // Only reading an archive shows that it looks encrypted.
+            // The identities may lack the record of an archive that looks encrypted, because release 0.6 drops it.
             let earlier = target.archives.listed.get(file).filter(|archive| archive.is_opaque());
-            let evidence = earlier.and_then(|archive| archive.evidence);
+            let evidence = report.evidence.or_else(|| earlier?.evidence);
             completed.entry(*file).or_insert_with(|| Some(ArchiveReport { evidence, ..report.clone() }));
         }
     }

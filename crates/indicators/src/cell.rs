@@ -6,7 +6,7 @@ use crate::{
     directories, hashes,
     hint::{self, Hint},
     names::MAX_NAME_BYTES,
-    prose,
+    paths, prose,
     refang::Refanged,
     scope,
     typography::Typed,
@@ -37,6 +37,10 @@ pub(crate) fn read(text: &str, hint: Hint) -> Vec<Item> {
             items.extend(read_values(text));
             typed.add_written_names(&mut items);
             typed.add_split_values(&mut items, read_values);
+            let is_about_files = matches!(hint, Hint::None | Hint::FileName);
+            if items.is_empty() && is_about_files && paths::starts_at_root(text) {
+                items.extend(paths::find(text, &[]).into_iter().map(|found| found.item));
+            }
         }
     }
     items
@@ -98,7 +102,7 @@ fn text_values(text: &str, hint: Hint) -> Vec<Item> {
 
 /// Returns whether `text` may have a domain, an address, a URL or a file name. This test only saves time.
 pub(crate) fn may_have_values(text: &str) -> bool {
-    text.bytes().any(|byte| matches!(byte, b'.' | b':' | b'[' | b'(' | b'{'))
+    text.bytes().any(|byte| matches!(byte, b'.' | b':' | b'[' | b'(' | b'{' | b'/' | b'\\'))
 }
 
 /// Reads a cell that is said to be a file name or a path, so that the name may have spaces and any extension.
@@ -107,7 +111,8 @@ fn file_names(text: &str) -> Vec<Item> {
     let name = refanged.text.rsplit(['/', '\\']).next().unwrap_or_default().trim();
     let items = text_values(text, Hint::FileName);
     let is_whole = match items.as_slice() {
-        // A path without an extension may be a directory.
+        // A path without an extension may be a directory, or a file of every host.
+        [] if paths::starts_at_root(&refanged.text) => name.trim_start_matches('.').contains('.'),
         [] => name.contains('.') || name.len() == refanged.text.len(),
         [Item::Value { kind: IndicatorKind::FileName, value, .. }] => name.ends_with(value.as_str()),
         [Item::Value { kind: IndicatorKind::Domain, defanged, .. }] => !defanged,

@@ -7,7 +7,7 @@ use indexmap::{IndexMap, map::Entry};
 
 use crate::{
     Indicator, IndicatorKind, IndicatorRole, Limits, MAX_DIRECTORIES, Placement, ReadError, Reading, SkippedExample,
-    SkippedReason, SkippedValues, hint,
+    SkippedReason, SkippedValues, hint, paths,
     reading::MAX_EXAMPLES,
     samples::{Name, Samples},
     scope::Scope,
@@ -292,7 +292,12 @@ impl Collector {
             return;
         }
         let text = text();
-        let is_suspect = if has_nothing { unread::looks_like_indicator(&text) } else { unread::has_broken_name(&text) };
+        let is_listed = items.is_empty() && self.scope.placement() != Placement::Prose;
+        let is_suspect = if has_nothing {
+            unread::looks_like_indicator(&text) || (is_listed && unread::is_single_value(&text, self.scope.has_prose))
+        } else {
+            unread::has_broken_name(&text)
+        };
         if !is_suspect {
             return;
         }
@@ -350,7 +355,8 @@ impl Collector {
     pub(crate) fn finish(self) -> Reading {
         let indicators = self.indicators.into_iter().map(|((kind, value), details)| {
             let Details { label, line, role, defanged, placement, is_in_sentence, location } = details;
-            let directories = if location.is_anywhere { Vec::new() } else { location.directories };
+            let mut directories = if location.is_anywhere { Vec::new() } else { location.directories };
+            paths::prefer_telling(&mut directories, &value);
             Indicator { kind, value, label, line, role, defanged, placement, is_in_sentence, directories }
         });
         let (skipped, has_prose) = (self.skipped.into_values().collect(), self.scope.has_prose);

@@ -24,6 +24,7 @@ mod indicator;
 mod json;
 mod line;
 mod names;
+mod paths;
 mod plain;
 mod prose;
 mod reader;

@@ -16,7 +16,7 @@ use crate::{
     collector::{Found, Item, Record},
     directories, hashes,
     hint::{self, Hint},
-    prose,
+    paths, prose,
     refang::Refanged,
     table::DELIMITERS,
     typography::Typed,
@@ -74,7 +74,7 @@ pub(crate) fn is_network_row(line: &str, section: &Section, items: &[Item]) -> b
         // A report gives its own address as `URL: …`.
         name.is_some_and(|name| Hint::of(name) == Hint::Network) && !line.starts_with("URL:")
     };
-    items.iter().all(|it| matches!(it, Item::Value { kind: Domain | Ipv4 | Ipv6 | Url, .. }))
+    items.iter().all(|it| matches!(it, Item::Value { kind: Domain | Ipv4 | Ipv6 | Url, .. } | Item::Skipped { .. }))
         && (section.hint == Hint::Network || is_typed())
 }
 
@@ -125,7 +125,13 @@ fn read_values(line: &str, section: &Section, has_hash: bool) -> (Vec<Item>, Str
     let mut found = whole_names::complete(&refanged, hint, values::find(&refanged, hint));
     prose::mark(text, &mut found);
     directories::attach(text, &mut found);
-    let Some(span) = span(found.iter()) else { return (Vec::new(), String::new(), Content::Prose) };
+    let mut paths = paths::find(text, &found);
+    // A path beside a hash is its label, so it needs no note.
+    paths.retain(|path| !has_hash || matches!(path.item, Item::Value { .. }));
+    let Some(span) = span(found.iter()).or_else(|| span(paths.iter())) else {
+        return (Vec::new(), String::new(), Content::Prose);
+    };
+    found.extend(paths);
     let before = trim(&text[..span.start]);
     let is_type = is_name(before) && !before.contains(' ') && Hint::of(before).names_indicators();
     let content = if is_type || !before.contains(char::is_alphabetic) { Content::Value } else { Content::Prose };

@@ -57,6 +57,11 @@ impl<'a> DottedName<'a> {
         EXTENSIONS.binary_search(&self.ending.as_str()).is_ok()
     }
 
+    /// Returns whether the ending may be an extension, given that the name is that of a file.
+    pub(crate) fn has_extension(&self) -> bool {
+        self.is_file_name() || self.ending.len() <= 4
+    }
+
     pub(crate) fn is_domain(&self, evidence: Evidence) -> bool {
         let is_label = |label: &str| {
             (1..=63).contains(&label.len()) && label.chars().all(|it| it.is_alphanumeric() || matches!(it, '-' | '_'))

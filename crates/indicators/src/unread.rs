@@ -6,6 +6,7 @@ use crate::{
     hint::{self, Hint},
     line,
     refang::{Refanged, refang},
+    scope,
     table::DELIMITERS,
 };
 
@@ -16,6 +17,25 @@ pub(crate) fn looks_like_indicator(line: &str) -> bool {
     let line = line.trim();
     let is_rule = line.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("rule ")) && line.contains('{');
     is_rule || refang(line) != line || has_near_hash(line) || has_near_address(line) || is_typed_row(line)
+}
+
+/// Returns whether a line of a list is one word that is unlike a heading, such as `moth.payload` or `Global\moth`.
+///
+/// A word without a dot or a slash counts only without `has_prose`, because it may be the end of a wrapped sentence.
+pub(crate) fn is_single_value(line: &str, has_prose: bool) -> bool {
+    let word = line.trim().trim_start_matches(['-', '*', '•', ' ']);
+    let is_heading = word.ends_with(':') || scope::announces_indicators(word) || hint::hash_rank(word).is_some();
+    let text = line::trim(word).trim_end_matches('.');
+    // Quotes, brackets and equals signs are those of source code or markup.
+    let is_word = !text.contains(|character: char| character.is_whitespace() || "=\"<>(){}".contains(character));
+    if is_heading || !is_word || !text.contains(char::is_alphabetic) || hint::is_blank(text) {
+        return false;
+    }
+    if text.contains(['.', '\\']) || text.starts_with('/') {
+        return true;
+    }
+    let is_title = text.starts_with(char::is_uppercase) && text.chars().all(char::is_alphabetic);
+    !has_prose && !is_title && Hint::of(text) == Hint::None
 }
 
 /// Returns whether a defanged dot has a space on one side, as in `cdn[.]moth [.]example`.

@@ -169,8 +169,7 @@ impl Scanner<'_> {
         }
         let name = path.rsplit(['/', '\\']).next().and_then(|name| name.split(':').next()).unwrap_or_default();
         let is_absolute = path.contains('\\') || path.starts_with(['/', '~', '.', '$']);
-        let has_extension = name.rsplit('.').next().is_some_and(|ending| ending.len() <= 4);
-        if DottedName::new(name).is_some_and(|it| it.is_file_name() || (is_absolute && has_extension)) {
+        if DottedName::new(name).is_some_and(|it| it.is_file_name() || (is_absolute && it.has_extension())) {
             let role = if is_detection_name(path) { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
             self.push(path, IndicatorKind::FileName, name.to_owned(), role);
         }

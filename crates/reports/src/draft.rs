@@ -187,6 +187,9 @@ impl<'a> Context<'a> {
                 || is_service
                 || (!has_path && is_partial_domain(host) && !is_in_data(indicator, self.has_prose));
         }
+        if indicator.may_be_ordinary_path() {
+            return true;
+        }
         // The columns of a document's tables are unreliable, so a word among file names may be any other cell.
         let is_word =
             self.has_prose && !indicator.value.rsplit_once('.').is_some_and(|(_, it)| it.contains(char::is_alphabetic));
@@ -369,6 +372,18 @@ mod tests {
         let draft = ReportDraft::new(&document(text), None).unwrap();
         let graded: Vec<_> = draft.indicators.iter().map(|found| (found.name(), found.possible)).collect();
         assert_eq!(graded, [("svchost.exe", false), ("cmd.exe", true)]);
+    }
+
+    #[test]
+    fn unix_path_is_strong_only_where_ordinary_hosts_have_no_such_file() {
+        let paths = "/tmp/.x/rsyslogd\n/usr/bin/.sshd\n/etc/cron.d/mothjob\n/etc/crontab\n/etc/passwd\n";
+        for start in ["", "The group has been active in the region for many years.\nIndicators of compromise\n"] {
+            let draft = ReportDraft::new(&document(&format!("{start}{paths}")), None).unwrap();
+            assert!(draft.indicators.iter().all(ReportIndicator::is_hunted), "{draft:?}");
+            let graded: Vec<_> = draft.indicators.iter().map(|found| (found.name(), found.possible)).collect();
+            assert_eq!(graded, [("rsyslogd", false), (".sshd", false), ("mothjob", true), ("crontab", true)]);
+            assert!(matches!(&draft.notes[..], [note] if note.contains("/etc/passwd")), "{draft:?}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ fn names_keep_their_spaces_and_east_asian_letters() {
         ("File names\n1. pay slip.doc", "file_name pay slip.doc, file_name slip.doc"),
         ("Dropper a.exe", "file_name a.exe, file_name Dropper a.exe"),
         (r"C:\Windows\rundll32.exe a.dll", "file_name rundll32.exe, file_name a.dll"),
-        (r"C:\Temp  a.exe", "file_name a.exe, file_name Temp  a.exe"),
+        (r"C:\Temp  a.exe", "file_name a.exe, file_name Temp  a.exe, 1 unsupported"),
         (r"C:\Windows\System32\rundll32 a.dll", "file_name rundll32 a.dll, file_name a.dll"),
         (r"HKCU\Software\Run a.exe", "file_name Run a.exe, file_name a.exe"),
         ("File name\tSize\na.exe\t1\nPath:\t2", "file_name a.exe"),

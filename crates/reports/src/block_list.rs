@@ -50,7 +50,7 @@ pub(crate) fn condition(kind: IndicatorKind, patterns: usize) -> String {
     if kind == IndicatorKind::FileName {
         return format!("{other_spellings}{}", has_filter_header());
     }
-    format!("{other_spellings}({} or {})", has_filter_header(), all_matches_are_entries())
+    format!("{other_spellings}({} or {})", has_filter_header(), all_matches_are_entries(kind))
 }
 
 /// Tests for a long file that starts like a list of filters. Such lists mix too many kinds of filter to be sampled.
@@ -63,12 +63,15 @@ fn has_filter_header() -> String {
 }
 
 /// Tests whether the samples of every match look like a list.
-fn all_matches_are_entries() -> String {
+fn all_matches_are_entries(kind: IndicatorKind) -> String {
     let near = sample_before(&format!("@[i] + {}", SAMPLE / 2));
     // The second sample lies towards the middle of the file.
     let far =
         sample_before(&format!("math.abs(@[i] + {DISTANCE} - {} * math.to_number(@[i] * 2 > filesize))", 2 * DISTANCE));
-    let layouts = [filters(), lines(), array(), hosts(), zone(), yaml_list(), content_blocker()];
+    let mut layouts = vec![filters(), lines(), array(), yaml_list()];
+    if kind == IndicatorKind::Domain {
+        layouts.extend([hosts(), zone(), content_blocker()]);
+    }
     let is_list = format!("{} and ({})", is_text(), layouts.join(" or "));
     format!(
         "for all of ($text, $utf16) : (# == 0 or (# <= {MAX_MATCHES} and \

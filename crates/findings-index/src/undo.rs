@@ -168,7 +168,7 @@ impl Triage {
                 } else if !step.after.are_those_of(current) || !is_same_user {
                     plan.skipped.push((id, user.cloned()));
                 } else if update.state == Some(TriageState::Resolved) && target != self.chains().resolve(id) {
-                    // Nobody has reviewed this version. It would have reopened an item that was still resolved.
+                    // The new version is unreviewed. It would have reopened the item if that had stayed resolved.
                     plan.changed.push(id);
                 } else {
                     restored.insert(target);

@@ -7448,6 +7448,11 @@ export interface components {
         /** @description The result of an undo. */
         UndoResponse: {
             /**
+             * @description The IDs of the findings that stay open, because their files have changed and the undo would resolve the new
+             *     versions.
+             */
+            changed: string[];
+            /**
              * Format: int64
              * @description Number of findings that now have their earlier triage.
              */

@@ -65,7 +65,12 @@ pub fn hit(point: &'static str) {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, env, process::Command};
+    use std::{
+        collections::BTreeSet,
+        env,
+        io::Read as _,
+        process::{Command, Stdio},
+    };
 
     use super::*;
 
@@ -85,16 +90,19 @@ mod tests {
         if env::var_os(IS_CHILD).is_some() {
             let _telemetry = telemetry::init(&telemetry::Args::default());
             enable(vec![AFTER_JOIN]);
-            telemetry::output::write_stderr("an earlier line\n".repeat(60_000).as_bytes());
+            telemetry::output::write_stderr("an earlier line\n".repeat(6_000).as_bytes());
             hit(AFTER_PROMOTE);
             hit(AFTER_JOIN);
             return;
         }
         let name = "fail_point::tests::fail_point_is_logged_before_the_exit";
         let mut command = Command::new(env::current_exe().unwrap());
-        let output = command.args(["--exact", name]).env(IS_CHILD, "1").output().unwrap();
-        assert_eq!(output.status.code(), Some(EXIT_CODE.into()));
-        let log = String::from_utf8(output.stderr).unwrap();
+        command.args(["--exact", name]).env(IS_CHILD, "1").stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        #[expect(clippy::unbuffered_bytes, reason = "a slow reader keeps the lines in the child's queue")]
+        let log: Vec<u8> = child.stderr.take().unwrap().bytes().map(Result::unwrap).collect();
+        assert_eq!(child.wait().unwrap().code(), Some(EXIT_CODE.into()));
+        let log = String::from_utf8(log).unwrap();
         let last_line = log.lines().last().unwrap_or_default();
         assert!(last_line.contains("fail point reached") && last_line.contains(AFTER_JOIN), "{last_line}");
     }

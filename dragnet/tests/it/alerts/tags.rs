@@ -5,7 +5,7 @@ mod mock;
 
 use std::{
     fs,
-    sync::{Arc, mpsc},
+    sync::{Arc, Mutex, mpsc},
 };
 
 use rustix::process::Signal;
@@ -111,15 +111,23 @@ fn current_version_ends_with_the_right_tag_and_no_unread_version_has_one() {
     notify("b");
 
     // Equal bytes again, usually within the same second. A repeated event changes nothing.
-    let mut current = upload("b", "thread");
+    let requests = Arc::new(Mutex::new(()));
+    let gate = Arc::clone(&requests);
+    proxy.set_faults(move |_| {
+        drop(gate.lock());
+        None
+    });
     for _ in 0..4 {
-        unread.push(current);
+        // An event that arrived during a scan is repeated afterwards. Its look-up must not find these uploads.
+        let paused = requests.lock().unwrap();
+        unread.push(upload("b", "thread"));
         let again = upload("b", "thread");
         assert_eq!(verdict("b", &again), "pending");
+        drop(paused);
         (0..2).for_each(|_| drop(notify("b")));
         wait_for_tag(bucket, &again, "clean");
-        current = upload("b", "thread");
     }
+    let current = upload("b", "thread");
     notify("b");
     wait_for_tag(bucket, &current, "clean");
     fixture.wait_scanned(9);

@@ -74,8 +74,9 @@ pub(crate) fn is_network_row(line: &str, section: &Section, items: &[Item]) -> b
         // A report gives its own address as `URL: …`.
         name.is_some_and(|name| Hint::of(name) == Hint::Network) && !line.starts_with("URL:")
     };
-    items.iter().all(|it| matches!(it, Item::Value { kind: Domain | Ipv4 | Ipv6 | Url, .. } | Item::Skipped { .. }))
-        && (section.hint == Hint::Network || is_typed())
+    let is_network_or_skipped =
+        |item: &Item| matches!(item, Item::Value { kind: Domain | Ipv4 | Ipv6 | Url, .. } | Item::Skipped { .. });
+    items.iter().all(is_network_or_skipped) && (section.hint == Hint::Network || is_typed())
 }
 
 pub(crate) fn read(line: &str, section: &Section) -> (Record, Content) {

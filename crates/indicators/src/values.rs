@@ -169,7 +169,8 @@ impl Scanner<'_> {
         }
         let name = path.rsplit(['/', '\\']).next().and_then(|name| name.split(':').next()).unwrap_or_default();
         let is_absolute = path.contains('\\') || path.starts_with(['/', '~', '.', '$']);
-        if DottedName::new(name).is_some_and(|it| it.is_file_name() || (is_absolute && it.has_extension())) {
+        let Some(dotted) = DottedName::new(name) else { return };
+        if dotted.is_file_name() || (is_absolute && dotted.has_extension()) {
             let role = if is_detection_name(path) { IndicatorRole::Mentioned } else { IndicatorRole::Listed };
             self.push(path, IndicatorKind::FileName, name.to_owned(), role);
         }

@@ -185,6 +185,22 @@ install_conda() { # NAME PACKAGE=VERSION...
     echo "$*" >"$prefix/installed"
 }
 
+# Installs the test runner. conda-forge's build of the same version saves compiling it.
+install_nextest() {
+    local version=0.9.132 build
+    [[ $("$tools/cargo-nextest" --version 2>/dev/null) != "cargo-nextest $version"* ]] || return 0
+    mkdir -p "$tools"
+    rm -rf "$tools/conda/nextest"
+    if have micromamba && install_conda nextest "cargo-nextest=$version"; then return 0; fi
+    say "building cargo-nextest $version, which takes a few minutes"
+    build=$tools/nextest/build
+    CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo install --quiet --locked --debug --force \
+        --no-default-features --target-dir "$build" --root "$tools/nextest" \
+        "cargo-nextest@$version" || fail "cargo could not install cargo-nextest $version: see above"
+    rm -rf "$build"
+    ln -sf "$tools/nextest/bin/cargo-nextest" "$tools/"
+}
+
 # Builds the test programs that neither Debian nor conda-forge has.
 install_go_programs() {
     local modules=(
@@ -373,16 +389,12 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || [ "$for" = arm64 ] || tools/rocksdb.sh || fail "RocksDB could not be built"
-nextest=(nextest cargo-nextest=0.9.132)
 minio=(minio minio-server=2025.01.20.14.49.07)
-if [ "$for" = test ] && have micromamba; then
-    install_conda "${nextest[@]}" || say "continuing without cargo-nextest"
-fi
+case $for in test | servers | everything) install_nextest ;; esac
 # The package managers run side by side, because each uses one core and often waits for the network.
 install_with_conda() {
     install_conda check cargo-deny=0.19.0 actionlint=1.7.12
     [ "$for" = everything ] || return 0
-    install_conda "${nextest[@]}"
     install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
     install_conda ingress traefik=3.7.1
     install_conda "${minio[@]}"
@@ -401,7 +413,6 @@ install_with_pip() {
     install_python_tools openapi-client dragnet/tests/openapi-client/requirements.txt openapi-python-client
 }
 install_servers() {
-    install_conda "${nextest[@]}"
     install_conda "${minio[@]}"
     install_conda mc minio-client=2025.08.13.08.35.41
     install_conda seaweedfs seaweedfs=4.18

@@ -109,6 +109,9 @@ up() { # COUNT
     for name in containerd runc ip iptables openssl kubelet provisioner; do
         command -v "$name" >/dev/null || fail "$name is missing: make setup"
     done
+    # Without this module, a pod's traffic to a Service bypasses kube-proxy's rules on the node's bridge.
+    [[ -d /proc/sys/net/bridge ]] || modprobe br_netfilter ||
+        fail "needs the kernel module br_netfilter; run 'modprobe br_netfilter' on the host"
     [[ ! -e $folder/run ]] || fail "one is up already; '$0 down' ends it"
     mkdir -p "$folder"/{keys,log,run,etcd,images,volumes}
     chmod 711 "$folder"

@@ -58,6 +58,9 @@ pub struct Units {
     /// See [`Units::is_unfiltered_hash_rule`].
     #[serde(default)]
     unfiltered_hash_rules: BTreeSet<Digest>,
+    /// The sources that have Dragnet's conventions, whatever `conventions` is. See [`EncodedUnits::from_artifacts`].
+    #[serde(default)]
+    default_convention_sources: BTreeSet<u32>,
 }
 
 pub(crate) fn by_source<'u>(units: impl Iterator<Item = &'u UnitSource>) -> BTreeMap<u32, Vec<&'u UnitSource>> {
@@ -353,15 +356,15 @@ impl Units {
                 Engine::Libyara => expand_wildcards(&text).unwrap_or(text),
                 Engine::YaraX => text,
             };
-            RulesetSource { namespace: namespace.clone(), text: self.translate_variables(text) }
+            RulesetSource { namespace: namespace.clone(), text: self.translate_variables(*index, text) }
         };
         texts.iter().map(text).collect()
     }
 
-    /// Gives the built-in variables in `text` the meaning that these units ask for.
-    fn translate_variables(&self, mut text: String) -> String {
+    /// Gives the built-in variables in `text`, which is part of `source`, the meaning that these units ask for.
+    fn translate_variables(&self, source: u32, mut text: String) -> String {
         // THOR never scans a file without a name, so no rule for it expects an empty one.
-        let is_thor = self.conventions == Conventions::Thor;
+        let is_thor = self.conventions == Conventions::Thor && !self.default_convention_sources.contains(&source);
         if is_thor || self.has_undefined_names {
             text = guard_names(&text).unwrap_or(text);
         }

@@ -1,6 +1,6 @@
 //! The serialized form of [`Units`], which passes from the cache to scanners without being decoded in between.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use types::{Digest, Engine, RulesetArtifact, RulesetSource, UnitSource};
 
@@ -29,6 +29,38 @@ impl EncodedUnits {
         let rest = Units { sources: artifact.sources.clone(), engine, conventions, ..Units::default() };
         let (texts, key) = cache_key(&rest.sources, &by_source(artifact.units.iter()));
         Self::analyze(analyzer, &rest, &texts, &key, || artifact.units.clone())
+    }
+
+    /// Prepares the units of several artifacts for one scan on the analyzer's engine. Each keeps its conventions.
+    ///
+    /// Every namespace gets its artifact's key and a slash as a prefix, so the keys must not contain a slash.
+    pub fn from_artifacts(analyzer: &Analyzer<'_>, artifacts: &BTreeMap<&str, &RulesetArtifact>) -> Self {
+        let mut prefixed: Vec<_> = artifacts.iter().map(|(name, artifact)| (format!("{name}/"), *artifact)).collect();
+        // Sources are ordered by namespace, and the slash can change the order of the keys.
+        prefixed.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut rest = Units { engine: analyzer.memo.engine, ..Units::default() };
+        let mut units = Vec::new();
+        let mut next_source = 0_u32;
+        for (prefix, artifact) in prefixed {
+            for unit in &artifact.units {
+                // Two artifacts may have the same unit.
+                let digest = Digest::of_parts([prefix.as_bytes(), &unit.digest.as_bytes()[..]]);
+                units.push(UnitSource { digest, source: next_source + unit.source, ..unit.clone() });
+            }
+            for RulesetSource { namespace, text } in &artifact.sources {
+                rest.sources.push(RulesetSource { namespace: format!("{prefix}{namespace}"), text: text.clone() });
+                if artifact.conventions.is_default() {
+                    rest.default_convention_sources.insert(next_source);
+                }
+                next_source += 1;
+            }
+            // THOR's conventions only weaken preconditions, which therefore stay valid for the other sources.
+            if !artifact.conventions.is_default() {
+                rest.conventions = artifact.conventions;
+            }
+        }
+        let (texts, key) = cache_key(&rest.sources, &by_source(units.iter()));
+        Self::analyze(analyzer, &rest, &texts, &key, || units)
     }
 
     /// Splits `sources` for the analyzer's engine, and prepares all units for scanning.
@@ -115,6 +147,7 @@ impl Units {
             sources,
             unfiltered,
             unfiltered_hash_rules,
+            default_convention_sources: self.default_convention_sources.clone(),
             disabled,
             units: Vec::new(),
             literals: Vec::new(),

@@ -23,6 +23,8 @@ pub(crate) fn dispatch(name: &str) -> ExitCode {
             respond(|(engine, sources, definitions): Sources| engine::skip_invalid(engine, &sources, &definitions))
         }
         operation::BUNDLE => respond(bundle::compile),
+        operation::UNPACK_RULES => respond(bundle::serve_unpack_rules),
+        operation::SELECT_LISTS => respond(bundle::serve_select_lists),
         operation::MESSAGES => respond(compile_messages),
         operation::STATISTICS => respond(|input: Input| input.compile(engine::statistics)),
         operation::SPLIT => respond(analysis::serve_split),

@@ -11,7 +11,7 @@ use super::{Contents, LISTED_FILES, list};
 
 /// The start of the lists' namespaces. Without it, a list that a feed stops loading would be taken for a damaged rule
 /// file of the same name, and its hashes would keep running.
-const NAMESPACE_PREFIX: &str = "hash-lists/";
+pub(super) const NAMESPACE_PREFIX: &str = "hash-lists/";
 /// The extensions under which publishers list the same files by different hashes, strongest first.
 const HASH_EXTENSIONS: [&str; 3] = ["sha256", "sha1", "md5"];
 

@@ -6,6 +6,7 @@ mod damage;
 mod last_valid;
 mod lists;
 mod report;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod zip;
@@ -15,6 +16,7 @@ use scanner::bundle::{Bundle, Compiled, Contents, Files};
 use types::{Engine, RulesetArtifact};
 
 use self::damage::Damage;
+pub(crate) use self::steps::{serve_select_lists, serve_unpack_rules};
 
 /// Maximum number of compile errors listed in a failure message.
 const LISTED_ERRORS: usize = 3;

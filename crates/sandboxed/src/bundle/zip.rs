@@ -26,14 +26,62 @@ const DOCUMENT: &str = "document.yar";
 /// Unpacks a ZIP archive, and returns its rule files and its other files separately. Fails if any member is unreadable,
 /// so that no rule is lost silently.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
+    Ok(sort_members(bytes, members(bytes)?, false))
+}
+
+/// Like [`unpack`], but returns `None` if the archive has no rule files, and also keeps the files that rules include
+/// from outside their top-level directory.
+pub(super) fn unpack_rules(bytes: &[u8]) -> Result<Option<(Contents, Contents)>, String> {
+    let members = members(bytes)?;
+    if !members.keys().any(|name| rules::is_rule_path(name) || rules::is_other_rule_path(name)) {
+        return Ok(None);
+    }
+    let directory = common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name)));
+    let included = included_names(&members);
+    let includes_outside =
+        members.keys().any(|name| !name.starts_with(directory) && included.contains(base_name(name)));
+    let (rules, mut includes) = sort_members(bytes, members, includes_outside);
+    let is_needed = |path: &str| included.contains(base_name(path)) || rules::is_list_path(path);
+    includes.retain(|path, _| path.to_str().is_some_and(is_needed));
+    Ok(Some((rules, includes)))
+}
+
+/// Returns the base names of the files that the rule files include, directly or indirectly.
+fn included_names(members: &BTreeMap<String, Vec<u8>>) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let (mut reached, mut others): (Vec<_>, Vec<_>) = members.iter().partition(|(name, _)| rules::is_rule_path(name));
+    for _ in 0..=rules::MAX_INCLUDE_DEPTH {
+        for (_, content) in reached {
+            for name in rules::include_names(&String::from_utf8_lossy(&types::text::to_utf8(content))) {
+                names.insert(base_name(&name).to_owned());
+            }
+        }
+        (reached, others) = others.into_iter().partition(|(name, _)| names.contains(base_name(name)));
+    }
+    names
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit(['/', '\\']).next().unwrap_or(path)
+}
+
+/// Separates the `members` of the archive `bytes` into rule files and other files. Removes their common top-level
+/// directory, unless `keeps_directory` is set.
+fn sort_members(bytes: &[u8], members: BTreeMap<String, Vec<u8>>, keeps_directory: bool) -> (Contents, Contents) {
     let (links, members): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        members(bytes)?.into_iter().partition(|(_, content)| is_link(content));
+        members.into_iter().partition(|(_, content)| is_link(content));
     if documents::is_office_package(members.keys().map(String::as_str)) {
-        return Ok((Contents::from([(PathBuf::from(DOCUMENT), bytes.to_vec())]), Contents::new()));
+        return (Contents::from([(PathBuf::from(DOCUMENT), bytes.to_vec())]), Contents::new());
     }
     // Beside rules, a hash list is more likely to hold their checksums or test data, so it is left as it is.
     let has_rules = members.keys().any(|name| rules::is_rule_path(name) || rules::is_other_rule_path(name));
-    let prefix = if has_rules { None } else { directory_of_plain_lists(&members) };
+    let prefix = if keeps_directory {
+        Some(String::new())
+    } else if has_rules {
+        None
+    } else {
+        directory_of_plain_lists(&members)
+    };
     let (members, unread) = if has_rules { (members, Vec::new()) } else { name_hash_lists(members) };
     let prefix = prefix.unwrap_or_else(|| {
         common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned()
@@ -57,7 +105,7 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
     for (path, records) in [links, misnamed, unread].into_iter().flatten() {
         rules.entry(PathBuf::from(path)).or_insert(records);
     }
-    Ok((rules, includes))
+    (rules, includes)
 }
 
 /// Returns the [`common_directory`] of the plain hash lists, or `None` if there are none.
@@ -173,15 +221,14 @@ fn resolve(link: &str, target: &str) -> Option<String> {
 
 /// Returns the members that have the extension of another tool's rules, and whose base name no `include` directive has.
 fn misnamed(members: &BTreeMap<String, Vec<u8>>) -> Vec<&String> {
-    let base_name = |path: &str| path.rsplit(['/', '\\']).next().unwrap_or(path).to_owned();
     let mut found: Vec<_> = members.keys().filter(|name| rules::is_other_rule_path(name)).collect();
     if !found.is_empty() {
         let sources = members.iter().filter(|(name, _)| rules::is_rule_path(name) || rules::is_other_rule_path(name));
-        let included: BTreeSet<_> = sources
+        let included: BTreeSet<String> = sources
             .flat_map(|(_, content)| rules::include_names(&String::from_utf8_lossy(&types::text::to_utf8(content))))
-            .map(|name| base_name(&name))
+            .map(|name| base_name(&name).to_owned())
             .collect();
-        found.retain(|name| !included.contains(&base_name(name)));
+        found.retain(|name| !included.contains(base_name(name)));
     }
     found
 }
@@ -205,7 +252,7 @@ fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {
         }
         ControlFlow::Continue(())
     });
-    let report = report.ok_or("the download is not a valid ZIP archive")?;
+    let report = report.ok_or("the file is not a valid ZIP archive")?;
     // Ignore nested archives, as `dragnet rules push` ignores archives in a directory.
     match report.problems.iter().find(|unopened| unopened.problem != ArchiveProblem::DepthLimit) {
         Some(unopened) => Err(format!("failed to unpack the ZIP archive: {unopened}")),

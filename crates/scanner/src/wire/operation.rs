@@ -2,6 +2,8 @@
 
 pub const CHECK: &str = "check";
 pub const BUNDLE: &str = "bundle";
+pub const UNPACK_RULES: &str = "unpack-rules";
+pub const SELECT_LISTS: &str = "select-lists";
 pub const SKIP: &str = "skip";
 pub const MESSAGES: &str = "messages";
 pub const STATISTICS: &str = "statistics";

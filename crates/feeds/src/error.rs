@@ -16,6 +16,8 @@ pub enum FetchError {
     Io { action: &'static str, error: io::Error },
     #[error("fetching the source took more than {} s", .0.as_secs())]
     TimedOut(Duration),
+    #[error("the server did not respond within {} s", .0.as_secs())]
+    NoResponse(Duration),
     #[error("the server requires valid credentials; set the feed's token, or its user name and password")]
     Unauthorized,
     #[error("the server responded with {0}; check the feed's URL and credentials")]

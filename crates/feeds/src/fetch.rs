@@ -13,6 +13,8 @@ use crate::{FetchError, download, git};
 pub struct Limits {
     /// Time for all requests and git commands together.
     pub time: Duration,
+    /// Time until a git server has listed its references, if that has a limit of its own.
+    pub contact_time: Option<Duration>,
     /// Maximum size of a downloaded rule file or ZIP archive. The download must fit into one message to a worker.
     pub download_bytes: usize,
     /// Maximum compressed size of all files of a git commit. The files are stored in the temporary directory.
@@ -20,8 +22,12 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub const DEFAULT: Self =
-        Self { time: Duration::from_secs(120), download_bytes: MAX_RULESET_BYTES, pack_bytes: 128 << 20 };
+    pub const DEFAULT: Self = Self {
+        time: Duration::from_secs(120),
+        contact_time: None,
+        download_bytes: MAX_RULESET_BYTES,
+        pack_bytes: 128 << 20,
+    };
 }
 
 /// The parameters of [`fetch`].

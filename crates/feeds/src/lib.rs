@@ -13,10 +13,12 @@ mod error;
 mod fetch;
 mod git;
 pub mod policy;
+mod public;
 mod status;
 mod token;
 
 pub use error::FetchError;
 pub use fetch::{CachedDownload, Content, Fetched, Limits, Request, fetch};
+pub use public::{PUBLIC_FEEDS, PublicFeed};
 pub use status::{PollOutcome, PollStatus};
 pub use token::{check_placement, mask_token};

@@ -17,7 +17,7 @@ mod slot;
 mod walk;
 pub mod yara;
 
-pub use cache::{ProgramCache, RuleCache};
+pub use cache::{FeedCache, FeedCopy, FeedFailure, ProgramCache, RuleCache};
 pub use file::{Content, ListedFile};
 pub use queue::Queue;
 pub use report::{FileReport, Outcome, ScanFailure};

@@ -48,6 +48,17 @@ impl Walk {
         each: &mut dyn FnMut(ListedFile) -> bool,
         skip: &mut dyn FnMut(&Path, SkipReason),
     ) -> bool {
+        self.visit_with_link_filter(dir, &|_| true, each, skip)
+    }
+
+    /// Like [`Self::visit`], but follows only the links whose path `may_follow` accepts.
+    pub fn visit_with_link_filter(
+        self,
+        dir: &Path,
+        may_follow: &dyn Fn(&Path) -> bool,
+        each: &mut dyn FnMut(ListedFile) -> bool,
+        skip: &mut dyn FnMut(&Path, SkipReason),
+    ) -> bool {
         // Use an explicit stack, because directories can be nested arbitrarily deep.
         let mut open = Vec::new();
         match OpenDir::open(dir, fs::metadata(dir).ok().as_ref().map(identity)) {
@@ -67,7 +78,11 @@ impl Walk {
                     continue;
                 }
             };
-            match if self.follow_links { fs::metadata(&path) } else { fs::symlink_metadata(&path) } {
+            let mut metadata = fs::symlink_metadata(&path);
+            if self.follow_links && metadata.as_ref().is_ok_and(fs::Metadata::is_symlink) && may_follow(&path) {
+                metadata = fs::metadata(&path);
+            }
+            match metadata {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => skip(&path, SkipReason::Vanished),
                 Err(error) => dir.report(error, skip),
                 Ok(metadata) if metadata.is_file() => {

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outbound::{Url, Via, parse_url};
 use service::budget;
+use tokio::time::timeout;
 
 use self::{
     output::{Blob, Reference},
@@ -34,8 +35,15 @@ pub(crate) async fn fetch(
     path: &str,
     request: &Request<'_>,
 ) -> Result<Fetched, FetchError> {
-    let repository = Repository::open(parse_url(url)?, request).await?;
-    let reference = repository.find(reference).await?;
+    let contact = async {
+        let repository = Repository::open(parse_url(url)?, request).await?;
+        let reference = repository.find(reference).await?;
+        Ok::<_, FetchError>((repository, reference))
+    };
+    let (repository, reference) = match request.limits.contact_time {
+        Some(limit) => timeout(limit, contact).await.map_err(|_elapsed| FetchError::NoResponse(limit))??,
+        None => contact.await?,
+    };
     let (revision, content) = if request.known.contains(&reference.commit) {
         (reference.commit, Content::Known)
     } else if let Some(commit) = repository.fetch(&reference).await? {

@@ -3,9 +3,10 @@
 use std::{
     cmp::Reverse,
     fs::{self, DirBuilder, File, Metadata},
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use super::pack::Pack;
@@ -19,6 +20,8 @@ const PACK_SUFFIX: &str = ".pack";
 /// The file suffix of a pack that is still being written. If a crash leaves such a file behind, it is evicted like any
 /// other pack.
 const UNFINISHED_SUFFIX: &str = ".unfinished";
+/// The age at which an unfinished file is assumed to be left from a crash.
+const ABANDONED_AGE: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub(super) struct Directory(PathBuf);
@@ -66,6 +69,34 @@ impl Directory {
             }
         }
         Ok(())
+    }
+
+    /// Reads a file that is not a pack. Returns `None` on failure, or if another user can modify the file.
+    pub(super) fn read_file(&self, name: &str) -> Option<Vec<u8>> {
+        let file = File::open(self.0.join(name)).ok()?;
+        file.metadata().ok().filter(is_private)?;
+        let mut bytes = Vec::new();
+        file.take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+        Some(bytes)
+    }
+
+    /// Creates or replaces a file that is not a pack. After a crash, it has either its old or its new content.
+    pub(super) fn replace_file(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        for (path, metadata) in self.files(&[UNFINISHED_SUFFIX]) {
+            if metadata.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_AGE)) {
+                drop(fs::remove_file(path));
+            }
+        }
+        let mut file = tempfile::Builder::new().suffix(UNFINISHED_SUFFIX).tempfile_in(&self.0)?;
+        file.write_all(bytes)?;
+        file.as_file().sync_data()?;
+        file.persist(self.0.join(name))?;
+        Ok(())
+    }
+
+    /// Removes a file if it exists.
+    pub(super) fn remove_file(&self, name: &str) {
+        drop(fs::remove_file(self.0.join(name)));
     }
 
     /// Lists the regular files with one of these suffixes, most recently used first.

@@ -9,6 +9,7 @@
 //! is missing or damaged is computed again.
 
 mod directory;
+mod feed;
 mod pack;
 mod programs;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use std::{collections::BTreeMap, path::Path, sync::Mutex};
 use types::{Digest, Lock as _};
 
 use directory::Directory;
+pub use feed::{FeedCache, FeedCopy, FeedFailure};
 use pack::Pack;
 pub use programs::ProgramCache;
 

@@ -6,12 +6,14 @@ use crate::support::{Sample, Settings, assert_survives_damage, build, members, p
 
 const LONG_NAME: &str = "a name of more than 16 bytes";
 
+/// Builds a package in format 4. RPM 6 can default to format 6, whose payload is reported as unsupported.
 fn rpm(sample: &Sample, payload: &str) -> Vec<u8> {
     sample.pack(&format!(
         r#"printf '%s\n' 'Name: x' 'Version: 1' 'Release: 1' 'Summary: x' 'License: x' 'AutoReqProv: no' \
              %description %install "cp -r $PWD/. %{{buildroot}}" %files '/*' > ../x.spec
            rpmbuild -bb ../x.spec -D "_topdir $PWD/../rpm" -D "_rpmdir $PWD/.." -D '_rpmfilename out.rpm' \
-             -D "_dbpath $PWD/../db" -D '__os_install_post %nil' -D '_binary_payload {payload}'"#
+             -D "_dbpath $PWD/../db" -D '__os_install_post %nil' -D '_rpmformat 4' \
+             -D '_binary_payload {payload}'"#
     ))
 }
 

@@ -179,8 +179,10 @@ stream(4, '/Filter /LZW', lzw(data, 1))
 stream(5, '/Filter [/LZWDecode] /DecodeParms [<< /EarlyChange 0 >>]', lzw(data, 0))
 for number, parameters in enumerate(['15 /Colors 3', '2 /Colors 3', '2 /BitsPerComponent 16', '2 /BitsPerComponent 2 /Colors 4'], 6):
     stream(number, f'/Filter /Fl /DecodeParms << /Columns 3 /Predictor {parameters} >>', z(data[:900]))
-obj(10, '<< /Type /Catalog /Pages << /Kids [] >> >>')
-put('trailer << /Root 10 0 R /Size 11 >>')");
+obj(10, '<< /Type /Catalog /Pages 11 0 R >>')
+obj(11, '<< /Type /Pages /Count 1 /Kids [12 0 R] >>')
+obj(12, '<< /Type /Page /Parent 11 0 R /MediaBox [0 0 9 9] /Resources << >> >>')
+put('trailer << /Root 10 0 R /Size 13 >>')");
     let dir = tempfile::TempDir::new().unwrap();
     std::fs::write(dir.path().join("in.pdf"), &file).unwrap();
     let expected = (1..=9).map(|number| {

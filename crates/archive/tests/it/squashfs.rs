@@ -24,13 +24,22 @@ fn every_codec_and_layout_is_unpacked() {
     for options in [
         "-Xcompression-level 1",
         "-comp xz -b 16K",
-        "-comp lzma -b 16K -no-fragments",
         "-comp lz4 -always-use-fragments",
         "-comp zstd -Xcompression-level 1 -b 1M",
         UNCOMPRESSED,
     ] {
         unpack(&sample.pack(&mksquashfs(options))).assert_complete(&sample.files());
     }
+}
+
+#[test]
+fn legacy_lzma_is_unpacked() {
+    if build(&format!("mkdir in; cd in; if {}; then echo yes; fi", mksquashfs("-comp lzma"))).is_empty() {
+        return testkit::skip("mksquashfs was built without the deprecated LZMA compressor");
+    }
+    let sample = Sample::new();
+    unpack(&sample.pack(&mksquashfs("-comp lzma -b 16K -no-fragments"))).assert_complete(&sample.files());
+    assert_survives_damage(&image("mkdir d; seq 2000 > a; echo 1 > d/b", "-b 4K -nopad -comp lzma"));
 }
 
 #[test]
@@ -64,7 +73,7 @@ fn lzo_and_other_versions_are_reported() {
 #[test]
 fn damaged_images_are_reported() {
     let setup = "mkdir d; seq 2000 > a; echo 1 > d/b";
-    for options in ["", "-comp xz", "-comp lzma", "-comp lz4", "-comp zstd", UNCOMPRESSED] {
+    for options in ["", "-comp xz", "-comp lz4", "-comp zstd", UNCOMPRESSED] {
         assert_survives_damage(&image(setup, &format!("-b 4K -nopad {options}")));
     }
     let mut file = image(setup, "-b 4K -nopad");

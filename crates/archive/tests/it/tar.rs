@@ -30,7 +30,7 @@ fn long_names_are_complete() {
 
 #[test]
 fn names_that_are_not_utf8_are_latin1() {
-    assert_eq!(unpack(&build(r"touch $'caf\xe9'; tar -c caf*")).names(), ["café"]);
+    assert_eq!(unpack(&build(r": > $'caf\xe9'; tar -c caf*")).names(), ["café"]);
 }
 
 #[test]

@@ -265,12 +265,26 @@ fn queue_dir(args: &Args, walk: Walk, dir: &Path, queue: &Queue) -> bool {
         }
         queue.put(file)
     };
-    // yara silently skips unreadable directories.
-    walk.visit(dir, &mut each, &mut |path, reason| {
-        if matches!(reason, SkipReason::PseudoFs) {
-            eprint_bytes(&[b"skipping ", &escaped_path(path)[..], b" because it is a pseudo file system."].concat());
-        }
-    })
+    let warns_of_links = walk.follow_links && !args.no_warnings;
+    let mut skip = |path: &Path, reason: SkipReason| {
+        let cause: &[u8] = match reason {
+            SkipReason::PseudoFs => b"it is a pseudo file system.",
+            // yara skips these links silently, although their targets may be scanned under no other name.
+            SkipReason::Symlink if warns_of_links && (path.is_file() || (walk.recursive && path.is_dir())) => {
+                b"it is a link to \".\" or to a path that starts with \"..\"."
+            }
+            // yara is silent about these too.
+            SkipReason::Symlink | SkipReason::Unreadable(_) | SkipReason::Special | SkipReason::Vanished => return,
+        };
+        eprint_bytes(&[b"skipping ", &escaped_path(path)[..], b" because ", cause].concat());
+    };
+    walk.visit_with_link_filter(dir, &yara_follows, &mut each, &mut skip)
+}
+
+/// Returns whether yara 4.5 follows a link that it finds in a directory. It looks at the target's first 2 bytes only.
+fn yara_follows(link: &Path) -> bool {
+    let Ok(target) = fs::read_link(link) else { return true };
+    !matches!(target.as_os_str().as_bytes(), [b'.'] | [b'.', b'.', ..])
 }
 
 fn plan(args: &Args, units: EncodedUnits, settings: Settings, prefilter: bool, is_single_file: bool) -> ScanPlan {

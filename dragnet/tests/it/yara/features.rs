@@ -1,6 +1,6 @@
 //! Options and modules of yara 4.5.5, compiled rules, and pipes.
 //!
-//! The installed `yara` may be older, so tests of newer behaviour state the output of 4.5.5 literally.
+//! Where the releases of `yara` differ, the tests state the output of 4.5.5 literally.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use super::Fixture;
+use super::{Fixture, peer};
 use crate::cluster::{PROGRAM, dragnet, stderr, stdout};
 
 const MARKER: &str = "rule marker { strings: $a = \"hello\" condition: $a }";
@@ -52,6 +52,58 @@ fn a_file_name_cannot_forge_a_line() {
 }
 
 #[test]
+fn links_to_parent_directories_are_skipped_with_a_warning() {
+    let fixture = Fixture::new();
+    fixture.write("links/..file", "");
+    let targets = [("up", ".."), ("here", "."), ("file", "../files/x"), ("dots", "..file"), ("gone", "../nowhere")];
+    for (name, target) in targets.into_iter().chain([("followed", "./../files/x")]) {
+        symlink(target, fixture.path("links").join(name)).unwrap();
+    }
+    let sorted = |text: String| {
+        let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    let results = ["always links/..file", "always links/followed"];
+    assert_eq!(sorted(printed(&fixture, "yara -wr again.yar links")), results);
+    assert_eq!(printed(&fixture, "yara -Nr again.yar links"), "always links/..file\n");
+    assert_eq!(printed(&fixture, "yara again.yar links/file"), "always links/file\n");
+
+    let warning =
+        |name| format!("skipping links/{name} because it is a link to \".\" or to a path that starts with \"..\".");
+    assert_eq!(sorted(stderr(&fixture.ours(&["again.yar", "links"]))), ["dots", "file"].map(warning));
+    let recursive = fixture.ours(&["-r", "again.yar", "links"]);
+    assert_eq!(sorted(stdout(&recursive)), results);
+    assert_eq!(sorted(stderr(&recursive)), ["dots", "file", "here", "up"].map(warning));
+    if *peer::VERSION >= peer::SKIPS_PARENT_LINKS && peer::has_known_wording() {
+        fixture.compare("-wr again.yar links");
+    }
+}
+
+#[test]
+fn fast_scan_prints_only_the_first_match_of_a_pattern() {
+    let fixture = Fixture::new();
+    fixture.write("set.yar", "rule set { strings: $a = \"hello\" nocase condition: any of them }");
+    let first = "set files/text\n0x0:$a: Hello\n";
+    assert_eq!(printed(&fixture, "yara -fs set.yar files/text"), first);
+    assert_eq!(printed(&fixture, "yara -s set.yar files/text"), format!("{first}0xf:$a: hello\n"));
+}
+
+#[test]
+fn skipped_large_files_are_reported_even_without_warnings() {
+    let fixture = Fixture::new();
+    let output = fixture.ours(&["-w", "-z", "6", "again.yar", "files/below"]);
+    assert_eq!(stderr(&output), "skipping files/below/text (13 bytes) because it's larger than 6 bytes.\n");
+}
+
+#[test]
+fn namespace_tags_and_metadata_are_printed() {
+    let expected =
+        r#"default:words [one,two] [author="me \"and\" you \t \303\251",number =5,below =-3,yes=true] files/text"#;
+    assert_eq!(printed(&Fixture::new(), "yara -wgme -i words rules.yar files/text").trim_end(), expected);
+}
+
+#[test]
 fn xor_keys_are_printed_with_the_plain_text() {
     let fixture = Fixture::new();
     fixture.write("xor.yar", "rule r { strings: $x = \"hello\" xor $h = { 69 64 6D 6D } condition: all of them }");
@@ -89,9 +141,10 @@ fn magic_works_in_the_sandbox() {
     let rules = r#"import "magic" import "console"
         rule text { condition: magic.mime_type() == "text/plain" }
         rule program { condition: magic.type() contains "ELF" }
-        rule all_types { condition: console.log(magic.type()) and console.log(magic.mime_type()) }"#;
+        rule all_types { condition: console.log(magic.mime_type()) }"#;
     fixture.write("magic.yar", rules);
     assert_eq!(printed(&fixture, "yara -q -i program magic.yar files/program"), "program files/program\n");
+    // Only MIME types are compared. Descriptions change with each release of libmagic, and the system's may be newer.
     for file in ["text", "latin", "long", "program", "empty"] {
         fixture.compare(&format!("magic.yar files/{file}"));
     }
@@ -216,7 +269,11 @@ fn only_dragnets_compiled_rules_are_loaded() {
     assert!(error(&fixture, "yara out files/x").contains("`yara -C`"));
     assert!(error(&fixture, "yarac again.yar missing/out").contains("failed to write missing/out"));
     assert_eq!(error(&fixture, "yara -C cut files/x"), "corrupt compiled rules file.\n");
-    assert!(stderr(&fixture.theirs(&["-C", "out", "files/x"])).contains("different version"));
+    let theirs = fixture.theirs(&["-C", "out", "files/x"]);
+    assert!(!theirs.status.success());
+    if peer::has_known_wording() {
+        assert!(stderr(&theirs).contains("different version"), "{theirs:?}");
+    }
     for line in ["-C again.yar files/x", "-C missing files/x", "-C out out files/x"] {
         fixture.compare(line);
     }

@@ -2,6 +2,7 @@
 
 mod cache;
 mod features;
+mod peer;
 
 use std::{
     fs::{self, File},
@@ -15,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testcluster::Checkout;
 
+use self::peer::Comparable;
 use crate::cluster::{PROGRAM, dragnet, eventually, stderr, stdout};
 
 const RULES: &str = r#"import "elf"
@@ -78,7 +80,7 @@ impl Fixture {
         fixture.write("files/below/text", "another world");
         fixture.write(Path::new("files").join(std::ffi::OsStr::from_bytes(b"odd \x1b[31m\xe9 name")), "hello");
         fs::copy("/usr/bin/env", fixture.path("files/program")).unwrap();
-        symlink("../files/text", fixture.path("files/link")).unwrap();
+        symlink("./text", fixture.path("files/link")).unwrap();
         symlink("below", fixture.path("files/folder-link")).unwrap();
         symlink("nowhere", fixture.path("files/dangling")).unwrap();
         fixture.write("list", "files/text\nmissing\nfiles/below\n\nfiles/x\n");
@@ -112,33 +114,23 @@ impl Fixture {
         // yara prints console messages without its output lock, so they can land inside another thread's line.
         let threads: &[&str] = if is_dir && !args.contains(&"-p") { &["-p", "1"] } else { &[] };
         let (ours, theirs) = (self.ours(&args), self.theirs(&[threads, &args].concat()));
-        let reported = || format!("{line}\nours:\n{}\nyara:\n{}", display_output(&ours), display_output(&theirs));
-        assert_eq!(ours.status.code(), theirs.status.code(), "{}", reported());
-        let lines = |text: &[u8]| {
-            let mut lines: Vec<_> = text.split(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
+        let reported = || {
+            format!("{line}\nours: {}\nyara {:?}: {}", display_output(&ours), *peer::VERSION, display_output(&theirs))
+        };
+        let comparable = |output| {
+            let mut comparable = Comparable::new(&args, output);
             if is_dir {
-                lines.sort();
+                comparable.stdout.sort();
             }
-            lines
+            comparable.stderr.sort();
+            comparable
         };
-        assert_eq!(lines(&ours.stdout), lines(&theirs.stdout), "{}", reported());
-        let stderr_lines = |output: &Output| {
-            let mut lines: Vec<_> = output.stderr.split(|byte| *byte == b'\n').map(strip_syntax_details).collect();
-            lines.sort();
-            lines
-        };
-        assert_eq!(stderr_lines(&ours), stderr_lines(&theirs), "{}", reported());
+        assert!(comparable(&ours) == comparable(&theirs), "{}", reported());
     }
 }
 
-/// Truncates a message at `syntax error`, because the details vary between libyara versions.
-fn strip_syntax_details(line: &[u8]) -> String {
-    let line = String::from_utf8_lossy(line).into_owned();
-    line.find("syntax error").map_or(line.clone(), |at| line[..at].to_owned())
-}
-
 fn display_output(output: &Output) -> String {
-    format!("{}{}", output.stdout.escape_ascii(), output.stderr.escape_ascii()).replace("\\n", "\n")
+    format!("{}\n{}{}", output.status, output.stdout.escape_ascii(), output.stderr.escape_ascii()).replace("\\n", "\n")
 }
 
 #[test]
@@ -226,18 +218,21 @@ fn usage_errors_match_yara() {
         "-w rules.yar missing",
         "-w rules.yar -",
         "rules.yar",
-        "-Q rules.yar files/text",
+        "-7 rules.yar files/text",
         "--nothing",
         "-wz5 rules.yar files",
         "--skip-larger 5 rules.yar files",
         "-w -w rules.yar files/text",
         "rules.yar files/text -t",
     ] {
-        let (ours, theirs) =
-            (fixture.ours(&line.split(' ').collect::<Vec<_>>()), fixture.theirs(&line.split(' ').collect::<Vec<_>>()));
-        assert_eq!((ours.status.code(), &ours.stdout), (theirs.status.code(), &theirs.stdout), "{line}");
-        let first = |output: &Output| stderr(output).lines().next().map(str::to_owned);
-        assert_eq!(first(&ours), first(&theirs), "{line}");
+        let args: Vec<_> = line.split(' ').collect();
+        let comparable = |output: Output| {
+            let mut comparable = Comparable::new(&args, &output);
+            // The usage follows the error.
+            comparable.stderr.truncate(1);
+            comparable
+        };
+        assert_eq!(comparable(fixture.ours(&args)), comparable(fixture.theirs(&args)), "{line}");
     }
 }
 
@@ -318,7 +313,9 @@ fn counts_jumps_xor_and_wide_strings_match_yara() {
     let args = ["forms.yar", "forms/zeros"];
     let (ours, theirs) = (fixture.ours(&args), fixture.theirs(&args));
     assert_eq!((stdout(&ours), stdout(&ours).as_str()), (stdout(&theirs), "program forms/zeros\n"));
-    assert!(stderr(&theirs).contains("rule \"gap\": too many matches"), "{}", stderr(&theirs));
+    if peer::has_known_wording() {
+        assert!(stderr(&theirs).contains("rule \"gap\": too many matches"), "{}", stderr(&theirs));
+    }
     assert!(
         stderr(&ours).contains("error scanning forms/zeros: rule \"gap\": a pattern exceeded"),
         "{}",

@@ -474,7 +474,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                        rule: isQuantity(string(self))
+                        rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                     maxProperties: 16
                     type: object
                   requests:
@@ -486,7 +486,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                        rule: isQuantity(string(self))
+                        rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                     maxProperties: 16
                     type: object
                 type: object

@@ -337,7 +337,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -349,7 +349,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object
@@ -577,7 +577,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -589,7 +589,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object
@@ -1150,7 +1150,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -1162,7 +1162,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object

@@ -338,7 +338,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -350,7 +350,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object
@@ -578,7 +578,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -590,7 +590,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object
@@ -1151,7 +1151,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                       requests:
@@ -1163,7 +1163,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
-                            rule: isQuantity(string(self))
+                            rule: '!(self in [''%s''.format([self])]) || isQuantity(self)'
                         maxProperties: 16
                         type: object
                     type: object

@@ -17,6 +17,13 @@ pub(crate) const IS_PLAIN_URL: &str = "self.matches('^https?://[^/?#@ ]+(/[^?# ]
 /// CEL rule that accepts a list of HTTP or HTTPS URLs without user info, a query or a fragment.
 pub(crate) const ARE_PLAIN_URLS: &str = "self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))";
 
+/// CEL rule that accepts an integer, or a string that is a quantity. Only a string equals its own formatted text.
+///
+/// Kubernetes 1.33 ignores the `maxLength` of such a value, and estimates the cost of each pass over it for 3 MB. This
+/// rule makes one pass, so 16 values take half of a rule's budget. `string(self)` and `==` would each count as another
+/// pass, and kube's evaluator has no `type()`.
+const IS_INTEGER_OR_QUANTITY: &str = "!(self in ['%s'.format([self])]) || isQuantity(self)";
+
 /// CEL rule that accepts a new `orchestratorRef` unless another Orchestrator already manages the resource.
 pub(crate) const KEEPS_ORCHESTRATOR: &str = "!has(self.spec.orchestratorRef) \
     || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) \
@@ -78,7 +85,7 @@ pub(crate) fn quantities(_: &mut SchemaGenerator) -> Schema {
             "anyOf": [{ "type": "integer" }, { "type": "string" }],
             "maxLength": 32,
             "x-kubernetes-validations": [{
-                "rule": "isQuantity(string(self))",
+                "rule": IS_INTEGER_OR_QUANTITY,
                 "message": "must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory"
             }]
         }

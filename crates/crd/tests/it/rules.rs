@@ -242,6 +242,19 @@ fn names_that_are_invalid_for_pods_are_rejected() {
 }
 
 #[test]
+fn resources_take_16_integers_or_quantities() {
+    let values = [json!(2), json!("2"), json!("500m"), json!("1e3")];
+    let limits: BTreeMap<_, _> =
+        (0..16).map(|number| (format!("example.com/r{number}"), &values[number % 4])).collect();
+    let base = json!({ "replicas": 1, "cores": 1, "resources": { "limits": limits } });
+    assert_eq!(rejections::<ScanWorker>("x", &base, None), [""; 0]);
+    for invalid in ["", "%s", "2x"] {
+        let change = json!({ "resources": { "limits": { "example.com/r15": invalid } } });
+        assert_rejects::<ScanWorker>(&base, &change, "must be a quantity");
+    }
+}
+
+#[test]
 fn invalid_scan_worker_is_rejected() {
     let base = json!({ "replicas": 1, "cores": 1 });
     let rejects = |change: Value, words: &str| assert_rejects::<ScanWorker>(&base, &change, words);
@@ -846,6 +859,7 @@ fn all_cases() -> Vec<Case> {
     invalid_orchestrator_is_rejected();
     an_orchestrator_may_change_within_limits();
     names_that_are_invalid_for_pods_are_rejected();
+    resources_take_16_integers_or_quantities();
     invalid_scan_worker_is_rejected();
     invalid_site_is_rejected();
     invalid_web_server_is_rejected();

@@ -5,7 +5,7 @@
 #   tools/setup.sh package  that, and what packages are made with
 #   tools/setup.sh arm64    build dependencies, and the cross toolchain and QEMU of `make arm64`
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
-#   tools/setup.sh check    build dependencies, and the linters of `make check`
+#   tools/setup.sh check    build dependencies, and the linters and the oldest Kubernetes API server of `make check`
 #   tools/setup.sh servers  build dependencies, and the storage servers, Keycloak and ClamAV's clients of `make servers`
 #   tools/setup.sh          what `test` and `check` install, and what system tests and benches need: peers, foreign
 #                           clients, two S3 servers, Prometheus' own check of alerts, Spark, a Kubernetes cluster
@@ -76,14 +76,15 @@ find_missing() {
         have node || missing+=(nodejs)
         have npm || missing+=(npm)
         have python3 && have_venv || missing+=(python3-venv)
+        have ip && have ss || missing+=(iproute2) # API servers and the cluster's nodes
     fi
+    have openssl || missing+=(openssl)
     [ "$for" != check ] || return 0
     have yara || missing+=(yara) # the peers in benches and in tests that compare answers
     have chrt || missing+=(util-linux)
     have redis-server || missing+=(redis-server)
     have redis-cli && have redis-benchmark || missing+=(redis-tools)
     have ldb || missing+=(rocksdb-tools)
-    have openssl || missing+=(openssl)
     have curl || missing+=(curl)
     have jq || missing+=(jq)
     have tinyproxy || missing+=(tinyproxy-bin) # the program without its service
@@ -123,7 +124,7 @@ find_missing() {
     have runc || missing+=(runc)
     [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
     have iptables || missing+=(iptables)
-    have ip && have ss || missing+=(iproute2)
+    [ -d /proc/sys/net/bridge ] || have modprobe || missing+=(kmod)
 }
 
 ask_for_sudo() {
@@ -173,7 +174,9 @@ without_starting() {
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools
 
 # Installs packages from conda-forge in an environment of their own, and links their programs into `tools`.
-install_conda() { # NAME PACKAGE=VERSION...
+install_conda() { # [--no-links] NAME PACKAGE=VERSION...
+    local links=true
+    [ "$1" != --no-links ] || { links=false && shift; }
     local prefix=$tools/conda/$1
     shift
     [ "$(cat "$prefix/installed" 2>/dev/null)" != "$*" ] || return 0
@@ -181,7 +184,7 @@ install_conda() { # NAME PACKAGE=VERSION...
     say "installing $*"
     rm -rf "$prefix"
     micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" || return 1
-    ln -sf "$prefix"/bin/* "$tools/"
+    ! $links || ln -sf "$prefix"/bin/* "$tools/"
     echo "$*" >"$prefix/installed"
 }
 
@@ -394,6 +397,10 @@ case $for in test | servers | everything) install_nextest ;; esac
 # The package managers run side by side, because each uses one core and often waits for the network.
 install_with_conda() {
     install_conda check cargo-deny=0.19.0 actionlint=1.7.12
+    local oldest
+    oldest=$(sed -n 's/^kubeVersion: ">=\([0-9]*\.[0-9]*\).*/\1/p' charts/dragnet/Chart.yaml)
+    [ -n "$oldest" ] || fail "charts/dragnet/Chart.yaml has no minimum kubeVersion"
+    install_conda --no-links oldest-kubernetes "kubernetes-server=$oldest" "kubernetes-client=$oldest" etcd=3.4.16
     [ "$for" = everything ] || return 0
     install_conda cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
     install_conda ingress traefik=3.7.1

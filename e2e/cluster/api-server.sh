@@ -6,10 +6,13 @@
 #                           administrator's kubeconfig. Everything is in FOLDER, logs too; several at once do not meet.
 #
 # Whoever starts it holds the other end of its standard input, so that it ends with them, however they end.
+# KUBERNETES_PROGRAMS names a directory with another version of etcd, kube-apiserver and kubectl.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/paths.sh"
 . "$here/keys.sh"
+programs=${KUBERNETES_PROGRAMS:-$programs}
+PATH=$programs:$PATH
 
 [[ $# == 1 ]] || fail "say in which folder"
 for program in etcd kube-apiserver kubectl; do

@@ -18,7 +18,7 @@ const SETUP: &str = "tools/setup.sh";
 pub(crate) enum Suite {
     /// Unit and integration tests that need no root, Go, Java or Kubernetes
     Test,
-    /// Formatting, lints, documentation, licences and protobuf compatibility
+    /// Formatting, lints, documentation, licences, the CRDs and protobuf compatibility
     Check,
     /// Kubernetes, the browser, third-party servers and clients, upgrades and fuzzing
     E2e,
@@ -39,6 +39,7 @@ impl Suite {
                 Step::Python,
                 Step::Ui,
                 Step::Protobuf,
+                Step::Crds,
                 Step::Clippy,
                 Step::Docs,
             ],
@@ -79,6 +80,8 @@ pub(crate) enum Step {
     Ui,
     /// Check that the gRPC API is compatible with every release
     Protobuf,
+    /// Check that the oldest supported Kubernetes accepts the CRDs
+    Crds,
     /// Run clippy with warnings as errors
     Clippy,
     /// Build the documentation and check its links
@@ -183,6 +186,7 @@ impl Step {
             Self::Python => python::check(),
             Self::Ui => ui::check(),
             Self::Protobuf => protobuf::check(&Workspace::load()?),
+            Self::Crds => program("e2e/cluster/check-crds.sh", &["oldest"]).run(),
             Self::Clippy => clippy(),
             Self::Docs => docs(),
             Self::Build => test_steps::build(),

@@ -26,7 +26,7 @@ fn cost_of_step(step: Step) -> Cost {
     let (busy, waiting) = match step {
         Step::Bench => (120.0, 0.0),
         Step::Upgrade => (20.0, 20.0),
-        Step::System => (700.0, 100.0),
+        Step::System => (760.0, 110.0),
         Step::Spark => (120.0, 0.0),
         Step::Browser => (540.0, 60.0),
         Step::Schemathesis => (100.0, 0.0),

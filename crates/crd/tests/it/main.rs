@@ -1,5 +1,6 @@
 //! Tests of the custom resource definitions.
 
 mod columns;
+mod newest_kubernetes;
 mod revision;
 mod rules;

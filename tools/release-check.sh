@@ -5,10 +5,12 @@
 #
 # Every program of the image must start, and both engines must find a match in the sandbox. The image and each package
 # must link at least the libyara that tools/release-libyara.sh pins, and name that version in their SBOM and licences.
+# Each package must need only libraries and symbols that the oldest supported system has.
 set -euo pipefail
 [[ $# == 2 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 image=$1 packages=$2
-pinned=$("$(dirname "${BASH_SOURCE[0]}")/release-libyara.sh" version)
+here=$(dirname "${BASH_SOURCE[0]}")
+pinned=$("$here/release-libyara.sh" version)
 work=$(mktemp -d) container=
 trap 'rm -rf "$work"; [[ -z $container ]] || docker rm "$container" >/dev/null' EXIT
 
@@ -63,5 +65,6 @@ for package in "$packages"/*.tar.gz "$packages"/*.deb; do
     else
         tar -xf "$package" -C "$prefix" --strip-components 1
     fi
+    "$here/check-portability.sh" "$prefix/bin/dragnet" || fail "${package##*/} cannot run on RHEL 9; build it on Debian 12"
     check_libyara "${package##*/}" "$prefix/share/doc/dragnet" "$prefix/bin/dragnet"
 done

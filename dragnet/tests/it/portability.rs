@@ -1,59 +1,52 @@
 //! The program needs no library or symbol version that RHEL 9, the oldest supported system, lacks.
 
-use std::process::Command;
+use std::{fs, path::Path, process::Command};
 
-use testkit::skip;
+use testcluster::Checkout;
 
-use crate::cluster::{PROGRAM, stdout};
+use crate::cluster::{PROGRAM, stderr, stdout};
 
-const OLDEST_GLIBC: &str = "2.34";
 /// The glibc of Debian 12. Linking against a newer glibc picks up newer versions of common functions.
-const NEWEST_BUILD_GLIBC: &str = "2.36";
+const NEWEST_BUILD_GLIBC: [u32; 2] = [2, 36];
 
-fn output_of(program: &str, args: &[&str]) -> String {
-    let output = Command::new(program).args(args).env("LC_ALL", "C").output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    stdout(&output)
+/// Returns the libraries and symbols for which `tools/check-portability.sh` rejects `program`.
+fn unportable_imports(program: &Path) -> Vec<String> {
+    let script = Checkout::find().unwrap().repository().join("tools/check-portability.sh");
+    let output = Command::new(script).arg(program).output().unwrap();
+    assert_eq!(stderr(&output), "");
+    assert_eq!(output.status.success(), output.stdout.is_empty(), "{output:?}");
+    stdout(&output).lines().map(str::to_owned).collect()
 }
 
-fn numbers(version: &str) -> Vec<u32> {
-    version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()
-}
-
-/// Returns the imported symbols whose version starts with `prefix`, each with the rest of the version.
-fn imports(prefix: &str) -> Vec<(String, Vec<u32>)> {
-    let symbols = output_of("readelf", &["--wide", "--dyn-syms", PROGRAM]);
-    let versioned = symbols.split_whitespace().filter_map(|word| word.split_once('@'));
-    versioned.filter_map(|(name, version)| Some((name.to_owned(), numbers(version.strip_prefix(prefix)?)))).collect()
-}
-
-fn assert_at_most(prefix: &str, floor: &str) {
-    let mut imports = imports(prefix);
-    assert!(!imports.is_empty(), "no symbol has a version {prefix}");
-    imports.retain(|(_, version)| *version > numbers(floor));
-    assert!(imports.is_empty(), "newer than {prefix}{floor}: {imports:?}");
+fn glibc_version() -> [u32; 2] {
+    let version = stdout(&Command::new("getconf").arg("GNU_LIBC_VERSION").output().unwrap());
+    let mut numbers = version.trim().trim_start_matches("glibc ").split('.');
+    [(); 2].map(|()| numbers.next().unwrap().parse().unwrap())
 }
 
 #[test]
-fn only_base_libraries_are_needed() {
-    const ALLOWED: [&str; 5] = ["libc.so.6", "libm.so.6", "libgcc_s.so.1", "libcrypto.so.3", "libssl.so.3"];
-    let dynamic = output_of("readelf", &["--dynamic", PROGRAM]);
-    let needed =
-        dynamic.lines().filter(|line| line.contains("(NEEDED)")).filter_map(|line| line.split(['[', ']']).nth(1));
-    let needed: Vec<_> = needed.filter(|library| !library.starts_with("ld-linux")).collect();
-    assert!(needed.contains(&"libc.so.6") && needed.iter().all(|library| ALLOWED.contains(library)), "{needed:?}");
-    assert_eq!([imports("GLIBCXX_"), imports("CXXABI_")].concat(), []);
-}
-
-#[test]
-#[ignore = "needs glibc 2.36 or older; run by `make e2e`"]
-fn no_symbol_is_newer_than_those_of_rhel_9() {
-    let glibc = output_of("getconf", &["GNU_LIBC_VERSION"]);
-    if numbers(glibc.trim().trim_start_matches("glibc ")) > numbers(NEWEST_BUILD_GLIBC) {
-        let reason = format!("portable builds need glibc {NEWEST_BUILD_GLIBC} or older");
-        return skip(reason);
+fn program_needs_only_what_rhel_9_has() {
+    let mut imports = unportable_imports(Path::new(PROGRAM));
+    // Releases are built on Debian 12, and `tools/release-check.sh` makes no such exception.
+    if glibc_version() > NEWEST_BUILD_GLIBC {
+        imports.retain(|import| !["@GLIBC_", "@GCC_", "@OPENSSL_"].iter().any(|prefix| import.contains(prefix)));
     }
-    assert_at_most("GLIBC_", OLDEST_GLIBC);
-    assert_at_most("GCC_", "7.0.0");
-    assert_at_most("OPENSSL_", "3.0.0");
+    assert_eq!(imports, [""; 0]);
+}
+
+#[test]
+fn other_library_and_newer_symbol_are_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let versions = "OPENSSL_3.0.0 { old; }; OPENSSL_3.2.0 { recent; }; GLIBCXX_3.4 { foreign; };";
+    fs::write(dir.path().join("versions"), versions).unwrap();
+    fs::write(dir.path().join("extra.c"), "void old(void) {} void recent(void) {} void foreign(void) {}").unwrap();
+    let main = "void old(void), recent(void), foreign(void); int main(void) { old(); recent(); foreign(); }";
+    fs::write(dir.path().join("main.c"), main).unwrap();
+    for arguments in ["-shared -fPIC -Wl,--version-script=versions -o libextra.so extra.c", "main.c -L. -lextra"] {
+        assert!(Command::new("cc").args(arguments.split(' ')).current_dir(&dir).status().unwrap().success());
+    }
+    assert_eq!(
+        unportable_imports(&dir.path().join("a.out")),
+        ["library libextra.so", "symbol foreign@GLIBCXX_3.4", "symbol recent@OPENSSL_3.2.0"]
+    );
 }

@@ -9,18 +9,10 @@ set -euo pipefail
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 out=$(realpath --canonicalize-missing "$1")
 [[ ! -e $out ]] || { echo "release-build: $out already exists; remove it first" >&2; exit 1; }
-[[ -z ${LIBYARA:-} ]] || LIBYARA=$(realpath --canonicalize-missing "$LIBYARA")
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
-
-if [[ -n ${LIBYARA:-} ]]; then
-    tools/release-libyara.sh verify "$LIBYARA"
-else
-    work=$(mktemp -d)
-    trap 'rm -rf "$work"' EXIT
-    LIBYARA=$work/yara.tar.gz
-    tools/release-libyara.sh download "$LIBYARA"
-fi
+root=$(dirname "${BASH_SOURCE[0]}")/..
+LIBYARA=$("$root/tools/release-libyara.sh" archive)
 export LIBYARA
+cd "$root"
 
 tools/setup.sh package
 CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(tools/resources.sh jobs)} ROCKSDB_LIB_DIR=$(tools/rocksdb.sh --where) ROCKSDB_STATIC=1 \

@@ -4,6 +4,7 @@
 #   release-libyara.sh version          prints its version
 #   release-libyara.sh download FILE    downloads its source archive to FILE, and verifies it
 #   release-libyara.sh verify FILE      fails unless FILE is that archive
+#   release-libyara.sh archive          prints the path of a verified copy: LIBYARA, or else a download in the cache
 set -euo pipefail
 
 # docs/releasing.md describes how to update these.
@@ -22,13 +23,25 @@ verify() { # FILE
 }
 
 download() { # FILE
+    mkdir -p "$(dirname "$1")"
     curl --fail --silent --show-error --location --proto '=https' --max-time 300 --retry 3 --output "$1" "$url" ||
         fail "failed to download $url; set LIBYARA to a copy of it"
     verify "$1"
 }
 
+archive() {
+    local file=${LIBYARA:-${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/libyara/yara-$version.tar.gz}
+    if [[ -n ${LIBYARA:-} ]]; then
+        verify "$file"
+    elif ! (verify "$file") 2>/dev/null; then
+        download "$file"
+    fi
+    realpath "$file"
+}
+
 case $#:${1:-} in
     1:version) echo "$version" ;;
+    1:archive) archive ;;
     2:download) download "$2" ;;
     2:verify) verify "$2" ;;
     *) sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64 ;;

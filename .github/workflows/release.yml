@@ -1,9 +1,11 @@
-# Publishes the packages, the image and the charts of a tag. See docs/releasing.md.
+# Publishes the packages, the image and the charts of a tag. A manual run is a rehearsal, which does everything
+# except the last job. See docs/releasing.md.
 name: Release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -24,12 +26,15 @@ jobs:
         with:
           persist-credentials: false
       - name: Check the tag, the changelog and the registry
-        run: |
-          fail() { echo "::error::$*"; exit 1; }
-          version=$(sed -n '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/\1/p' Cargo.toml)
-          [[ $GITHUB_REF_NAME == "v$version" ]] || fail "the tag is $GITHUB_REF_NAME, but Cargo.toml has version $version"
-          [[ $(grep -m 1 '^## ' CHANGELOG.md) == "## $version" ]] || fail "the top section of CHANGELOG.md must be '## $version'"
-          [[ -n $REGISTRY ]] || fail "set the repository variable REGISTRY; see docs/releasing.md"
+        env:
+          TAG: ${{ github.event_name == 'push' && github.ref_name || '--rehearsal' }}
+        run: tools/release-preflight.sh "$TAG"
+      - name: Check the registry's credentials
+        if: env.REGISTRY != ''
+        env:
+          USERNAME: ${{ secrets.REGISTRY_USERNAME || github.actor }}
+          PASSWORD: ${{ secrets.REGISTRY_USERNAME == '' && github.token || secrets.REGISTRY_PASSWORD }}
+        run: docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<<"$PASSWORD"
 
   # No job of a release restores a cache. test.yml skips its own on a tag.
   test:
@@ -39,6 +44,7 @@ jobs:
   build:
     needs: preflight
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { architecture: amd64, runner: ubuntu-24.04 }
@@ -51,30 +57,59 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/free-disk-space
       # The build system determines the oldest glibc that the packages run on.
-      - name: Build the programs and the packages
+      - name: Test the pinned libyara, and build the programs and the packages with it
         run: |
-          docker run --rm --volume "$PWD:/dragnet" --workdir /dragnet --env DRAGNET_REVISION="${GITHUB_SHA:0:12}" \
-            rust:1.95-bookworm sh -c 'rustup component add clippy rustfmt && tools/release-build.sh target/out'
+          docker run --rm --init --volume "$PWD:/dragnet" --workdir /dragnet --env CI --env DRAGNET_REVISION="${GITHUB_SHA:0:12}" \
+            rust:1.95-bookworm sh -c 'rustup component add clippy rustfmt && tools/release-test.sh && tools/release-build.sh target/out'
       - name: Build the image, and check it and the packages
         run: |
           docker buildx build --load --provenance=false --file Containerfile --build-context build=target/out \
             --build-arg REVISION="${GITHUB_SHA:0:12}" --tag "dragnet:$ARCHITECTURE" .
           tools/release-check.sh "dragnet:$ARCHITECTURE" target/out/packages
           docker save --output "$RUNNER_TEMP/$ARCHITECTURE.tar" "dragnet:$ARCHITECTURE"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.architecture }}
           path: target/out/packages
           if-no-files-found: error
-      - uses: actions/upload-artifact@v4
+          overwrite: true
+          retention-days: 3
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.architecture }}
           path: ${{ runner.temp }}/${{ matrix.architecture }}.tar
           if-no-files-found: error
+          overwrite: true
+          retention-days: 3
+
+  files:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: packages-*
+          merge-multiple: true
+          path: target/publish/files
+      - name: Package the charts, and write the checksums and the notes
+        run: tools/release-files.sh target/publish
+      - uses: actions/upload-artifact@v7
+        with:
+          name: release
+          path: target/publish
+          if-no-files-found: error
+          overwrite: true
+          retention-days: 3
 
   publish:
-    needs: [test, build]
+    if: github.event_name == 'push'
+    needs: [test, files]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -82,28 +117,18 @@ jobs:
       contents: write
       id-token: write
       packages: write
+    env:
+      # Private repositories have attestations only with GitHub Enterprise Cloud.
+      ATTEST: ${{ vars.ATTEST || github.event.repository.visibility == 'public' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v8
         with:
-          persist-credentials: false
-      - uses: actions/download-artifact@v4
-        with:
-          pattern: packages-*
-          merge-multiple: true
-          path: target/release-files
-      - uses: actions/download-artifact@v4
+          name: release
+      - uses: actions/download-artifact@v8
         with:
           pattern: image-*
           merge-multiple: true
-          path: target/images
-      # `image.architectures` stays empty, because a mirror may hold only one architecture.
-      - name: Package the charts, with the published image as their default
-        run: |
-          sed -i "s|^  registry: \"\"|  registry: \"$REGISTRY\"|" charts/dragnet/values.yaml
-          helm package charts/dragnet-crds charts/dragnet --destination target/release-files
-      - name: Write the checksums
-        working-directory: target/release-files
-        run: sha256sum dragnet* >SHA256SUMS
+          path: images
       - name: Push the images and the charts
         id: push
         env:
@@ -116,7 +141,7 @@ jobs:
           digest_of() { docker buildx imagetools inspect --format '{{json .Manifest}}' "$1" | jq --exit-status --raw-output .digest; }
           sources=()
           for architecture in amd64 arm64; do
-            docker load --input "target/images/$architecture.tar"
+            docker load --input "images/$architecture.tar"
             docker tag "dragnet:$architecture" "$image-$architecture"
             docker push "$image-$architecture"
             digest=$(digest_of "$image-$architecture")
@@ -126,30 +151,32 @@ jobs:
           docker buildx imagetools create --tag "$image" "${sources[@]}"
           digest=$(digest_of "$image")
           echo "index=$digest" >>"$GITHUB_OUTPUT"
-          for chart in target/release-files/*.tgz; do helm push "$chart" "oci://$REGISTRY/charts"; done
+          for chart in files/*.tgz; do helm push "$chart" "oci://$REGISTRY/charts"; done
       - name: Attest the image index
+        if: env.ATTEST == 'true'
         uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/dragnet
           subject-digest: ${{ steps.push.outputs.index }}
       - name: Attest the amd64 image
+        if: env.ATTEST == 'true'
         uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/dragnet
           subject-digest: ${{ steps.push.outputs.amd64 }}
       - name: Attest the arm64 image
+        if: env.ATTEST == 'true'
         uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ env.REGISTRY }}/dragnet
           subject-digest: ${{ steps.push.outputs.arm64 }}
       - name: Attest the packages, the charts and the checksums
+        if: env.ATTEST == 'true'
         uses: actions/attest-build-provenance@v3
         with:
-          subject-path: target/release-files/*
+          subject-path: files/*
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}
-        run: |
-          awk '/^## / { sections++; next } sections == 1' CHANGELOG.md >target/notes.md
-          cd target/release-files
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file ../notes.md ./*
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md files/*

@@ -1,4 +1,5 @@
-# Compiles the workspace once, and runs the test suites on that build. See docs/releasing.md.
+# Compiles the workspace once, and runs the test suites on that build. Also runs the README's commands on each system
+# that it names. See docs/releasing.md.
 name: Test
 
 on:
@@ -30,7 +31,8 @@ jobs:
       - uses: ./.github/actions/setup
       - id: cache
         uses: ./.github/actions/restore-build
-      - run: make xtask ARGS='verify build'
+      # The step needs cargo-nextest.
+      - run: tools/setup.sh test && make xtask ARGS='verify build'
       # `make check` reports the lints.
       - name: Add clippy's metadata of the dependencies to a new cache
         if: env.SAVE_CACHES == 'true' && steps.cache.outputs.hit != 'true'
@@ -48,7 +50,7 @@ jobs:
         run: |
           tar --create --format posix --use-compress-program 'zstd -T0' --file "$RUNNER_TEMP/build.tar.zst" \
             --directory "$HOME" --files-from - <<<"${PATHS//"$HOME/"/}"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: test-build
           path: ${{ runner.temp }}/build.tar.zst
@@ -83,7 +85,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: test-build
           path: ${{ runner.temp }}
@@ -99,7 +101,7 @@ jobs:
           path: ${{ env.CACHED_TOOLS }}
           key: >-
             tools-ubuntu24-${{ matrix.tools }}-${{ hashFiles('tools/setup.sh', 'tools/build-release.sh', 'xtask/releases.txt',
-            '**/requirements.txt', 'e2e/cluster/programs/**', 'web/ui/package-lock.json') }}
+            '**/requirements.txt', 'e2e/cluster/programs/**', 'web/ui/package-lock.json', 'charts/dragnet/Chart.yaml') }}
       - if: matrix.target == 'test' || matrix.target == 'check'
         run: make ${{ matrix.target }}
       - if: matrix.target == 'e2e' || matrix.target == 'faults'
@@ -111,3 +113,27 @@ jobs:
         with:
           path: ${{ env.CACHED_TOOLS }}
           key: ${{ steps.tools.outputs.cache-primary-key }}
+
+  new-user:
+    name: new user on ${{ matrix.image }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["debian:12", "debian:13", "ubuntu:24.04"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/free-disk-space
+      - name: Allow user namespaces, as Debian does
+        if: startsWith(matrix.image, 'debian')
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      # These options make the container behave like a machine: all system calls, an init process and real file systems.
+      - name: Run make demo and make test
+        env:
+          IMAGE: ${{ matrix.image }}
+        run: |
+          docker run --rm --privileged --init --shm-size 2g --volume /home --volume /tmp --volume /var/tmp \
+            --volume "$PWD:/checkout:ro" "$IMAGE" /checkout/tools/new-user.sh /checkout

@@ -40,7 +40,7 @@ test: ## run unit and integration tests; needs no root, Go, Java or Kubernetes
 	@tools/setup.sh test
 	@$(CARGO) --locked xtask verify --suite test
 
-check: ## check formatting, lints, docs, licences and protobuf compatibility
+check: ## check formatting, lints, docs, licences, the CRDs and protobuf compatibility
 	@tools/setup.sh check
 	@$(CARGO) --locked xtask verify --suite check
 
@@ -113,6 +113,7 @@ dist: ## build a .deb and a .tar.gz, with link-time optimization, in target/dist
 	@tools/setup.sh package
 	@$(BUILD) --profile dist --package dragnet
 	@tools/libyara.sh tools/package.sh dist "$(CARGO_TARGET_DIR)/dist/dragnet" target/dist
+	@tools/libyara-warning.sh $@ "$(CARGO_TARGET_DIR)/dist/dragnet"
 
 image: DOCKER ?= docker
 image: IMAGE ?= dragnet
@@ -122,12 +123,14 @@ ifdef LIBYARA
 endif
 	@$(DOCKER) build --file Containerfile --tag "$(IMAGE)" --build-arg REVISION="$$(git rev-parse --short=12 HEAD)" \
 		$(if $(LIBYARA),--build-arg LIBYARA=target/libyara-source) .
+	@tools/libyara-warning.sh $@ $(DOCKER) run --rm --pull=never --network=none "$(IMAGE)" /dragnet
 
 install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh check "$(PREFIX)"
 	@tools/setup.sh build
 	@$(BUILD) --release --package dragnet
 	@tools/libyara.sh tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
+	@tools/libyara-warning.sh $@ "$(BIN)/dragnet"
 
 xtask: ## run `cargo xtask ARGS` in the build directory of make, as in ARGS='test web login'
 	@tools/setup.sh build

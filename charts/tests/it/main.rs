@@ -4,6 +4,7 @@
 mod commands;
 mod golden;
 mod image;
+mod libyara_warning;
 mod links;
 mod login;
 mod monitoring;
@@ -13,6 +14,7 @@ mod pods;
 mod policies;
 mod prometheus;
 mod quickstart;
+mod release;
 mod runbooks;
 mod server;
 mod tour;

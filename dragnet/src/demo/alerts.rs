@@ -1,6 +1,6 @@
-//! The alert step of the demo: a webhook receiver on loopback, which verifies what the cluster sends.
+//! The demo's webhook: a receiver on loopback, which verifies what the cluster sends.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use axum::{
@@ -17,15 +17,16 @@ use client::{
 use outbound::SigningKey;
 use serde_json::Value;
 use tokio::{
-    net::TcpListener,
-    sync::mpsc,
-    task::JoinSet,
+    sync::mpsc::{self, error::TrySendError},
     time::{sleep, timeout},
 };
 use types::{AlertFormat, Name};
 
-const NAME: &str = "demo";
-/// Maximum number of webhook requests that the receiver queues. The demo's 20 new files cause far fewer requests.
+use super::{local_server::LocalServer, story};
+
+const NAME: &str = "demo-webhook";
+const PATH: &str = "/alerts";
+/// Maximum number of webhook requests that the receiver queues. The story causes far fewer requests.
 const MAX_REQUESTS: usize = 1024;
 /// Timeout for the delivery of all alerts, which normally takes less than 1 s.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,10 +35,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A destination and its receiver.
 pub(super) struct Webhook {
     name: Name,
-    key: SigningKey,
+    /// The key of the destination, once it is connected.
+    key: Option<SigningKey>,
     requests: mpsc::Receiver<Request>,
-    /// Stops the receiver when it is dropped.
-    _server: JoinSet<std::io::Result<()>>,
+    server: LocalServer,
 }
 
 struct Request {
@@ -46,42 +47,55 @@ struct Request {
 }
 
 impl Webhook {
-    /// Starts a webhook receiver and registers it as an alert destination. It receives alerts for new findings in
-    /// `corpus`.
-    pub(super) async fn add(cluster: &Cluster, corpus: &str) -> Result<Self> {
-        let listener =
-            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the webhook receiver")?;
-        let url = format!("http://{}/alerts", listener.local_addr()?);
+    /// Starts the receiver.
+    pub(super) async fn start() -> Result<Self> {
         let (sender, requests) = mpsc::channel(MAX_REQUESTS);
         let handler = move |headers: HeaderMap, body: Bytes| {
-            let is_queued = sender.try_send(Request { headers, body }).is_ok();
-            std::future::ready(if is_queued { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE })
+            let status = match sender.try_send(Request { headers, body }) {
+                // After the demo's last step, the user's own rules and files can cause alerts, which nothing checks.
+                Ok(()) | Err(TrySendError::Closed(_)) => StatusCode::NO_CONTENT,
+                Err(TrySendError::Full(_)) => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            std::future::ready(status)
         };
-        let mut server = JoinSet::new();
-        server.spawn(axum::serve(listener, Router::new().route("/alerts", post(handler))).into_future());
-
-        let name: Name = NAME.parse().context("invalid destination name")?;
-        let mut settings = DestinationSettings { batch_size: Some(1), ..DestinationSettings::new(AlertFormat::Json) };
-        settings.filter.corpora = vec![corpus.parse().context("invalid corpus name")?];
-        let put = PutDestination { url: Some(Secret::new(&url)), ..PutDestination::new(settings) };
-        let secret = cluster.put_destination(&name, put).await?.generated_secret.context("no secret was generated")?;
-        let key = SigningKey::new(&outbound::Secret::new(secret.expose()))?;
-        Ok(Self { name, key, requests, _server: server })
+        let server = LocalServer::start(Router::new().route(PATH, post(handler))).await?;
+        Ok(Self { name: NAME.parse()?, key: None, requests, server })
     }
 
-    /// Waits for one alert per finding and prints the first. Then removes the alert destination from the cluster,
-    /// because the webhook receiver stops when this method returns.
-    pub(super) async fn receive(mut self, findings: u64, cluster: &Cluster, out: &mut Out) -> Result<()> {
+    /// Adds the receiver to the cluster, as the destination of new findings in the story's corpus.
+    pub(super) async fn connect(&mut self, cluster: &Cluster) -> Result<()> {
+        let mut settings = DestinationSettings { batch_size: Some(1), ..DestinationSettings::new(AlertFormat::Json) };
+        settings.filter.corpora = vec![story::CORPUS.parse()?];
+        let put = PutDestination { url: Some(Secret::new(&self.server.url(PATH))), ..PutDestination::new(settings) };
+        let saved = cluster.put_destination(&self.name, put).await?;
+        let secret = saved.generated_secret.context("no secret was generated")?;
+        self.key = Some(SigningKey::new(&outbound::Secret::new(secret.expose()))?);
+        Ok(())
+    }
+
+    /// Pauses the destination, whose deliveries would fail after a restart of the cluster.
+    pub(super) async fn disconnect(self, cluster: &Cluster) -> Result<()> {
+        cluster.set_destination_paused(&self.name, true).await?;
+        Ok(())
+    }
+
+    /// Waits for one alert per finding, and prints the first that is about a new file.
+    pub(super) async fn receive(&mut self, findings: u64, cluster: &Cluster, out: &mut Out) -> Result<()> {
         let received = timeout(TIMEOUT, async {
+            let key = self.key.as_ref().context("the webhook is not connected")?;
             let mut ids = BTreeSet::new();
+            let mut has_printed = false;
             while (ids.len() as u64) < findings {
                 let request = self.requests.recv().await.context("the receiver has stopped")?;
-                request.verify(&self.key)?;
-                if ids.is_empty() {
-                    request.print(out)?;
+                request.verify(key)?;
+                let alert: Value = serde_json::from_slice(&request.body).context("an alert is not JSON")?;
+                if !has_printed && alert["data"]["discovery"] == "live" {
+                    print_alert(&alert["data"], out)?;
+                    has_printed = true;
                 }
                 ids.insert(request.header("webhook-id").to_owned());
             }
+            self.requests.close();
             self.final_receipt(cluster).await
         });
         let DestinationReceipt { due, delivered, pending, .. } =
@@ -92,7 +106,6 @@ impl Webhook {
         );
         let alerts = plural(findings, "alert");
         out.line(format!("  {alerts} arrived with valid signatures, one for each new finding; {pending} pending"))?;
-        cluster.delete_destination(&self.name).await?;
         out.flush()
     }
 
@@ -119,16 +132,14 @@ impl Request {
         ensure!(self.header("webhook-signature") == expected, "an alert has an invalid signature");
         Ok(())
     }
+}
 
-    fn print(&self, out: &mut Out) -> Result<()> {
-        let body: Value = serde_json::from_slice(&self.body).context("an alert is not JSON")?;
-        let field = |name: &str| one_line(body["data"][name].as_str().unwrap_or("-"));
-        let rule = format!("{}/{}", field("ruleset"), field("rule"));
-        out.line(format!("  first alert: {rule}  [{}]  discovery: {}", field("severity"), field("discovery")))?;
-        // An alert has no link if the web server is off.
-        if let Some(url) = body["data"]["url"].as_str() {
-            out.line(format!("    {}", one_line(url)))?;
-        }
-        Ok(())
+fn print_alert(alert: &Value, out: &mut Out) -> Result<()> {
+    let field = |name: &str| one_line(alert[name].as_str().unwrap_or("-"));
+    out.line(format!("  alert: [{}] {} on {}", field("severity"), field("rule"), field("host")))?;
+    // An alert has no link if the web server is off.
+    if let Some(url) = alert["url"].as_str() {
+        out.line(format!("    {}", one_line(url)))?;
     }
+    Ok(())
 }

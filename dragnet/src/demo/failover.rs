@@ -1,4 +1,4 @@
-//! The failover step of the demo: kills the leader during a sweep.
+//! The failover step of the demo: kills the leader during a query.
 
 use std::time::Duration;
 

@@ -1,19 +1,22 @@
-//! `dragnet up --demo`: a scripted tour that runs a local cluster with its web UI on real files.
+//! `dragnet up --demo`: a scripted tour that runs a local cluster with its web UI, on this machine's files and those of
+//! a fictional intrusion.
 //!
 //! ```text
-//! 1 hunt       sample ──► dataset of packages ──► start ──► corpora ──► rules ──► scan
-//! 2 findings ──► 3 next version ──► 4 new files, alerts ──► 5 sweep, while the leader and the dataset are replaced
+//! 1 hunt ──► 2 findings ──► 3 threat report ──► 4 new rule ──► 5 failover during a query ──► 6 new files, alerts
 //! ```
 //!
-//! Nothing is simulated: the demo runs the same processes as `up` and reads its numbers from the cluster. It verifies
-//! what it claims, and exits with code 1 if a check fails.
+//! Only the intrusion is staged: the demo runs the same processes as `up` and reads its numbers from the cluster. It
+//! verifies what it claims, and exits with code 1 if a check fails.
 //!
 //! The link to the UI and the first findings must fit on a screen of 24 lines and 100 columns.
 
 mod alerts;
 mod corpus_dirs;
 mod failover;
+mod feed;
+mod inbox;
 mod inputs;
+mod local_server;
 mod memory;
 mod package_dataset;
 mod packages;
@@ -22,7 +25,9 @@ mod results;
 mod sample;
 mod scope;
 mod steps;
-mod sweep;
+mod story;
+mod suggestions;
+mod survey;
 
 use std::{
     io::{IsTerminal as _, stdin},
@@ -30,19 +35,23 @@ use std::{
         Arc,
         mpsc::{TrySendError, sync_channel},
     },
+    time::Duration,
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use cli::{
-    render::Out,
+    render::{Out, shell_quote},
     report::{UsageError, print_notice},
     signals::StopSignals,
 };
 use client::Cluster;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use types::Tenant;
 
-use self::{corpus_dirs::DirSelection, inputs::Examples, memory::MemoryTracker, steps::Demo};
+use self::{
+    alerts::Webhook, corpus_dirs::DirSelection, feed::FeedServer, inputs::Examples, memory::MemoryTracker, steps::Demo,
+    story::Story,
+};
 use crate::up::{
     self, ChosenPorts, StatusCallback,
     cluster::{ClusterConfig, LocalCluster},
@@ -54,6 +63,8 @@ use crate::up::{
 /// Maximum number of queued notices about process exits and restarts. Further notices are dropped. A demo produces only
 /// a few.
 const MAX_NOTICES: usize = 64;
+/// Timeout for removing the demo's servers from the cluster's settings. It delays the exit if the cluster has failed.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let up::Args {
@@ -144,6 +155,9 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     let mut local = LocalCluster::new(config, on_status);
     let mut web = LocalWeb::new(web, Arc::new(up::print_status));
+    let story = Story::new(layout.root(), jiff::Timestamp::now())?;
+    let feed = FeedServer::start().await?;
+    let mut webhook = Webhook::start().await?;
     let mut stop = StopSignals::listen()?;
     let memory = MemoryTracker::default();
     let started = Instant::now();
@@ -152,6 +166,9 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         out,
         cluster: &cluster,
         examples: &examples,
+        story: &story,
+        feed: &feed,
+        webhook: &mut webhook,
         dir_selection,
         chosen_ports,
         memory: &memory,
@@ -169,7 +186,13 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     };
     drop(demo);
     let result = match result {
-        Ok(()) => finish(&local, &web, &mut stop, out).await,
+        Ok(()) => {
+            let finished = finish(&local, &web, &story, &mut stop, out).await;
+            if let Err(error) = disconnect(&cluster, feed, webhook).await {
+                up::print_status(&format!("warning: the demo's feed or webhook will fail after a restart: {error:#}"));
+            }
+            finished
+        }
         Err(error) => Err(error.context(format!("the demo failed; logs are in {}", layout.logs().display()))),
     };
     let flushed = out.flush();
@@ -177,15 +200,39 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     result.and(flushed)
 }
 
-/// Prints a login link. In a terminal, serves the web UI until a signal arrives.
-async fn finish(local: &LocalCluster, web: &LocalWeb, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
-    let layout = &local.config().layout;
-    let Some(access) = web.access(layout) else { return Ok(()) };
-    out.line("")?;
-    access.print(layout, out)?;
-    if !out.is_terminal() || !stdin().is_terminal() {
-        return out.line("This is not a terminal, so the demo stops now. Restart its cluster to use the link.");
+/// Prints what to try, and a login link. In a terminal, keeps the cluster running until a signal arrives.
+async fn finish(
+    local: &LocalCluster,
+    web: &LocalWeb,
+    story: &Story,
+    stop: &mut StopSignals,
+    out: &mut Out,
+) -> Result<()> {
+    let ClusterConfig { layout, settings, .. } = local.config();
+    out.line("\nTry these in another terminal:")?;
+    for line in suggestions::lines(story, &settings.addresses())? {
+        out.line(format!("  {line}"))?;
     }
-    out.line("\nCtrl-C stops the demo.")?;
+    out.line("")?;
+    let access = web.access(layout);
+    if let Some(access) = &access {
+        access.print(layout, out)?;
+    }
+    let dir = shell_quote(&layout.root().to_string_lossy());
+    let restart = format!("dragnet up --dir {}", dir.as_deref().unwrap_or("DIR"));
+    if access.is_none() {
+        return out.line(format!("The demo has no web UI, so it stops now. To restart it: {restart}"));
+    }
+    if !out.is_terminal() || !stdin().is_terminal() {
+        return out.line(format!("This is not a terminal, so the demo stops now. To restart it: {restart}"));
+    }
+    out.line(format!("Ctrl-C stops the demo. To restart it: {restart}"))?;
     up::serve(local, web, stop, out).await
+}
+
+/// Stops the cluster from using the feed and the webhook, which end with this process.
+async fn disconnect(cluster: &Cluster, feed: FeedServer, webhook: Webhook) -> Result<()> {
+    let both = async { tokio::try_join!(feed.disconnect(cluster), webhook.disconnect(cluster)) };
+    timeout(DISCONNECT_TIMEOUT, both).await.context("the cluster did not respond")??;
+    Ok(())
 }

@@ -1,5 +1,5 @@
 //! The demo's dataset of installed packages. It is built, served by 2 servers, and replaced by a new version during a
-//! sweep.
+//! query.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

@@ -28,6 +28,9 @@ pub(super) async fn during<T>(
             result = &mut work => return result,
             _ = tick.tick() => view.show(status, out)?,
         }
+        if view.started.elapsed() > TIMEOUT {
+            bail!("timed out after {} s: {status}", TIMEOUT.as_secs());
+        }
     }
 }
 

@@ -141,12 +141,12 @@ pub(crate) struct Args {
     /// Revoke the access granted with --group
     #[arg(long, conflicts_with = "group")]
     pub(crate) no_group: bool,
-    /// Run a guided demo that scans a sample of this machine's programs, changes rules and kills the leader. In a
-    /// terminal, it then serves the web UI until Ctrl-C
+    /// Run a guided demo that scans a sample of this machine's programs, investigates a fictional intrusion and kills
+    /// the leader. In a terminal, it then serves the web UI until Ctrl-C
     #[arg(long)]
     pub(crate) demo: bool,
     /// Directory of rules and samples for the demo, laid out like `examples` in the source tree [default: the bundled
-    /// examples]
+    /// rules]
     #[arg(long, value_name = "DIR", requires = "demo")]
     pub(crate) examples: Option<PathBuf>,
     /// Directory for the demo to scan completely. May be repeated [default: copies of up to 1,500 of this machine's

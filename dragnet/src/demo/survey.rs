@@ -1,10 +1,12 @@
-//! Generates a new ruleset, which forces a full sweep.
+//! Generates the rules of the query that keeps the cluster busy during the failover.
 
 use std::{fmt::Write as _, fs, path::Path};
 
 use anyhow::{Context as _, Result};
 
-/// Number of generated rules: enough for the sweep to take a while, and few enough to read.
+/// The name of the query.
+pub(super) const NAME: &str = "program-survey";
+/// Number of generated private rules: enough for the query to take a while, and few enough to read.
 const RULES: usize = 48;
 
 /// System call names. Each rule looks for two of them in one file.
@@ -22,6 +24,18 @@ const SYSCALLS: [&str; 12] = [
     "keyctl",
     "perf_event_open",
 ];
+
+/// A rule that reports the private ones, so that a program such as `strace` has one match instead of dozens.
+const SUMMARY_RULE: &str = "
+rule sensitive_system_calls
+{
+    meta:
+        severity = \"info\"
+        description = \"a program that names two system calls which rootkits and container escapes use\"
+    condition:
+        any of (calls_*)
+}
+";
 
 pub(super) const UNPACKAGED_RULE_NAME: &str = "unpackaged_program";
 /// A rule that matches programs that belong to no package. It needs only the package dataset and the first 4 bytes of a
@@ -44,7 +58,7 @@ rule unpackaged_program
 /// Without the package dataset, that rule would match every program.
 pub(super) fn write(dir: &Path, has_dataset: bool) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-    let path = dir.join("sweep.yar");
+    let path = dir.join("survey.yar");
     fs::write(&path, text(has_dataset)).with_context(|| format!("failed to write {}", path.display()))
 }
 
@@ -54,12 +68,13 @@ fn text(has_dataset: bool) -> String {
     for (number, (first, second)) in pairs.take(RULES).enumerate() {
         let _ = write!(
             text,
-            "\nrule calls_{number:02}_{first}_and_{second}\n{{\n    meta:\n        severity = \"info\"\n    strings:\n        \
+            "\nprivate rule calls_{number:02}_{first}_and_{second}\n{{\n    strings:\n        \
              $first = \"{first}\" fullword\n        $second = \"{second}\" fullword\n        $near = \
              /{first}[a-z0-9_ \\x00]{{1,40}}{second}/\n    condition:\n        uint32be(0) == 0x7f454c46 and ($near or \
              ($first and $second))\n}}\n"
         );
     }
+    text.push_str(SUMMARY_RULE);
     if has_dataset {
         text.push_str(UNPACKAGED_RULE);
     }
@@ -80,7 +95,7 @@ mod tests {
                 engine::check(&sources).unwrap_or_else(|problems| panic!("{}", rules::render(&problems, false)));
             assert!(problems.is_empty(), "{}", rules::render(&problems, false));
             let artifact = rules::split(sources.into_iter().map(rules::LoadedSource::into_source).collect());
-            assert_eq!(artifact.units.len(), RULES + usize::from(has_dataset));
+            assert_eq!(artifact.units.len(), RULES + 1 + usize::from(has_dataset));
         }
     }
 }

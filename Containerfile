@@ -1,6 +1,6 @@
 # One image with all programs of Dragnet; a pod's `command` says which one it runs.
 #
-#   podman build --build-arg REVISION="$(git rev-parse --short=12 HEAD)" --tag dragnet:0.7.0 .
+#   podman build --build-arg REVISION="$(git rev-parse --short=12 HEAD)" --tag dragnet:0.8.0 .
 #                                             (or docker build --file Containerfile, or buildah; `dragnet --version` tells the revision)
 #
 # What of the checkout it is given is in .containerignore, and for Docker's BuildKit, which reads only that, in Containerfile.dockerignore.

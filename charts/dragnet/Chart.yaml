@@ -2,15 +2,15 @@ apiVersion: v2
 name: dragnet
 description: Kubernetes operator for Dragnet, which scans stored files with YARA continuously and retroactively
 type: application
-version: 0.7.0
-appVersion: 0.7.0
+version: 0.8.0
+appVersion: 0.8.0
 # Needed for the CEL functions in the CRDs and for the `pod-index` label of StatefulSet pods.
 kubeVersion: ">=1.33.0-0"
 keywords: [yara, malware, threat-hunting, operator]
 # `charts/dragnet-crds` is a symlink to the sibling chart, so a checkout needs no `helm dependency build`.
 dependencies:
   - name: dragnet-crds
-    version: 0.7.0
+    version: 0.8.0
     repository: file://../dragnet-crds
     condition: installCrds
 annotations:

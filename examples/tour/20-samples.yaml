@@ -71,7 +71,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: upload
-          image: dragnet:0.7.0
+          image: dragnet:0.8.0
           command: [/dragnet, corpus, upload, /upload, "s3://quickstart"]
           env:
             - {name: AWS_ENDPOINT, value: "http://object-storage:7070"}

@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: clamd
-          image: dragnet:0.7.0
+          image: dragnet:0.8.0
           command: [/dragnet, clamd]
           args:
             - --cluster=main-orchestrator:7601

@@ -7,8 +7,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: hunter
   namespace: dragnet-system
 spec:
@@ -33,8 +33,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: dragnet-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: dragnet-0.8.0
     spec:
       affinity:
         nodeAffinity:
@@ -72,7 +72,7 @@ spec:
         - name: DRAGNET_LEASE
           value: hunter
         - name: DRAGNET_IMAGE
-          value: dragnet:0.7.0
+          value: dragnet:0.8.0
         - name: DRAGNET_LEASE_SECONDS
           value: '30'
         - name: DRAGNET_DEFAULT_ACCESS
@@ -87,7 +87,7 @@ spec:
           value: json
         - name: DRAGNET_WEBHOOK
           value: off
-        image: dragnet:0.7.0
+        image: dragnet:0.8.0
         livenessProbe:
           failureThreshold: 3
           httpGet:
@@ -176,7 +176,7 @@ spec:
     - --wait
     - '60'
     - http://hunter.dragnet-system.svc:8080/readyz
-    image: dragnet:0.7.0
+    image: dragnet:0.8.0
     name: probe
     resources:
       limits:
@@ -208,8 +208,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: hunter
   namespace: dragnet-system
 spec:

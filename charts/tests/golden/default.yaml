@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
 webhooks:
 - admissionReviewVersions:
@@ -50,8 +50,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -76,8 +76,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: dragnet-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: dragnet-0.8.0
     spec:
       affinity:
         nodeAffinity:
@@ -115,7 +115,7 @@ spec:
         - name: DRAGNET_LEASE
           value: dragnet-operator
         - name: DRAGNET_IMAGE
-          value: dragnet:0.7.0
+          value: dragnet:0.8.0
         - name: DRAGNET_LEASE_SECONDS
           value: '30'
         - name: DRAGNET_DEFAULT_ACCESS
@@ -138,7 +138,7 @@ spec:
           value: dragnet-operator
         - name: DRAGNET_WEBHOOK_SECRET
           value: dragnet-operator-webhook
-        image: dragnet:0.7.0
+        image: dragnet:0.8.0
         livenessProbe:
           failureThreshold: 3
           httpGet:
@@ -206,8 +206,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -272,8 +272,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-default-deny
   namespace: dragnet-system
 spec:
@@ -294,8 +294,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-test
   namespace: dragnet-system
 spec:
@@ -335,8 +335,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -357,8 +357,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -390,8 +390,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
   name: dragnet-operator-edit
@@ -418,8 +418,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
   name: dragnet-operator-admin
 rules:
@@ -454,8 +454,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
 rules:
 - apiGroups:
@@ -660,8 +660,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-analyst
 rules:
 - apiGroups:
@@ -719,8 +719,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-login
 rules:
 - apiGroups:
@@ -740,8 +740,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-people
 rules:
 - apiGroups:
@@ -784,8 +784,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-site-connect
 rules:
 - apiGroups:
@@ -818,8 +818,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -839,8 +839,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-people
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -860,8 +860,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-own
   namespace: dragnet-system
 rules:
@@ -917,8 +917,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-own
   namespace: dragnet-system
 roleRef:
@@ -940,8 +940,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 ---
@@ -977,7 +977,7 @@ spec:
     - --wait
     - '60'
     - http://dragnet-operator.dragnet-system.svc:8080/readyz
-    image: dragnet:0.7.0
+    image: dragnet:0.8.0
     name: probe
     resources:
       limits:
@@ -1009,8 +1009,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:

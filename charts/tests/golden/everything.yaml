@@ -10,8 +10,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
 webhooks:
@@ -54,8 +54,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -83,8 +83,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: dragnet-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: dragnet-0.8.0
         pod: yes
         team: security
     spec:
@@ -232,8 +232,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     release: prometheus
     team: security
   name: dragnet-operator
@@ -261,8 +261,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     release: prometheus
     team: security
   name: dragnet-operator-operands
@@ -293,8 +293,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-dataset-build
   namespace: hunting
@@ -342,8 +342,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-default-deny
   namespace: hunting
@@ -367,8 +367,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-kv-server
   namespace: hunting
@@ -443,8 +443,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -515,8 +515,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-default-deny
   namespace: dragnet-system
@@ -540,8 +540,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-test
   namespace: dragnet-system
@@ -584,8 +584,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-orchestrator
   namespace: hunting
@@ -675,8 +675,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-router
   namespace: hunting
@@ -761,8 +761,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-scan-worker
   namespace: hunting
@@ -838,8 +838,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-site-controller
   namespace: hunting
@@ -906,8 +906,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-site-web
   namespace: hunting
@@ -982,8 +982,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-web
   namespace: hunting
@@ -1058,8 +1058,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system
@@ -1083,8 +1083,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1119,8 +1119,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     team: security
@@ -1150,8 +1150,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     team: security
   name: dragnet-operator-admin
@@ -1189,8 +1189,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
 rules:
@@ -1398,8 +1398,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-analyst
 rules:
@@ -1460,8 +1460,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-login
 rules:
@@ -1484,8 +1484,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-people
 rules:
@@ -1531,8 +1531,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-site-connect
 rules:
@@ -1568,8 +1568,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
 roleRef:
@@ -1592,8 +1592,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-people
 roleRef:
@@ -1616,8 +1616,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1676,8 +1676,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator-own
   namespace: dragnet-system
@@ -1703,8 +1703,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: the-operator
   namespace: dragnet-system
@@ -1789,8 +1789,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     team: security
   name: dragnet-operator
   namespace: dragnet-system

@@ -10,8 +10,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
 webhooks:
 - admissionReviewVersions:
@@ -58,8 +58,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -84,8 +84,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: dragnet
         app.kubernetes.io/part-of: dragnet
-        app.kubernetes.io/version: 0.7.0
-        helm.sh/chart: dragnet-0.7.0
+        app.kubernetes.io/version: 0.8.0
+        helm.sh/chart: dragnet-0.8.0
     spec:
       affinity:
         nodeAffinity:
@@ -222,8 +222,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-webhook
   namespace: dragnet-system
 spec:
@@ -251,8 +251,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-webhook-issuer
   namespace: dragnet-system
 spec:
@@ -267,8 +267,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-dataset-build
   namespace: blue
 spec:
@@ -310,8 +310,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-dataset-build
   namespace: red
 spec:
@@ -353,8 +353,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-default-deny
   namespace: blue
 spec:
@@ -375,8 +375,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-default-deny
   namespace: red
 spec:
@@ -397,8 +397,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-kv-server
   namespace: blue
 spec:
@@ -464,8 +464,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-kv-server
   namespace: red
 spec:
@@ -531,8 +531,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:
@@ -597,8 +597,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-default-deny
   namespace: dragnet-system
 spec:
@@ -619,8 +619,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-test
   namespace: dragnet-system
 spec:
@@ -660,8 +660,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-orchestrator
   namespace: blue
 spec:
@@ -736,8 +736,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-orchestrator
   namespace: red
 spec:
@@ -812,8 +812,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-router
   namespace: blue
 spec:
@@ -889,8 +889,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-router
   namespace: red
 spec:
@@ -966,8 +966,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-scan-worker
   namespace: blue
 spec:
@@ -1034,8 +1034,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-scan-worker
   namespace: red
 spec:
@@ -1102,8 +1102,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-site-controller
   namespace: blue
 spec:
@@ -1161,8 +1161,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-site-controller
   namespace: red
 spec:
@@ -1220,8 +1220,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-site-web
   namespace: blue
 spec:
@@ -1284,8 +1284,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-site-web
   namespace: red
 spec:
@@ -1348,8 +1348,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-web
   namespace: blue
 spec:
@@ -1412,8 +1412,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-web
   namespace: red
 spec:
@@ -1476,8 +1476,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -1517,8 +1517,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
   name: dragnet-operator-edit
@@ -1554,8 +1554,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
   name: dragnet-operator-admin
 rules:
@@ -1598,8 +1598,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-analyst
 rules:
 - apiGroups:
@@ -1665,8 +1665,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-site-connect
 rules:
 - apiGroups:
@@ -1699,8 +1699,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: blue
 rules:
@@ -1911,8 +1911,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: red
 rules:
@@ -2123,8 +2123,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-own
   namespace: dragnet-system
 rules:
@@ -2179,8 +2179,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: blue
 roleRef:
@@ -2201,8 +2201,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: red
 roleRef:
@@ -2223,8 +2223,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator-own
   namespace: dragnet-system
 roleRef:
@@ -2246,8 +2246,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 ---
@@ -2315,8 +2315,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: dragnet
     app.kubernetes.io/part-of: dragnet
-    app.kubernetes.io/version: 0.7.0
-    helm.sh/chart: dragnet-0.7.0
+    app.kubernetes.io/version: 0.8.0
+    helm.sh/chart: dragnet-0.8.0
   name: dragnet-operator
   namespace: dragnet-system
 spec:

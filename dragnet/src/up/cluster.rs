@@ -200,7 +200,7 @@ async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration
 /// Returns the numbers of the members that are not ready, or are not voters according to the leader. Members are
 /// numbered from 1.
 ///
-/// A member in joint consensus is not ready: the cluster may not yet survive the loss of another one.
+/// A member whose voters are changing is not ready: the cluster may not yet survive the loss of another one.
 fn missing_members(addresses: &[String], responses: &[Result<v1::StatusResponse>]) -> Vec<u16> {
     let leader = newest_leader(responses.iter().flatten());
     let votes = |address: &String| {

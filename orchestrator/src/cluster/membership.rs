@@ -1,8 +1,9 @@
 //! Adds, promotes and removes members. Changes are serialized and safe to retry.
 //!
-//! Voters change in two steps (joint consensus), and must not be left halfway. Between the steps, every commit needs a
-//! majority of both the old and the new voters, so one failure can stall a cluster of three. The second step therefore
-//! runs even if the caller disconnects, and the next leader completes it if this one fails.
+//! Adding or removing one voter takes one log entry. Replacing one takes two (joint consensus), and must not be left
+//! halfway. Between them, every commit needs a majority of both the old and the new voters, so one failure can stall a
+//! cluster of three. The second step therefore runs even if the caller disconnects, and the next leader completes it if
+//! this one fails.
 
 use std::{collections::BTreeSet, fmt::Display, sync::Arc, time::Duration};
 
@@ -19,7 +20,7 @@ use crate::jobs::Failure;
 
 /// Timeout for a learner to catch up. If it expires, the joining node retries its request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for a membership change, which needs two commits.
+/// Timeout for a membership change, which needs up to two commits.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum lag, in entries, at which a learner can be promoted. On a busy cluster the lag never reaches 0.
 const MAX_PROMOTION_LAG: u64 = 1_000;

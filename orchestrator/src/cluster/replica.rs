@@ -66,6 +66,14 @@ impl Replica {
         metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
+    /// Returns whether a change of the voters is incomplete: it is in joint consensus, or not known to be committed.
+    pub(crate) fn are_voters_changing(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.membership_config.membership().get_joint_config();
+        voters.len() > 1 || voters != metrics.committed_membership_config.membership().get_joint_config()
+    }
+
     /// Returns a member's replication lag in entries. Leader only.
     pub(crate) fn lag(&self, id: u64) -> Option<u64> {
         let metrics = self.raft.metrics();

@@ -4,7 +4,10 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::{
+    async_runtime::WatchReceiver as _,
+    raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
+};
 use protocol::v1::{RaftRequest, RaftResponse, raft_server};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::Semaphore, time::timeout};
@@ -12,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     node::Node,
-    raft::{Snapshot, SnapshotMeta, TypeConfig, Vote, codec},
+    raft::{Snapshot, SnapshotMeta, TypeConfig, Vote, codec, wire},
 };
 
 /// Maximum snapshot size in bytes. Larger than any state that fits in a node's memory.
@@ -34,9 +37,9 @@ impl raft_server::Raft for Service {
 
     async fn append(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let request: AppendEntriesRequest<TypeConfig> = self.unpack(request.into_inner())?;
-        let response = self.0.replica.raft.append_entries(request).await.map_err(fatal)?;
+        let result = self.0.replica.raft.append_entries(request).await.map_err(fatal)?;
         self.0.readiness.record_leader_contact();
-        pack(&response)
+        pack(&wire::AppendResponse::from(result))
     }
 
     async fn stream_append(
@@ -49,20 +52,20 @@ impl raft_server::Raft for Service {
         let requests = requests.scan((), |(), request| std::future::ready(request.and_then(|r| decode(&r)).ok()));
         let responses = self.0.replica.raft.stream_append(requests);
         let responses = responses.map(move |result| {
-            let result = result.map_err(fatal)?;
+            let response: wire::StreamAppendResponse = result.map_err(fatal)?.map_err(Into::into);
             contact.readiness.record_leader_contact();
-            Ok(RaftResponse { payload: encode(&result)? })
+            Ok(RaftResponse { payload: encode(&response)? })
         });
         Ok(Response::new(Box::pin(responses)))
     }
 
     async fn vote(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
-        let request: VoteRequest<TypeConfig> = self.unpack(request.into_inner())?;
+        let request = self.unpack_vote(request.into_inner())?;
         pack(&self.0.replica.raft.vote(request).await.map_err(fatal)?)
     }
 
     async fn pre_vote(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
-        let request: VoteRequest<TypeConfig> = self.unpack(request.into_inner())?;
+        let request = self.unpack_vote(request.into_inner())?;
         pack(&self.0.replica.raft.pre_vote(request).await.map_err(fatal)?)
     }
 
@@ -104,6 +107,12 @@ impl raft_server::Raft for Service {
 impl Service {
     fn unpack<T: DeserializeOwned>(&self, request: RaftRequest) -> Result<T, Status> {
         decode(&check_target(&self.0, request)?)
+    }
+
+    fn unpack_vote(&self, request: RaftRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+        let request: wire::VoteRequest = self.unpack(request)?;
+        let own_vote = self.0.replica.raft.server_metrics().borrow_watched().vote;
+        Ok(request.for_voter(own_vote))
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn status(
         listings_due: state.listings_due(node.replica.view.time()),
         log_entries_since_snapshot: last_log_index.saturating_sub(snapshot_index),
         log_appended_bytes: node.replica.log.appended_bytes(),
-        voters_change: node.replica.is_joint_consensus(),
+        voters_change: node.replica.are_voters_changing(),
         log_format: scheduling::NEWEST_FORMAT,
         storage_trouble: node.storage.health.last_error(),
         access: node.auth_mode.to_owned(),

@@ -24,7 +24,7 @@ use openraft::{
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter};
 use tokio::sync::oneshot;
 
-use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, codec::Packed, shared::Shared};
+use super::{AuditedCommand, Entry, LogEntry, LogId, Payload, Term, TypeConfig, Vote, codec::Packed, shared::Shared};
 
 /// Maximum size of one log file in bytes. It sets the granularity of purges, which delete whole files. It also affects
 /// memory use, because the entries of the open file stay in memory.
@@ -39,8 +39,6 @@ const READ_BYTES: usize = 8 << 20;
 /// The wait is nearly zero, because writes already accumulate during the previous disk sync. A real sleep would delay
 /// every job assignment by about 60 µs.
 const FLUSH_WAIT: Duration = Duration::from_micros(5);
-
-type Payload = EntryPayload<LogEntry, u64, openraft::BasicNode>;
 
 #[derive(Debug, Default, PartialEq, Eq, Clone)]
 pub(crate) struct WalTypes;

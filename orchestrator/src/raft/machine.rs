@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use types::Timestamp;
 
 use super::{
-    Applied, LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+    Applied, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
     clock::{Clock, Host, SystemHost, TOLERANCE_MS},
     shared::Shared,
     snapshot::{self, SnapshotDir},
@@ -104,7 +104,7 @@ impl StateView {
         self.inner.write().expect("applying an entry never panics")
     }
 
-    fn apply(&self, log_id: LogId, payload: EntryPayload<LogEntry, u64, openraft::BasicNode>) -> Applied {
+    fn apply(&self, log_id: LogId, payload: Payload) -> Applied {
         let mut inner = self.lock_for_writing();
         inner.last_applied = Some(log_id);
         match payload {

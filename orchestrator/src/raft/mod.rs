@@ -8,6 +8,7 @@ pub(crate) mod network;
 pub(crate) mod quorum;
 mod shared;
 pub mod snapshot;
+pub(crate) mod wire;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -39,6 +40,7 @@ pub type Raft = Shared<openraft::Raft<TypeConfig, Machine>>;
 pub type LogId = alias::LogIdOf<TypeConfig>;
 pub type Vote = alias::VoteOf<TypeConfig>;
 pub type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type Payload = alias::EntryPayloadOf<TypeConfig>;
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 /// A term and its leader. Unique to each period of leadership.
 pub(crate) type Term = alias::CommittedLeaderIdOf<TypeConfig>;
@@ -129,17 +131,15 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
         // Snapshots are triggered by log bytes and time, see `crate::maintenance::snapshot_policy`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: keep_log_entries,
-        // A follower that lags further gets a snapshot. The threshold is at least the number of retained entries, so
-        // that one snapshot clears the lag.
+        // A new learner counts as caught up within this many entries.
         replication_lag_threshold: keep_log_entries.max(5_000),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 256,
         enable_pre_vote: Some(true),
         // Retry backoff for an unreachable member. The default of 200 ms would delay grants whenever both followers
         // were briefly slow.
-        backoff: "20ms 40ms ...1s".to_owned(),
-        // Require a restarted leader to win a new election. Otherwise it would resume its old term before replaying its
-        // log, and workers would see stale state.
+        backoff: Some("20ms 40ms ...1s".to_owned()),
+        // A restarted leader waits for an election timeout like any follower, instead of campaigning at once.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     };

@@ -18,8 +18,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use protocol::{
@@ -31,7 +31,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
 use tonic::{Code, Status};
 
-use super::{Snapshot, TypeConfig, Vote, codec};
+use super::{Snapshot, TypeConfig, Vote, codec, wire};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Time without a response after which a connection is replaced.
@@ -40,7 +40,7 @@ const STALE_AFTER: Duration = Duration::from_secs(1);
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(10);
 
 type RpcError = RPCError<TypeConfig>;
-type StreamedAppends<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type StreamedAppends<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>;
 
 /// Creates connections to other members for openraft.
 #[derive(Clone, Debug)]
@@ -178,11 +178,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.call(RPCTypes::AppendEntries, &request, &option, |mut client, request| async move {
-            client.append(request).await
-        })
-        .await
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let mut results = self.stream_append(stream::iter([request]), option).await?;
+        let result = results.next().await;
+        result.unwrap_or_else(|| Err(NetworkError::from_string("the member sent no response").into()))
     }
 
     /// Replicates entries with pipelining: sends requests without waiting for earlier responses.
@@ -237,10 +236,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                         Ok(Some(Err(status))) => Some((Err(on_error_status(&health, &status)), None)),
                         Ok(Some(Ok(response))) => {
                             health.record_response(Instant::now());
-                            match codec::decode::<StreamAppendResult<TypeConfig>>(&response.payload) {
+                            match codec::decode::<wire::StreamAppendResponse>(&response.payload) {
                                 Ok(result) => {
                                     let more = result.is_ok().then_some(responses);
-                                    Some((Ok(result), more))
+                                    Some((Ok(result.map_err(Into::into)), more))
                                 }
                                 Err(error) => Some((Err(network_error(&error)), None)),
                             }
@@ -257,6 +256,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let request = wire::VoteRequest::from(request);
         self.call(RPCTypes::Vote, &request, &option, |mut client, request| async move { client.vote(request).await })
             .await
     }
@@ -266,6 +266,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let request = wire::VoteRequest::from(request);
         self.call(
             RPCTypes::Vote,
             &request,

@@ -57,7 +57,7 @@ impl Cluster {
             self.restart(index);
         }
         self.wait_for_voters(size).await;
-        // A member that still has the joint configuration needs both of the first two voters for a majority.
+        // A member that lacks the last change of voters needs both of the first two voters for a majority.
         for index in 0..size {
             eventually("the member has the final configuration", async || {
                 self.status(index).await.is_some_and(|status| has_voters(&status, size))
@@ -382,7 +382,7 @@ impl Cluster {
     }
 }
 
-/// Returns whether there are `size` members, all of them voters, and joint consensus has ended.
+/// Returns whether there are `size` members, all of them voters, and no change is in progress.
 fn has_voters(status: &v1::StatusResponse, size: usize) -> bool {
     status.members.len() == size && status.members.iter().all(|member| member.voter) && !status.voters_change
 }

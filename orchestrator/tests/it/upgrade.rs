@@ -1,6 +1,6 @@
 //! Tests a rolling upgrade, in which members of two releases share one log.
 
-use std::{env, sync::Arc};
+use std::{env, ffi::OsString, sync::Arc};
 
 use protocol::{
     client::Error,
@@ -24,11 +24,74 @@ use crate::{
 /// Environment variable with the path of the previous release's binary.
 const PREVIOUS_RELEASE_ENV: &str = "DRAGNET_FORMER_ORCHESTRATOR";
 
+fn previous_release() -> OsString {
+    env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"))
+}
+
+/// Starts three members, of which only member 1 is upgraded. Returns the programs of members 0 and 1 too.
+async fn start_mixed_cluster() -> (Cluster, [OsString; 2]) {
+    let programs = [previous_release(), workspace_program("orchestrator").into_os_string()];
+    let mut cluster = Cluster::not_started(3, &[]);
+    cluster.set_program(&programs[0]);
+    cluster.start_all().await;
+    assert!(cluster.stop(1).await.success(), "{}", cluster.log(1));
+    cluster.set_program(&programs[1]);
+    cluster.restart(1);
+    cluster.wait_for_voters(3).await;
+    (cluster, programs)
+}
+
+#[tokio::test]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
+async fn members_of_two_releases_elect_each_other() {
+    let (mut cluster, programs) = start_mixed_cluster().await;
+    for (winner, voter) in [(0, 1), (1, 0)] {
+        // The voter misses an entry, so it cannot win. The winner needs its vote, because the leader is gone.
+        make_leader(&cluster, 2).await;
+        cluster.kill(voter);
+        cluster.put_plain_corpus(&format!("before-{winner}")).await;
+        cluster.kill(2);
+        cluster.set_program(&programs[voter]);
+        cluster.restart(voter);
+
+        cluster.put_plain_corpus(&format!("after-{winner}")).await;
+        assert_eq!(cluster.wait_for_leader().await, winner);
+        cluster.set_program(&programs[0]);
+        cluster.restart(2);
+        cluster.wait_for_voters(3).await;
+    }
+    assert_eq!(cluster.corpora().await.len(), 4);
+    cluster.check_replicas_agree().await;
+}
+
+/// The successor needs the leader's vote here. A leader that does not recognize the request as part of its own transfer
+/// refuses it, and the successor wins only in a later term.
+#[tokio::test]
+#[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
+async fn members_of_two_releases_transfer_leadership_in_one_term() {
+    let (mut cluster, _) = start_mixed_cluster().await;
+    make_leader(&cluster, 0).await;
+    cluster.kill(2);
+    for (leader, successor) in [(0, 1), (1, 0)] {
+        let to = cluster.wait_for_status(successor).await.node_id;
+        // On a busy machine, a vote can time out. Without the mark of a transfer, every attempt fails.
+        eventually("a transfer takes one term", async || {
+            make_leader(&cluster, leader).await;
+            cluster.put_plain_corpus("files").await;
+            let term = cluster.wait_for_status(leader).await.term;
+            cluster.node(leader).transfer_leader(v1::TransferLeaderRequest { to }).await.ok()?;
+            let status = cluster.wait_for_status(successor).await;
+            (status.leader_id == to && status.term == term + 1).then_some(())
+        })
+        .await;
+    }
+}
+
 /// A member exits on an unknown command, and its state diverges if it misreads one.
 #[tokio::test]
 #[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
 async fn members_of_two_releases_read_one_log_and_hold_one_state() {
-    let previous = env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
+    let previous = previous_release();
     let mut cluster = Cluster::not_started(3, &[]);
     cluster.set_program(&previous);
     cluster.start_all().await;
@@ -67,7 +130,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
 #[tokio::test]
 #[ignore = "needs an earlier release; run by `cargo xtask upgrade`"]
 async fn members_of_two_releases_keep_the_location_of_a_tagger() {
-    let previous = env::var_os(PREVIOUS_RELEASE_ENV).unwrap_or_else(|| panic!("{PREVIOUS_RELEASE_ENV} is not set"));
+    let previous = previous_release();
     for has_corpus in [true, false] {
         let mut tagger = Tagger::start(&previous).await;
         let log_format = tagger.cluster.wait_for_status(0).await.log_format;

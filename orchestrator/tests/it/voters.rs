@@ -1,6 +1,6 @@
-//! Tests voter changes that are interrupted during joint consensus.
+//! Tests voter changes that are interrupted.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use protocol::v1;
 use rustix::process::Signal;
@@ -8,12 +8,21 @@ use tokio::time::timeout;
 
 use crate::cluster::{Cluster, eventually};
 
-/// Returns a cluster with an uncommitted joint configuration: the first voter is the leader, the second is stalled, and
-/// the client that promoted a third has disconnected.
-async fn interrupted() -> Cluster {
+async fn three_voters() -> Cluster {
     let cluster = Cluster::start_uninitialized(3, &[]).await;
     cluster.init(0, "blue").await;
     cluster.add(1).await;
+    cluster.add(2).await;
+    cluster
+}
+
+/// Returns a cluster with an uncommitted joint configuration: the first voter is the leader, the second is stalled, and
+/// the client that replaced the third has disconnected.
+async fn interrupted() -> Cluster {
+    let mut cluster = three_voters().await;
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.member_dir(2)).unwrap();
+    cluster.spawn_uninitialized(2).await;
     let third = cluster.join(2).await;
     cluster.add_learner(2, &third).await;
     eventually("the learner has caught up", async || {
@@ -47,6 +56,23 @@ async fn assert_tolerates_one_failure(mut cluster: Cluster) {
     timeout(Duration::from_secs(60), cluster.put_plain_corpus("after"))
         .await
         .expect("two of three voters are a majority");
+}
+
+#[tokio::test]
+async fn change_of_one_voter_is_reported_until_it_is_committed() {
+    let cluster = three_voters().await;
+    let third = cluster.wait_for_status(2).await.node_id;
+    cluster.signal(1, Signal::STOP);
+    let mut leader = cluster.node(0);
+    let removed = leader.remove_member(v1::RemoveMemberRequest { node_id: third, force: true });
+    let has_two_members = async || cluster.status(0).await.filter(|status| status.members.len() == 2);
+    tokio::select! {
+        removed = removed => panic!("{removed:?}"),
+        status = eventually("the change is written", has_two_members) => assert!(status.voters_change),
+    }
+    cluster.signal(1, Signal::CONT);
+    eventually("the change is committed", async || cluster.status(0).await.filter(|status| !status.voters_change))
+        .await;
 }
 
 #[tokio::test]

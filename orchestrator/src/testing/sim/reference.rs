@@ -10,7 +10,7 @@ use scheduling::{
 use types::LeaseId;
 
 use super::{disk::Disk, maintenance};
-use crate::raft::{AuditedCommand, LogEntry, LogId, machine::StateView};
+use crate::raft::{AuditedCommand, LogEntry, LogId, Payload, machine::StateView};
 
 /// Number of past states kept for comparison with lagging members.
 const MAX_HISTORY: usize = 2_000;
@@ -68,7 +68,7 @@ impl Reference {
         self.last_checked.remove(&member);
     }
 
-    fn apply(&mut self, id: LogId, payload: EntryPayload<LogEntry, u64, openraft::BasicNode>) {
+    fn apply(&mut self, id: LogId, payload: Payload) {
         if let EntryPayload::Normal(LogEntry { at, commands, actions }) = payload {
             let (mut first_slot, mut events) = (0, Vec::new());
             for command in commands {

@@ -337,6 +337,14 @@ impl openraft::Instant for VirtualInstant {
     fn now() -> Self {
         Self(with(|executor| executor.now))
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(Self)
+    }
 }
 
 impl VirtualInstant {

@@ -3,7 +3,7 @@
 # objects of each kind. Every later release has to open them; see `orchestrator/src/testing/compat.rs` and
 # `scan-worker/tests/it/released.rs`.
 #
-#   record.sh COMMIT    builds the release unless it is cached; it must be 0.6 or later
+#   record.sh COMMIT    builds the release unless it is cached; it must be 0.7 or later
 set -euo pipefail
 [[ $# == 1 ]] || { sed -n '2,/^set/ { /^#/ s/^# \{0,1\}//p }' "$0"; exit 64; }
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -123,7 +123,8 @@ other dragnet rules push "$dir/ended" --engine yara-x
 sha256sum <"$dir/odd/letters" | cut -d ' ' -f 1 >"$dir/listed.txt"
 other dragnet rules push "$dir/listed.txt"
 printf 'rule %s { condition: false }\n' a b c >"$dir/served/rules.yar"
-KEY=example other dragnet feeds add followed --url "http://127.0.0.1:$http_port/rules.yar" --token-header X-Key --token-env KEY
+KEY=example other dragnet feeds add followed --url "http://127.0.0.1:$http_port/rules.yar" --token-header X-Key --token-env KEY \
+    --hold-losses --hash-lists
 echo 'rule a { condition: false }' >"$dir/served/rules.yar"
 touch -d '1 minute' "$dir/served/rules.yar" # the server compares whole seconds
 other dragnet feeds poll followed || true
@@ -234,13 +235,45 @@ dragnet corpus add files "$dir/odd" 2>/dev/null || true
 dragnet cluster share other --weight 200
 dragnet rules retire ended
 for _ in 1 2; do dragnet cluster forget --after 1ms; done
+# A query, and one that was deployed without alerts. One version's loss is acknowledged, and another's is not. The corpus
+# has a packed program, an encrypted file and a large one. This follows `cluster forget`, which deletes old versions.
+tuned() { DRAGNET_TENANT=tuned "$@"; }
+mkdir "$dir/samples"
+for word in moth wasp; do echo "a $word with a needle" >"$dir/samples/$word.txt"; done
+seq 100000 >"$dir/samples/numbers.log"
+head -c 262144 /dev/zero | openssl enc -aes-128-ctr -K 00000000000000000000000000000000 -iv 00000000000000000000000000000000 \
+    >"$dir/samples/encrypted.zip"
+# The headers of an ELF file that UPX has packed, as in crates/testkit/src/upx.rs.
+python3 - >"$dir/samples/packed" <<'EOF'
+import sys
+header = bytes([13, 22, 2, 8]) + b"U" * 23
+start = (b"\x7fELF\2\1\1".ljust(56, b"\0") + b"\3").ljust(236, b"\0") + b"UPX!"
+sys.stdout.buffer.write(start.ljust(400, b"\0") + b"UPX!" + header + bytes([sum(header) % 251, 244, 0, 0, 0]))
+EOF
+tuned dragnet alerts add hook --url "http://127.0.0.1:$http_port/hook" --triage --paused >/dev/null
+tuned dragnet corpus add samples "$dir/samples" --max-file-size 512KiB --scan-large-files --no-compaction
+tuned rules narrowed needle
+tuned caught_up
+has_lost() { tuned prints "[.[0].versions[].effects.lost] | add == $1" rules show narrowed; }
+tuned rules narrowed moth
+eventually has_lost 1
+tuned rules narrowed absent
+eventually has_lost 2
+tuned dragnet rules acknowledge narrowed 2
+for word in moth wasp; do
+    echo "rule $word { strings: \$a = \"$word\" condition: \$a }" >"$dir/$word.yar"
+    tuned dragnet rules query "$dir/$word.yar" --conventions thor || true # the exit code is the answer
+done
+tuned dragnet rules query deploy moth --existing quiet
+tuned dragnet rules default-severity narrowed high
+tuned caught_up
 # A merge drops the deleted file, and must not come between the backup and the receipts.
 is_dropped() { [[ $(other dragnet receipt failing --json) == *'"stored_files":1,'* ]]; }
 eventually is_dropped
 dragnet cluster backup --to "file://$dir/backups"
 mkdir -p "$to"
 rm -rf "${to:?}"/*
-for tenant in default other large gated tracked triaged; do DRAGNET_TENANT=$tenant dragnet receipt --json; done >"$to/receipts.ndjson"
+for tenant in default other large gated tracked triaged tuned; do DRAGNET_TENANT=$tenant dragnet receipt --json; done >"$to/receipts.ndjson"
 large dragnet findings --json | jq -r '.rules[].id' | LC_ALL=C sort >"$to/finding-ids.txt"
 dragnet audit --json >"$to/audit.ndjson"
 dragnet status --json | sed -n 's/.*"applied_index":\([0-9]*\).*"state_digest":"\([0-9a-f]*\)".*/\1 \2/p' >"$to/digest.txt"
@@ -253,7 +286,7 @@ keep() { install -D -m 644 "$1" "$to/objects/$1"; }
 merged=$(basename "$(largest identities/large)")
 find manifests hashes ctimes index identities -name "$merged" | while read -r key; do keep "$key"; done
 find markers access revocations "$(dirname "$(largest hash-index)")" -type f | while read -r key; do keep "$key"; done
-find "$(newest reports/triaged)" identities/triaged findings/triaged/twins -type f | while read -r key; do keep "$key"; done
+find "$(newest reports/triaged)" identities/{triaged,tuned} findings/triaged/twins clusters -type f | while read -r key; do keep "$key"; done
 keep "$catalog"
 keep "$(largest findings/large/words/v2)"
 ls -l "$to"

@@ -10,8 +10,8 @@ use scheduling::{
 use serde_json::{Value, json};
 use store::Store;
 use types::{
-    ArchiveProblem, Digest, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal, Severity, SuppressionTarget,
-    Tenant,
+    ArchiveProblem, Conventions, Digest, FileOrdinal, LeaseId, RulesetVersion, SegmentDescriptor, SegmentOrdinal,
+    Severity, SuppressionTarget, Tenant,
     lifecycle::{EndReason, Transition},
 };
 
@@ -20,7 +20,7 @@ use crate::{
     cluster::identity,
     maintenance::consistency_check::{ReplayStart, replay},
     raft::{codec, log_store::LogStore, machine::Machine, snapshot::SnapshotDir},
-    storage::revocations::Revocations,
+    storage::{heartbeat::Heartbeat, revocations::Revocations},
 };
 
 /// Returns the fields of `dragnet receipt --json` that every release has.
@@ -255,6 +255,57 @@ async fn backup_of_7114a51d_keeps_containers_and_host_patterns() {
         archives.incomplete().map(|(_, archive)| archive.problems.iter().copied().collect()).collect();
     let cut_off = vec![ArchiveProblem::Damaged, ArchiveProblem::Truncated, ArchiveProblem::ContainerBytes];
     assert_eq!(problems, [vec![ArchiveProblem::ContainerBytes], cut_off.clone(), cut_off]);
+}
+
+#[tokio::test]
+async fn backup_of_66631865_keeps_queries() {
+    let state = restore(&testkit::package_path("testdata/66631865")).await;
+    let ruleset = |name| state.rulesets().find(|(_, ruleset)| ruleset.key.name.as_str() == name).unwrap().1;
+    assert_eq!(state.format(), 15);
+
+    let (query, deployed) = (ruleset("wasp"), ruleset("moth"));
+    assert_eq!(query.query.as_ref().map(|query| (query.rules, query.is_cancelled)), Some((1, false)));
+    assert!(query.is_silent() && !deployed.is_silent() && !deployed.is_query());
+    let quiet = deployed.quiet_deployment.as_ref().unwrap();
+    assert_eq!(quiet.version, RulesetVersion(1));
+    assert_eq!(Vec::from_iter(quiet.rules.iter()), ["moth"]);
+    assert_eq!(deployed.current().conventions, Conventions::Thor);
+}
+
+#[tokio::test]
+async fn backup_of_66631865_keeps_the_effects_of_versions() {
+    let state = restore(&testkit::package_path("testdata/66631865")).await;
+    let (id, ruleset) = state.rulesets().find(|(_, ruleset)| ruleset.key.name.as_str() == "narrowed").unwrap();
+    let record = |version| state.version_effects(id, RulesetVersion(version)).unwrap().record.unwrap();
+    assert_eq!((record(1).gained, record(1).ended), (2, 0));
+    for (version, name, needs_review) in [(2, "wasp.txt", false), (3, "moth.txt", true)] {
+        let record = record(version);
+        assert_eq!((record.lost, record.needs_review()), (1, needs_review));
+        assert_eq!(record.rules.as_ref().unwrap().changed.names, ["narrowed"]);
+        let names = record.listed.iter().map(|finding| finding.summary.path.rsplit('/').next().unwrap());
+        assert_eq!(Vec::from_iter(names), [name]);
+    }
+    assert_eq!(state.unacknowledged_effects(&ruleset.key.tenant).len(), 1);
+}
+
+#[tokio::test]
+async fn backup_of_66631865_keeps_new_settings_and_packed_programs() {
+    let release = testkit::package_path("testdata/66631865");
+    let state = restore(&release).await;
+    let (corpus_id, corpus) = state.corpora().find(|(_, corpus)| corpus.key.name.as_str() == "samples").unwrap();
+    assert!(corpus.spec.archives.unwrap().scan_large_files);
+    let (id, ruleset) = state.rulesets().find(|(_, ruleset)| ruleset.key.name.as_str() == "narrowed").unwrap();
+    // The files are `encrypted.zip`, `moth.txt`, `numbers.log`, `packed` and `wasp.txt`.
+    let packed = state.coverage(corpus_id, id).unwrap().packed_of(SegmentOrdinal(0));
+    assert_eq!(Vec::from_iter(packed), [(FileOrdinal(3), 1)]);
+
+    let defaults = &state.policy(&ruleset.key.tenant).unwrap().default_severities;
+    assert_eq!(defaults[&ruleset.key.name].severity, Severity::High);
+    let (_, feed) = state.feeds().next().unwrap();
+    assert!(feed.spec.hold_losses && feed.spec.hash_lists);
+
+    let heartbeat = fs::read_dir(release.join("objects").join(store::keys::HEARTBEATS)).unwrap().next().unwrap();
+    assert_eq!(Heartbeat::decode(&fs::read(heartbeat.unwrap().path()).unwrap()).interval_ms, 30_000);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use store::{
     Store, keys,
     profiles::{Denied, Profiles},
 };
-use types::{Digest, FileHash, FileOrdinal, Tenant, Timestamp};
+use types::{Digest, EvidenceBytes, FileHash, FileOrdinal, Tenant, Timestamp};
 
 /// The modification time of the members in the fixtures' tar files.
 const MEMBER_TIME: Option<Timestamp> = Some(Timestamp(1_700_000_000_000));
@@ -46,6 +46,21 @@ async fn objects_of_25a7afcf_are_readable() {
 #[tokio::test]
 async fn objects_of_7114a51d_are_readable() {
     assert_segment_is_readable("7114a51d").await;
+}
+
+#[tokio::test]
+async fn objects_of_66631865_are_readable() {
+    assert_segment_is_readable("66631865").await;
+    let ctimes = Ctimes::decode(&read("66631865", "ctimes").await.0).unwrap();
+    assert_eq!(ctimes.recorded(FileOrdinal(0)).unwrap().owner, Some(0));
+}
+
+#[tokio::test]
+async fn identities_of_66631865_record_an_encrypted_file() {
+    let (bytes, key) = read("66631865", "identities/tuned").await;
+    let (_, digest) = keys::parse_identities(&key).unwrap();
+    let opaque = Identities::decode(&digest, &bytes).unwrap().opaque;
+    assert_eq!(Vec::from_iter(opaque), [(FileOrdinal(0), EvidenceBytes { searched: 0, skipped: 256 << 10 })]);
 }
 
 #[tokio::test]
@@ -107,6 +122,7 @@ async fn identities_have_all_hashes_and_members() {
     assert_identities("3dca61ec").await;
     assert_identities("25a7afcf").await;
     assert_identities("7114a51d").await;
+    assert_identities("66631865").await;
 }
 
 async fn assert_identities(release: &str) {
@@ -133,7 +149,7 @@ async fn assert_identities(release: &str) {
 
 #[tokio::test]
 async fn findings_keep_their_ids_after_a_rule_moved() {
-    for release in ["3dca61ec", "25a7afcf", "7114a51d"] {
+    for release in ["3dca61ec", "25a7afcf", "7114a51d", "66631865"] {
         let rows = findings::decode(read(release, "findings/large").await.0).unwrap();
         assert!(rows.iter().any(|row| row.namespace == "moved" && row.id_namespace.as_deref() == Some("words")));
         let mut ids: Vec<_> = rows.iter().map(|row| row.id().to_string()).collect();

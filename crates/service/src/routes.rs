@@ -133,8 +133,10 @@ mod tests {
         let router = metrics(|text| text.write_str("up 1\n# EOF\n"));
         for (accept, end) in [("*/*", "# EOF\n"), ("text/plain", "")] {
             let (status, text) = fetch(router.clone(), "/metrics", accept).await;
-            let end = format!("\ndragnet_lost_log_lines_total 0\n{end}");
-            assert!(status == 200 && text.starts_with("up 1\n") && text.ends_with(&end), "{text}");
+            assert_eq!(status, 200);
+            // The metrics in between describe the process, which other tests may share.
+            assert!(text.starts_with("up 1\n") && text.contains("\ndragnet_lost_log_lines_total "), "{text}");
+            assert_eq!(text.find("# EOF").map_or("", |start| &text[start..]), end, "{text}");
         }
     }
 

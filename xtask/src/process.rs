@@ -3,7 +3,6 @@
 use std::env;
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -37,11 +36,6 @@ impl Process {
 
     pub(crate) fn without_env(mut self, name: &str) -> Self {
         self.command.env_remove(name);
-        self
-    }
-
-    pub(crate) fn in_dir(mut self, dir: &Path) -> Self {
-        self.command.current_dir(dir);
         self
     }
 

@@ -31,5 +31,5 @@ pub(crate) fn step(run: &mut Run) -> Result<()> {
     let filter = budgets::filter(&Workspace::load()?)?;
     let tests = test_steps::nextest(&["--filterset", &filter])?.with_env(BUDGET, "full");
     let repeat = |seed, test: &summary::Test| format!("{BUDGET}=full {}", test_package::command(seed, test));
-    summary::run(vec![tests.into()], 1, repeat, run)
+    summary::run(vec![tests], repeat, run)
 }

@@ -49,12 +49,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     arguments.extend(args.filter.as_deref());
     arguments.extend(args.exact.then_some(["--exact", "--include-ignored"]).into_iter().flatten());
     arguments.extend(args.ignored.then_some("--ignored"));
-    let process = match tool("cargo-nextest") {
-        // The Kubernetes tests have their own harness.
-        Ok(nextest) if name != "e2e" && !args.doc => {
-            program(&nextest, &[&["nextest", "run", "--locked"], &arguments[..]].concat())
-        }
-        _ => cargo(&[&["test", "--locked"], &arguments[..]].concat()),
+    // cargo-nextest runs no examples, and the Kubernetes tests have their own harness.
+    let process = if args.doc || name == "e2e" {
+        cargo(&[&["test", "--locked"], &arguments[..]].concat())
+    } else {
+        program(&tool("cargo-nextest")?, &[&["nextest", "run", "--locked"], &arguments[..]].concat())
     };
     Seed::current().apply(process).run()
 }
@@ -64,7 +63,6 @@ pub(crate) fn command(seed: Seed, Test { package, name }: &Test) -> String {
     // The name of an example starts with its file, and has spaces, at which rustdoc would split a filter.
     seed.command(&match name.split_once(" - ") {
         Some((file, _)) => format!("test {package} {file} --doc"),
-        None if name.is_empty() => format!("test {package}"),
         None => format!("test {package} {name} --exact"),
     })
 }

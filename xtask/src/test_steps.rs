@@ -1,8 +1,8 @@
 //! The steps of `verify` that build and run Rust tests.
 //!
-//! cargo-nextest runs the tests, as configured in `.config/nextest.toml`. If it is not installed, `make test` starts the
-//! test programs itself. Every command selects the whole workspace or `dragnet`, because other selections would enable other
-//! features and recompile dependencies. Only `bench` is left out, which has a step of its own.
+//! cargo-nextest runs each test in its own process, as configured in `.config/nextest.toml`. Every command selects the
+//! whole workspace or `dragnet`, because other selections would enable other features and recompile dependencies. Only
+//! `bench` is left out, which has a step of its own.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
@@ -12,8 +12,7 @@ use serde_json::Value;
 
 use crate::process::{Process, cargo, program};
 use crate::steps::Run;
-use crate::summary::TestCommand;
-use crate::workspace::{Workspace, path, target_dir, tool};
+use crate::workspace::{Workspace, target_dir, tool};
 use crate::{summary, test_package};
 
 /// The packages of `make test`.
@@ -27,16 +26,10 @@ const LIBRARY_PATH: &str = "LD_LIBRARY_PATH";
 
 const BUILD: [&str; 4] = ["build", "--locked", "--bins", "--tests"];
 
-/// `cargo test` runs one program at a time, so the cores idle while its last tests wait.
-const PROGRAMS_AT_ONCE: usize = 2;
-
-/// The packages with the longest tests, which must not start last.
-const LONGEST: [&str; 4] = ["dragnet", "orchestrator", "scan-worker", "scheduling"];
-
 /// Builds all programs and tests.
 pub(crate) fn build() -> Result<()> {
     cargo(&[&BUILD[..], &PACKAGES].concat()).run()?;
-    let Ok(nextest) = tool("cargo-nextest") else { return Ok(()) };
+    let nextest = tool("cargo-nextest")?;
     let list =
         [&["nextest", "list", "--tests", "--list-type", "binaries-only", "--message-format", "json"], &PACKAGES[..]];
     let binaries = without_linked_paths(&program(&nextest, &list.concat()).output()?)?;
@@ -69,12 +62,8 @@ fn library_path() -> Result<String> {
 }
 
 pub(crate) fn default_tests(run: &mut Run) -> Result<()> {
-    let (mut commands, at_once) = match tool("cargo-nextest") {
-        Ok(_) => (vec![nextest(&["--test-threads", &(cores()? + 3).to_string()])?.into()], 1),
-        Err(_) => (test_programs(cores()? / PROGRAMS_AT_ONCE + 2)?, PROGRAMS_AT_ONCE),
-    };
-    commands.push(doc_tests(&Workspace::load()?).into());
-    summary::run(commands, at_once, test_package::command, run)
+    let tests = nextest(&["--test-threads", &(cores()? + 3).to_string()])?;
+    summary::run(vec![tests, doc_tests(&Workspace::load()?)], test_package::command, run)
 }
 
 /// Returns a command that runs the examples in the documentation.
@@ -88,39 +77,16 @@ fn doc_tests(workspace: &Workspace) -> Process {
     cargo(&arguments)
 }
 
-/// Returns a command for each test program.
-fn test_programs(threads: usize) -> Result<Vec<TestCommand>> {
-    let messages = cargo(&[&BUILD[..], &PACKAGES, &["--quiet", "--message-format=json"]].concat()).output()?;
-    let messages = serde_json::Deserializer::from_slice(&messages).into_iter().collect::<Result<Vec<Value>, _>>();
-    let messages = messages.context("failed to parse the output of cargo build")?;
-    let workspace = Workspace::load()?;
-    let mut programs = Vec::new();
-    for message in messages.iter().filter(|message| message["profile"]["test"] == true) {
-        let manifest = message["manifest_path"].as_str().map(Path::new);
-        let package = workspace.members().find(|package| Some(&*package.manifest_path) == manifest);
-        let program = package.zip(message["executable"].as_str());
-        programs.push(program.with_context(|| format!("cargo built an unknown test program: {message}"))?);
-    }
-    programs.sort_by_key(|(package, file)| (!LONGEST.contains(&package.name.as_str()), &package.name, *file));
-    let commands = programs.into_iter().map(|(package, file)| {
-        let dir = workspace.workspace_root.join(workspace.dir(package));
-        let process = program(file, &[]).in_dir(&dir).with_env("CARGO_MANIFEST_DIR", &path(&dir)?);
-        let process = process.with_default_env("RUST_TEST_THREADS", &threads.to_string());
-        Ok(TestCommand { process, package: Some(package.name.clone()) })
-    });
-    commands.collect()
-}
-
 pub(crate) fn system_tests(run: &mut Run) -> Result<()> {
     let tests =
         nextest(&["--profile", "system", "--run-ignored", "only", "--test-threads", &(cores()? + 1).to_string()])?;
-    summary::run(vec![tests.into()], 1, test_package::command, run)
+    summary::run(vec![tests], test_package::command, run)
 }
 
 /// Builds and runs the tests of the benchmarks.
 pub(crate) fn bench_tests(run: &mut Run) -> Result<()> {
     let arguments = ["nextest", "run", "--locked", "--workspace", "--bin", "bench"];
-    summary::run(vec![program(&tool("cargo-nextest")?, &arguments).into()], 1, test_package::command, run)
+    summary::run(vec![program(&tool("cargo-nextest")?, &arguments)], test_package::command, run)
 }
 
 /// A group of Kubernetes tests.

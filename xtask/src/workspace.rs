@@ -120,7 +120,8 @@ pub(crate) fn target_dir() -> Result<PathBuf> {
 /// Returns the path of a program that the setup script installs.
 pub(crate) fn tool(name: &str) -> Result<String> {
     let tool = cache()?.join("tools").join(name);
-    ensure!(tool.is_file(), "{name} is not installed: run `make setup`");
+    let remedy = if name == "cargo-nextest" { "tools/setup.sh test" } else { "make setup" };
+    ensure!(tool.is_file(), "{name} is not installed: run `{remedy}`");
     path(&tool)
 }
 

@@ -6,8 +6,7 @@
 mod output;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::{fs, iter, thread};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
@@ -23,27 +22,17 @@ const SKIPPED: &str = "target/skipped.txt";
 /// The number of tests that are listed as the slowest.
 const SLOWEST: usize = 20;
 
-/// A command that runs tests.
-pub(crate) struct TestCommand {
-    pub(crate) process: Process,
-    /// The package of a test program, which its output does not name.
-    pub(crate) package: Option<String>,
-}
-
-impl From<Process> for TestCommand {
-    fn from(process: Process) -> Self {
-        Self { process, package: None }
-    }
-}
-
 /// Returns the shell command that repeats a test.
 type Repeat = fn(Seed, &Test) -> String;
 
-/// Runs all commands with the run's seed, `at_once` at a time and even after a failure, and prints the totals.
-pub(crate) fn run(commands: Vec<TestCommand>, at_once: usize, repeat: Repeat, run: &mut Run) -> Result<()> {
+/// Runs all commands with the run's seed, even after a failure, and prints the totals.
+pub(crate) fn run(commands: Vec<Process>, repeat: Repeat, run: &mut Run) -> Result<()> {
     fs::create_dir_all("target").and_then(|()| fs::write(SKIPPED, "")).context("failed to clear the skipped tests")?;
     let (mut passed, mut outcome, mut tests) = (0, Ok(()), BTreeMap::new());
-    for (results, exit) in run_all(commands, at_once, run.seed) {
+    for command in commands {
+        let mut results = Results::default();
+        let command = run.seed.apply(command.with_env("DRAGNET_TEST_RUNNER", "xtask"));
+        let exit = command.run_observed(|line| results.read_line(line));
         passed += results.passed;
         tests.extend(results.tests);
         outcome = outcome.and(exit);
@@ -59,26 +48,6 @@ pub(crate) fn run(commands: Vec<TestCommand>, at_once: usize, repeat: Repeat, ru
     ensure!(passed > skipped.len(), "no test ran");
     println!("\n{} passed, 0 failed, {} skipped", passed - skipped.len(), skipped.len());
     Ok(())
-}
-
-fn run_all(commands: Vec<TestCommand>, at_once: usize, seed: Seed) -> Vec<(Results, Result<()>)> {
-    let queue = Mutex::new(commands.into_iter());
-    let next = || queue.lock().expect("taking a command does not panic").next();
-    let work = || iter::from_fn(next).map(|command| run_one(command, seed)).collect::<Vec<_>>();
-    thread::scope(|scope| {
-        let workers: Vec<_> = (0..at_once).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().flat_map(|worker| worker.join().expect("reading the output does not panic")).collect()
-    })
-}
-
-fn run_one(TestCommand { process, package }: TestCommand, seed: Seed) -> (Results, Result<()>) {
-    let mut results = Results::new(package);
-    let exit =
-        seed.apply(process.with_env("DRAGNET_TEST_RUNNER", "xtask")).run_observed(|line| results.read_line(line));
-    if let Err(error) = &exit {
-        results.record_exit(format!("{error:#}"));
-    }
-    (results, exit)
 }
 
 fn print_slowest(tests: &BTreeMap<Test, Attempts>) {
@@ -98,7 +67,7 @@ fn notes(tests: &BTreeMap<Test, Attempts>, seed: Seed, repeat: Repeat) -> impl I
         let message = attempts.failure.as_ref()?.join("\n     ");
         let verdict = if attempts.has_passed { "FLAKY" } else { "FAILED" };
         let title = format!("{verdict}: {} {}", test.package, test.name);
-        Some(format!("{}\n     {message}\n   to repeat: {}", title.trim_end(), repeat(seed, test)))
+        Some(format!("{title}\n     {message}\n   to repeat: {}", repeat(seed, test)))
     })
 }
 
@@ -110,43 +79,9 @@ fn by_name(text: &str) -> BTreeMap<&str, &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::program;
-
-    const PROGRAM: &str = r#"
-#[test] fn passes() {}
-#[test] fn panics() { assert_eq!(1, 2, "wrong sum") }
-#[test] fn returns() -> Result<(), &'static str> { Err("no file") }
-#[test] #[ignore] fn exits() { std::process::exit(3) }"#;
 
     fn notes_of(results: &Results) -> String {
         notes(&results.tests, Seed(9), crate::test_package::command).collect::<Vec<_>>().join("\n")
-    }
-
-    #[test]
-    fn failures_of_test_programs_have_a_name_a_message_and_a_command() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("sums.rs"), PROGRAM).unwrap();
-        program("rustc", &["--test", "sums.rs"]).in_dir(dir.path()).run().unwrap();
-        let commands = [&[][..], &["--ignored"], &["passes"]].map(|arguments| TestCommand {
-            process: program(dir.path().join("sums").to_str().unwrap(), arguments),
-            package: Some("sums".to_owned()),
-        });
-        let ran = run_all(commands.into(), 2, Seed(9));
-        let mut ran: Vec<_> =
-            ran.iter().map(|(results, exit)| (results.passed, exit.is_ok(), notes_of(results))).collect();
-        ran.sort();
-        let expected = r#"FAILED: sums panics
-     panicked at sums.rs:3:23:
-     assertion `left == right` failed: wrong sum
-     left: 1
-     right: 2
-   to repeat: DRAGNET_SEED=9 make xtask ARGS='test sums panics --exact'
-FAILED: sums returns
-     Error: "no file"
-   to repeat: DRAGNET_SEED=9 make xtask ARGS='test sums returns --exact'"#;
-        assert_eq!(ran[1..], [(1, false, expected.to_owned()), (1, true, String::new())]);
-        let end = "exit status: 3\n   to repeat: DRAGNET_SEED=9 make xtask ARGS='test sums'";
-        assert!(ran[0].2.starts_with("FAILED: sums\n") && ran[0].2.ends_with(end), "{ran:?}");
     }
 
     #[test]
@@ -168,7 +103,7 @@ FAILED: sums returns
 test src/lib.rs - (line 3) ... FAILED
 ---- src/lib.rs - (line 3) stdout ----
 error[E0425]: cannot find value `x` in this scope";
-        let mut results = Results::new(None);
+        let mut results = Results::default();
         output.lines().for_each(|line| results.read_line(line));
         let expected = "\
 FLAKY: dragnet web::flaky

@@ -1,4 +1,4 @@
-//! Reads the results of tests from the output of cargo-nextest or of Rust's test harness.
+//! Reads the results of tests from the output of cargo-nextest, and those of documentation examples from rustdoc's.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ const LINE_CHARS: usize = 400;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Test {
     pub(crate) package: String,
-    /// Empty for a test program that failed without naming a test.
     pub(crate) name: String,
 }
 
@@ -27,7 +26,7 @@ pub(super) struct Attempts {
 pub(super) struct Results {
     pub(super) passed: usize,
     pub(super) tests: BTreeMap<Test, Attempts>,
-    /// The package of the running test program. cargo-nextest names it for each test instead.
+    /// The package whose documentation examples are running. cargo-nextest names it for each test instead.
     package: Option<String>,
     /// The failed test whose output is being printed.
     current: Option<Test>,
@@ -35,23 +34,12 @@ pub(super) struct Results {
 }
 
 impl Results {
-    pub(super) fn new(package: Option<String>) -> Self {
-        Self { package, ..Self::default() }
-    }
-
     pub(super) fn read_line(&mut self, line: &str) {
         self.passed += passed_in(line).unwrap_or(0);
         if self.read_nextest_status(line).or_else(|| self.read_harness_status(line)).is_some() {
             self.is_in_message = false;
         } else {
             self.read_message(line.trim());
-        }
-    }
-
-    /// Records the failure of a test program, unless a failed test explains it.
-    pub(super) fn record_exit(&mut self, error: String) {
-        if self.tests.is_empty() {
-            self.fail("", error);
         }
     }
 
@@ -128,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_summaries_of_both_runners() {
+    fn reads_the_summaries_of_rustdoc_and_nextest() {
         assert_eq!(passed_in("test result: ok. 10 passed; 0 failed; 1 ignored; finished in 0.25s"), Some(10));
         assert_eq!(passed_in("     Summary [  9.102s] 14 tests run: 13 passed (1 flaky), 1 failed"), Some(13));
         assert_eq!(passed_in("the log says that 3 passed"), None);

@@ -1,16 +1,18 @@
-//! Step 5: kills the leader and replaces the dataset while a query reads every file.
+//! Step 5: kills the leader and replaces the dataset while a query searches every file.
 //!
 //! The matches of a query stay out of the inbox, and send no alerts.
+
+use std::{cell::Cell, fmt};
 
 use ::dataset::VersionId;
 use anyhow::{Result, bail, ensure};
 use cli::{
     commands::rules,
-    render::{count, elapsed, plural},
+    render::{bytes, count, elapsed, plural},
 };
 use client::{
     Cluster,
-    queries::{MatchReader, Naming, Query, QueryState},
+    queries::{MatchReader, Naming, Query, QueryCounts, QueryState},
 };
 use findings::Finding;
 use tokio::time::{Instant, sleep};
@@ -28,7 +30,7 @@ use crate::{
     up::cluster::LocalCluster,
 };
 
-/// Progress of the query, in percent of the files, at which the demo kills the leader.
+/// Progress of the query, in percent of the stored bytes, at which the demo kills the leader.
 ///
 /// The kill comes early so that the leader still has work to assign. The worker may receive its last job well before
 /// the query ends.
@@ -46,7 +48,7 @@ impl Demo<'_> {
         dataset: Option<&Dataset>,
     ) -> Result<Option<VersionId>> {
         let also = if dataset.is_some() { " and replace the dataset" } else { "" };
-        self.heading(5, &format!("Failover: kill the leader{also} while a query reads every file"))?;
+        self.heading(5, &format!("Failover: kill the leader{also} while a query searches every file"))?;
         let mut switch = None;
         if let Some(dataset) = dataset {
             let version = during(self.out, &"building the dataset", Box::pin(dataset.build(true, false))).await?;
@@ -77,7 +79,7 @@ impl Demo<'_> {
     pub(super) async fn refresh_query(&mut self) -> Result<()> {
         let name = survey::NAME.parse()?;
         self.cluster.refresh_query(&name).await?;
-        during(self.out, &"refreshing the query", Box::pin(wait_for_query(self.cluster, &name, 100))).await?;
+        self.follow_query(&name, |_| false).await?;
         Ok(())
     }
 
@@ -89,8 +91,8 @@ impl Demo<'_> {
         let mut query = self.cluster.start_query(Naming::Exact(survey::NAME.parse()?), artifact, Vec::new()).await?;
         let size: Amount = dirs.iter().map(|dir| dir.scanned).sum();
         if size.contains(LONG_SWEEP) {
-            let far_enough = Box::pin(wait_for_query(self.cluster, &query.name, KILL_AT_PERCENT));
-            query = during(self.out, &"the query is running", far_enough).await?;
+            let is_far_enough = |counts: QueryCounts| counts.scanned_bytes * 100 >= counts.bytes * KILL_AT_PERCENT;
+            query = self.follow_query(&query.name, is_far_enough).await?;
         }
         if query.state != QueryState::Running {
             bail!("the query finished before the leader could be killed; the demo needs more files");
@@ -100,13 +102,29 @@ impl Demo<'_> {
 
     /// Waits for the end of the query. Fails unless it accounts for every stored file.
     async fn finish_query(&mut self, name: &Name, started: Instant) -> Result<()> {
-        let finished = Box::pin(wait_for_query(self.cluster, name, 100));
-        let Query { counts, .. } = during(self.out, &"the query is running", finished).await?;
+        let Query { counts, .. } = self.follow_query(name, |_| false).await?;
         let duration = elapsed(started.elapsed());
         let searched = counts.searched_files().saturating_sub(counts.unscanned_files);
         ensure!(counts.pending_files == 0, "the query ended with {}", plural(counts.pending_files, "pending file"));
         let files = plural(counts.files, "file");
         self.print(format!("the query searched {} of {files} in {duration}", count(searched)))
+    }
+
+    /// Shows the progress of a query until it ends, or until `is_far_enough` returns true.
+    async fn follow_query(&mut self, name: &Name, is_far_enough: fn(QueryCounts) -> bool) -> Result<Query> {
+        let cluster = self.cluster;
+        let progress = QueryProgress::default();
+        let wait = async {
+            loop {
+                let query = cluster.query(name).await?;
+                if query.state != QueryState::Running || is_far_enough(query.counts) {
+                    return Ok(query);
+                }
+                progress.0.set(query.counts);
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        during(self.out, &progress, Box::pin(wait)).await
     }
 
     /// Checks that no dataset lookup failed before or after the switch to the new dataset version.
@@ -139,14 +157,15 @@ impl Demo<'_> {
     }
 }
 
-/// Waits until a query has ended, or has searched more than `percent` of its files.
-async fn wait_for_query(cluster: &Cluster, name: &Name, percent: u64) -> Result<Query> {
-    loop {
-        let query = cluster.query(name).await?;
-        if query.state != QueryState::Running || query.counts.searched_files() * 100 > query.counts.files * percent {
-            return Ok(query);
-        }
-        sleep(POLL_INTERVAL).await;
+/// The latest totals of a running query.
+#[derive(Default)]
+struct QueryProgress(Cell<QueryCounts>);
+
+impl fmt::Display for QueryProgress {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let counts = self.0.get();
+        let files = format!("{}/{} files", count(counts.searched_files()), count(counts.files));
+        write!(formatter, "searching: {files}  {} of {}", bytes(counts.scanned_bytes), bytes(counts.bytes))
     }
 }
 

@@ -58,7 +58,8 @@ export default async function setup() {
   }
 }
 
-function readyLine(up: ChildProcess): Promise<{ web: string; cluster: string[] }> {
+/** Waits until `dragnet up --json` reports that it is ready. */
+export function readyLine(up: ChildProcess): Promise<{ web: string; cluster: string[] }> {
   return new Promise((resolve, reject) => {
     up.on("error", reject).on("exit", (code) => reject(new Error(`dragnet up exited with code ${code}`)));
     createInterface({ input: up.stdout as NodeJS.ReadableStream }).on("line", (line) => {

@@ -10,7 +10,7 @@ use crate::support::{Sample, Settings, assert_survives_damage, build, members, u
 const UNCOMPRESSED: &str = "-noI -noD -noF";
 
 fn mksquashfs(options: &str) -> String {
-    format!("mksquashfs . ../out.img -quiet -no-progress -processors 1 -mem 64M {options} >&2")
+    format!("mksquashfs . ../out.img -quiet -no-progress -processors 1 -mem 256M {options} >&2")
 }
 
 /// Returns an image of the files that `setup` creates.

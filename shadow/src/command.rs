@@ -18,6 +18,7 @@ pub(crate) enum Command {
     },
     /// `HELLO`, which may also authenticate.
     Hello {
+        has_login: bool,
         is_named_user: bool,
     },
     Multi,
@@ -53,9 +54,10 @@ impl Command {
             b"get" if request.len() == 2 => Self::Get,
             b"mget" if request.len() >= 2 => Self::Mget,
             b"auth" => Self::Auth { is_named_user: request.len() > 2 && is_named_user(1) },
-            b"hello" => {
-                Self::Hello { is_named_user: (2..request.len()).any(|at| is(at, "auth") && is_named_user(at + 1)) }
-            }
+            b"hello" => Self::Hello {
+                has_login: has_option("auth"),
+                is_named_user: (2..request.len()).any(|at| is(at, "auth") && is_named_user(at + 1)),
+            },
             b"multi" => Self::Multi,
             b"exec" => Self::Exec,
             b"discard" => Self::Discard,

@@ -7,9 +7,11 @@
 //! ```
 //!
 //! Requests and replies are forwarded byte for byte, with two exceptions. While the `live` percentage is above 0, the
-//! candidate server supplies the values for that share of the keys, and the proxy refuses writes.
+//! candidate server supplies the values for that share of the keys, and the proxy refuses writes. At any percentage,
+//! the `login` module supplies an error that Redis omits.
 
 mod budget;
+mod login;
 mod read;
 mod replies;
 mod reply_queue;
@@ -49,10 +51,15 @@ const MAX_UNSENT: usize = 64 << 10;
 /// order, aborts any open transaction, and respects `CLIENT REPLY`.
 const REFUSED_WRITE: &str = "dragnet.shadow.refused-write";
 
+/// Like [`REFUSED_WRITE`], for a command that the proxy does not know.
+const REFUSED_UNKNOWN: &str = "dragnet.shadow.refused-unknown";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("the client sent invalid RESP in a write that the proxy refused")]
     MalformedWrite,
+    #[error("the client sent invalid RESP earlier, so its writes cannot be refused; it must reconnect")]
+    UndecodedRequests,
     #[error("the current server sent an invalid reply")]
     InvalidReply(#[from] resp::FrameError),
     #[error("the reply to a live read exceeds {} MiB; request fewer keys at once", MAX_LIVE_REPLY >> 20)]
@@ -83,6 +90,10 @@ enum Expected<'a> {
     Plain(u64),
     Change {
         change: Change,
+        _memory: Reservation<'a>,
+    },
+    /// The reply to the marker that the proxy sent after a login. The client does not get it.
+    LoginMarker {
         _memory: Reservation<'a>,
     },
     /// The reply to a request that starts or ends a transaction whose reads may be compared.
@@ -118,6 +129,9 @@ pub(crate) struct Session<'a> {
     renewal: Option<AuthCheck>,
     /// Whether the transaction that the client is sending has no writes so far. `None` outside a tracked transaction.
     sent_only_reads: Option<bool>,
+    /// Whether the client has sent `MULTI` since its last `EXEC`. Unlike `DISCARD` and `RESET`, `EXEC` ends a
+    /// transaction even if the server rejects it.
+    may_be_in_transaction: bool,
     /// The tracked transaction that is open as of the latest reply. Requests may be several transactions ahead.
     transaction: Option<Transaction<'a>>,
     pub(crate) to_server: Buffer,
@@ -134,6 +148,7 @@ impl<'a> Session<'a> {
             expected: VecDeque::new(),
             renewal: None,
             sent_only_reads: None,
+            may_be_in_transaction: false,
             transaction: None,
             to_server: Buffer::default(),
             replies: ReplyQueue::new(shared),

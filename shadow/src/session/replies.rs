@@ -7,7 +7,8 @@ use resp::{Framer, parse_values};
 use tokio::time::Instant;
 
 use super::{
-    Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session,
+    Error, Expected, MAX_LIVE_REPLY, REFUSED_UNKNOWN, REFUSED_WRITE, Session,
+    login::{LOGIN_MARKER, WRONGPASS},
     read::Read,
     state::AuthCheck,
     transaction::{QUEUED, Step, Transaction},
@@ -21,6 +22,9 @@ pub(super) const MAX_COMPARED_REPLY: usize = 16 << 20;
 const IDLE_QUEUE_CAPACITY: usize = 64;
 
 const READONLY: &[u8] = b"-READONLY dragnet shadow refuses writes while the live percentage is above 0\r\n";
+const READONLY_UNKNOWN: &[u8] =
+    b"-READONLY dragnet shadow refuses unknown commands while the live percentage is above 0, \
+    because they may write; send this one directly to the current server\r\n";
 
 #[derive(Debug, Default)]
 pub(super) struct ReplyScanner {
@@ -106,6 +110,8 @@ impl<'a> Session<'a> {
         match (first_byte, self.expected.front()) {
             (b'>', _) => Handling::Forward,
             _ if self.renewal.is_some() => Handling::Discard { is_accepted: matches!(first_byte, b'$' | b'_' | b'*') },
+            (_, Some(Expected::LoginMarker { .. })) => Handling::Withhold,
+            (b'-', _) if self.awaits_marked_login() => Handling::Withhold,
             (_, Some(Expected::Read { .. })) if !self.state.reads_dataset() => Handling::Forward,
             (_, Some(Expected::Read { read, .. })) if read.has_live_keys() => Handling::Withhold,
             (_, Some(Expected::Read { .. } | Expected::Change { .. })) => Handling::Copy,
@@ -165,7 +171,13 @@ impl<'a> Session<'a> {
 
     /// Handles the reply to the oldest pending request. Returns `true` if the client gets another reply in its place.
     fn finish_request(&mut self, reply: &[u8], now: Instant) -> bool {
+        if self.awaits_marked_login() && is_unknown_command(reply, LOGIN_MARKER) {
+            // The server has skipped the login's reply, so this one stands for both.
+            self.finish_request(WRONGPASS, now);
+            self.replies.push(WRONGPASS);
+        }
         match self.pop_expected() {
+            Some(Expected::LoginMarker { .. }) => return true,
             Some(Expected::Read { read, sent_at, auth_check }) => match &mut self.transaction {
                 Some(transaction) if reply == QUEUED => transaction.queue_read(read),
                 _ => return self.finish_read(read, reply, sent_at, auth_check, now),
@@ -177,8 +189,8 @@ impl<'a> Session<'a> {
                 }
             }
             Some(Expected::Transaction { step, .. }) => self.finish_step(step, reply),
-            _ if is_refusal(reply) => {
-                self.replies.push(READONLY);
+            _ if let Some(refusal) = refusal(reply) => {
+                self.replies.push(refusal);
                 return true;
             }
             Some(Expected::Plain(_)) => {
@@ -201,9 +213,11 @@ impl<'a> Session<'a> {
                 Some(Expected::Plain(1))
             }
             Expected::Live(_) => None,
-            Expected::Plain(_) | Expected::Change { .. } | Expected::Transaction { .. } | Expected::Read { .. } => {
-                self.expected.pop_front()
-            }
+            Expected::Plain(_)
+            | Expected::Change { .. }
+            | Expected::LoginMarker { .. }
+            | Expected::Transaction { .. }
+            | Expected::Read { .. } => self.expected.pop_front(),
         }
     }
 
@@ -237,10 +251,21 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns whether `reply` answers a write that the proxy refused. The proxy replaces such a write with the nonexistent
-/// command `REFUSED_WRITE`, so the reply is an "unknown command" error.
-fn is_refusal(reply: &[u8]) -> bool {
+/// Returns the error for the client if `reply` answers a request that the proxy refused. The proxy replaces such a
+/// request with a nonexistent command, so the reply is an "unknown command" error.
+fn refusal(reply: &[u8]) -> Option<&'static [u8]> {
+    if is_unknown_command(reply, REFUSED_WRITE) {
+        Some(READONLY)
+    } else if is_unknown_command(reply, REFUSED_UNKNOWN) {
+        Some(READONLY_UNKNOWN)
+    } else {
+        None
+    }
+}
+
+/// Returns whether `reply` is the server's error for the nonexistent command `name`.
+fn is_unknown_command(reply: &[u8], name: &str) -> bool {
     // The name is in quotes, which differ between Redis versions.
     let quoted = reply.strip_prefix(b"-ERR unknown command ");
-    quoted.and_then(|quoted| quoted.get(1..)).is_some_and(|name| name.starts_with(REFUSED_WRITE.as_bytes()))
+    quoted.and_then(|quoted| quoted.get(1..)).is_some_and(|text| text.starts_with(name.as_bytes()))
 }

@@ -7,7 +7,7 @@ use enrichment::dark::Percentages;
 use resp::{Decoded, Decoder, Framer, Limits, Request, write_request};
 use tokio::time::Instant;
 
-use super::{Error, Expected, REFUSED_WRITE, Session, read::Read, state::RENEWAL_AGE};
+use super::{Error, Expected, REFUSED_UNKNOWN, REFUSED_WRITE, Session, read::Read, state::RENEWAL_AGE};
 use crate::{
     buffer::Buffer,
     command::{Change, Command},
@@ -39,6 +39,9 @@ enum Mode {
     Streaming { framer: Framer, is_refused: bool },
     /// A protocol error has occurred. All input is forwarded, so that the `--current` server reports the error.
     Raw,
+    /// A protocol error has occurred while writes are refused. All input is dropped, and the `--current` server is
+    /// about to close the connection.
+    Discarding,
 }
 
 impl Session<'_> {
@@ -72,7 +75,12 @@ impl Session<'_> {
         let (consumed, is_forwarded) = match mode {
             Mode::Decoding => match decoder.decode(input, &LIMITS) {
                 Ok(Decoded::Request { request, consumed }) => (consumed, self.route(&request, percentages, now)),
-                Ok(Decoded::Empty { consumed }) => (consumed, true),
+                Ok(Decoded::Empty { consumed }) if input.starts_with(b"*") => (consumed, true),
+                // After a line of spaces, Valkey 8.1 would run each argument of the next request as a command.
+                Ok(Decoded::Empty { consumed }) => {
+                    self.to_server.push(b"\r\n");
+                    (consumed, false)
+                }
                 Ok(Decoded::Incomplete) if input.len() <= MAX_INSPECTED => return Ok(None),
                 Ok(Decoded::Incomplete) => {
                     let name = decoder.incomplete_name(input).unwrap_or_default();
@@ -81,6 +89,7 @@ impl Session<'_> {
                     decoder.reset();
                     (0, false)
                 }
+                Err(_) if percentages.live > 0.0 => self.refuse_malformed(input, mode),
                 Err(_) => self.stop_decoding(mode),
             },
             Mode::Streaming { framer, is_refused } => match (framer.advance(input), !*is_refused) {
@@ -92,7 +101,9 @@ impl Session<'_> {
                 (Err(_), true) => self.stop_decoding(mode),
                 (Err(_), false) => return Err(Error::MalformedWrite),
             },
+            Mode::Raw if percentages.live > 0.0 => return Err(Error::UndecodedRequests),
             Mode::Raw => (input.len(), true),
+            Mode::Discarding => (input.len(), false),
         };
         if is_forwarded {
             self.to_server.push(&input[..consumed]);
@@ -102,6 +113,17 @@ impl Session<'_> {
 
     fn stop_decoding(&mut self, mode: &mut Mode) -> (usize, bool) {
         *mode = Mode::Raw;
+        self.state.unpair();
+        (0, false)
+    }
+
+    /// Replaces a request that the proxy cannot decode with one that every server rejects as a protocol error.
+    ///
+    /// The request itself might be a write that the server accepts. For example, Valkey reads `SET "a"b 1`.
+    fn refuse_malformed(&mut self, input: &[u8], mode: &mut Mode) -> (usize, bool) {
+        let invalid: &[u8] = if input.starts_with(b"*") { b"*invalid\r\n" } else { b"\"\r\n" };
+        self.to_server.push(invalid);
+        *mode = Mode::Discarding;
         self.state.unpair();
         (0, false)
     }
@@ -117,20 +139,30 @@ impl Session<'_> {
                 let names_dataset = request.iter().skip(1).any(|argument| argument.starts_with(&self.shared.prefix));
                 return self.route_write(scope, names_dataset, percentages);
             }
-            Command::Hello { is_named_user } => {
+            Command::Hello { has_login: true, is_named_user } => {
                 self.state.authenticate(is_named_user);
+                return self.route_login(request, Some(Change::Protocol));
+            }
+            Command::Hello { has_login: false, .. } => {
                 return self.route_change(Change::Protocol);
             }
             Command::Change(change) => return self.route_change(change),
-            Command::Auth { is_named_user } => self.state.authenticate(is_named_user),
+            Command::Auth { is_named_user } => {
+                self.state.authenticate(is_named_user);
+                return self.route_login(request, None);
+            }
             // Invalidate the proof of authorization, so that reads in the transaction go to the current server. That
             // server answers them with `QUEUED`, which is not a proof. They therefore keep going there until the
             // transaction ends.
             Command::Multi => {
                 self.state.start_epoch();
+                self.may_be_in_transaction = true;
                 expected = self.request_multi(percentages);
             }
-            Command::Exec => expected = self.request_end(true),
+            Command::Exec => {
+                self.may_be_in_transaction = false;
+                expected = self.request_end(true);
+            }
             Command::Discard => expected = self.request_end(false),
             Command::Unpaired => self.state.unpair(),
             Command::Other => {}
@@ -179,7 +211,7 @@ impl Session<'_> {
         true
     }
 
-    fn route_change(&mut self, change: Change) -> bool {
+    pub(super) fn route_change(&mut self, change: Change) -> bool {
         self.state.request(change);
         if change == Change::Reset {
             self.sent_only_reads = None;
@@ -200,13 +232,14 @@ impl Session<'_> {
             Scope::Arguments => names_dataset && self.state.may_write_dataset(),
             Scope::ArgumentsInAnyDatabase => names_dataset,
             Scope::Database => self.state.may_write_dataset(),
-            Scope::Server => true,
+            Scope::Server | Scope::Unknown => true,
         };
         let is_refused = modifies_dataset && percentages.live > 0.0;
         if is_refused {
             self.shared.metrics.refused_writes.inc();
             self.reply_scanner.expect_refusals();
-            write_request([REFUSED_WRITE.as_bytes()].into_iter(), self.to_server.tail());
+            let replacement = if scope == Scope::Unknown { REFUSED_UNKNOWN } else { REFUSED_WRITE };
+            write_request([replacement.as_bytes()].into_iter(), self.to_server.tail());
         }
         !is_refused
     }

@@ -99,6 +99,11 @@ impl State {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }
 
+    /// Returns whether the server may send messages that answer no request.
+    pub(super) fn may_receive_pushes(&self) -> bool {
+        self.protocol == Protocol::Resp3 || self.is_unknown
+    }
+
     /// Returns whether a request sent now might run in the dataset's database. A pending `SELECT` may succeed or fail,
     /// so both outcomes are considered.
     pub(super) fn may_write_dataset(&self) -> bool {

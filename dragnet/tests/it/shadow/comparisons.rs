@@ -52,8 +52,12 @@ fn read_only_transactions_are_compared_and_answered_by_the_current_server() {
     assert_eq!(proxy.metric("bypassed_reads_total"), 0.0);
 
     // Other commands, refused commands and failed reads do not shift the values.
-    client.check("MULTI\nLRANGE list 0 -1\nWATCH same\nGET list\n", "+OK +QUEUED -ERR +QUEUED");
-    client.check("MULTI\nMGET added same\nEXEC\n", "-ERR +QUEUED *3 *1 $1 x -WRONGTYPE *2 $-1 $1 1");
+    client.check("MULTI\nLRANGE list 0 -1\n", "+OK +QUEUED");
+    // Valkey aborts the transaction when it refuses these.
+    if !redis.connect().finish("MULTI\nWATCH same\nMULTI\nEXEC\n").contains("-EXECABORT") {
+        client.check("WATCH same\nMULTI\n", "-ERR -ERR");
+    }
+    client.check("GET list\nMGET added same\nEXEC\n", "+QUEUED +QUEUED *3 *1 $1 x -WRONGTYPE *2 $-1 $1 1");
     assert_eq!(results(&proxy, 4.0), [2.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
     assert_eq!((proxy.metric("bypassed_reads_total"), proxy.metric("dropped_total")), (1.0, 0.0));
 }

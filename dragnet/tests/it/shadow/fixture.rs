@@ -29,10 +29,15 @@ impl Server {
 
     /// Starts Redis and runs `commands`, which are inline commands with one-line replies.
     pub(super) fn redis(commands: &[&str]) -> Self {
+        Self::redis_with(&[], commands)
+    }
+
+    /// Like [`Self::redis`], with more arguments for `redis-server`.
+    pub(super) fn redis_with(arguments: &[&str], commands: &[&str]) -> Self {
         let port = free_port();
         let mut command = Command::new("redis-server");
         command.args(["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "yes", "--port"]);
-        command.arg(port.to_string());
+        command.arg(port.to_string()).args(arguments);
         let redis = Self::start(command, port, TempDir::new().unwrap());
         let mut client = redis.connect();
         for command in commands {

@@ -1,16 +1,13 @@
 //! Tests the proxy with `live` above 0. The candidate serves the live keys, but only to clients that the current server
 //! accepts.
 
-use std::process::Command;
-
 use rustix::process::Signal;
-use serde_json::Value;
 
 use super::fixture::{Proxy, Server, encode};
 use crate::cluster::eventually;
 
 /// Starts a proxy at `live: 100`. The key `a` is `old` on the current server and `new` on the candidate.
-fn all_live(setup: &[&str]) -> (Proxy, Server, Server) {
+pub(super) fn all_live(setup: &[&str]) -> (Proxy, Server, Server) {
     let (redis, candidate) = (Server::redis(&[&["SET a old"], setup].concat()), Server::redis(&["SET a new"]));
     (Proxy::start(&redis.url(), &candidate.url(), "live: 100"), redis, candidate)
 }
@@ -88,6 +85,9 @@ fn candidate_data_needs_authentication_by_the_current_server() {
     client.check("GET a\nRESET\nGET a\n", "$3 new +RESET -NOAUTH");
     client.check("AUTH limited pw\nGET b\n", "+OK $-1");
     client.check("GET a\n", "-NOPERM");
+    // Redis 7.2 and later omit the errors of these logins, which must not shift the permission of `b` to `a`.
+    client.check("GET b\nAUTH limited wrong\nGET a\nGET b\n", "$-1 -WRONGPASS -NOPERM $-1");
+    client.check("GET b\nHELLO 3 AUTH limited wrong\nGET a\nGET b\n", "$-1 -WRONGPASS -NOPERM $-1");
 }
 
 #[test]
@@ -141,17 +141,4 @@ fn keys_outside_the_prefix_stay_writable() {
     let proxy = Proxy::start(&format!("{}?prefix=fact:", redis.url()), &candidate.url(), "live: 100");
     let requests = "SET a own\nMSET b 1 fact:a 1\nFLUSHDB\nMGET a fact:a\n";
     proxy.connect().check(requests, "+OK -READONLY -READONLY *2 $3 own $3 new");
-}
-
-#[test]
-fn every_write_command_of_redis_is_refused() {
-    let (proxy, redis, _candidate) = all_live(&[]);
-    let table = Command::new("redis-cli").args(["-2", "--json", "-p", &redis.port.to_string(), "COMMAND"]).output();
-    let table: Vec<Value> = serde_json::from_slice(&table.unwrap().stdout).unwrap();
-    let writes = table.iter().filter(|command| command[2].as_array().unwrap().contains(&"write".into()));
-    let mut client = proxy.connect();
-    for name in writes.map(|command| command[0].as_str().unwrap()) {
-        client.check(&format!("{name} a STORE SET\n"), "-READONLY");
-    }
-    eventually("the writes are counted", || proxy.metric("refused_writes_total") > 90.0);
 }

@@ -1,5 +1,6 @@
 //! Tests `dragnet shadow` with a real `redis-server` and kv-server.
 
+mod commands;
 mod comparisons;
 mod fixture;
 mod guide;

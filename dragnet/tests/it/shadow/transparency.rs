@@ -17,7 +17,9 @@ fn scripts() -> Vec<String> {
         "HELLO 3\nDEBUG PROTOCOL attrib\nGET a\nDEBUG PROTOCOL push\nGET a\nDEBUG PROTOCOL verbatim\nGET b\n",
         "HELLO 3\nCLIENT TRACKING on\nGET a\nSET a changed\nGET a\nCLIENT TRACKING off\nGET b\n",
         "WATCH a\nGET a\nMULTI\nGET a\nSET a 2\nSELECT 1\nMGET a b\nEXEC\nGET a\nMULTI\nNOSUCH\nEXEC\nRESET\nGET a\n",
-        "SELECT 1\nGET a\nSELECT 99\nGET a\nSELECT x\nSELECT 0\nGET a\nAUTH wrong\nAUTH nobody wrong\nGET a\n",
+        "SELECT 1\nGET a\nSELECT 99\nGET a\nSELECT x\nSELECT 0\nGET a\nAUTH wrong\nAUTH default any\nGET a\n",
+        // Redis 7.2 and later answer a failed login only at the start of a pipeline.
+        "AUTH nobody wrong\nGET a\n",
         "GET a\nSUBSCRIBE x y\nGET a\nPING\nUNSUBSCRIBE x y\nGET a\nPSUBSCRIBE *\nRESET\nGET b\n",
         "HELLO 3\nSUBSCRIBE x\nGET a\nPUBLISH x hello\nGET b\n",
         "CLIENT REPLY SKIP\nGET a\nGET b\nCLIENT REPLY OFF\nSET a 3\nGET a\nCLIENT REPLY ON\nGET a\n",

@@ -11,6 +11,7 @@ use enrichment::{
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 use super::{
+    login::{LOGIN_MARKER, WRONGPASS},
     replies::MAX_COMPARED_REPLY,
     reply_queue::MAX_BATCH_KEYS,
     requests::MAX_INSPECTED,
@@ -134,6 +135,43 @@ fn every_read_of_a_named_user_reaches_the_current_server() {
 }
 
 #[test]
+fn failed_login_gets_one_error_whether_or_not_the_server_sends_it() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let wrongpass = str::from_utf8(WRONGPASS).unwrap();
+    let marker_reply = format!("-ERR unknown command '{LOGIN_MARKER}'\r\n");
+    for login in ["AUTH user wrong", "HELLO 3 AUTH user wrong"] {
+        for sent_error in [wrongpass, ""] {
+            let mut session = Session::new(&shared);
+            assert!(request(&mut session, &format!("PING\n{login}\nGET a\nGET b\n"), now).contains(LOGIN_MARKER));
+            let replies = format!("+PONG\r\n{sent_error}{marker_reply}-NOPERM\r\n$-1\r\n");
+            assert_eq!(reply(&mut session, &replies, now), format!("+PONG\r\n{wrongpass}-NOPERM\r\n$3\r\nnew\r\n"));
+            assert!(session.is_idle());
+        }
+    }
+}
+
+#[test]
+fn login_needs_a_marker_only_if_other_output_may_be_pending() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = Session::new(&shared);
+    assert_eq!(request(&mut session, "HELLO 3 AUTH user pw\n", now), "HELLO 3 AUTH user pw\n");
+    reply(&mut session, "%0\r\n", now);
+    // In RESP3, a push message may be pending at any time.
+    assert!(request(&mut session, "AUTH user pw\n", now).contains(LOGIN_MARKER));
+    assert_eq!(reply(&mut session, &format!("+OK\r\n-ERR unknown command '{LOGIN_MARKER}'\r\n"), now), "+OK\r\n");
+}
+
+#[test]
+fn login_in_a_transaction_ends_the_use_of_the_candidate() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = Session::new(&shared);
+    let requests = "MULTI\nAUTH user wrong\nEXEC\nGET a\nGET b\n";
+    assert_eq!(request(&mut session, requests, now), requests);
+    let replies = "+OK\r\n+QUEUED\r\n*1\r\n-NOPERM\r\n$-1\r\n";
+    assert_eq!(reply(&mut session, replies, now), replies);
+}
+
+#[test]
 fn live_reply_waits_for_the_end_of_a_push_message() {
     let ((shared, _), now) = (shared("live: 100"), Instant::now());
     let mut session = proven(&shared, now);
@@ -164,6 +202,32 @@ fn result_does_not_depend_on_chunk_size() {
         );
         assert!(session.is_idle());
     }
+}
+
+#[test]
+fn undecodable_requests_do_not_reach_the_server_while_keys_are_live() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    for (malformed, sent) in [("SET \"a\"b 1\n", "\"\r\n"), ("*2\r\n+DEL\r\n+a\r\n", "*invalid\r\n")] {
+        let mut session = Session::new(&shared);
+        assert_eq!(request(&mut session, &format!("PING\n{malformed}DEL a\n"), now), format!("PING\n{sent}"));
+        assert_eq!(request(&mut session, "DEL a\n", now), "");
+    }
+}
+
+#[test]
+fn blank_lines_are_forwarded_without_their_spaces() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    assert_eq!(request(&mut Session::new(&shared), "  \r\n\t\n*0\r\nPING\n", now), "\r\n\r\n*0\r\nPING\n");
+}
+
+#[test]
+fn undecoded_connection_ends_when_keys_become_live() {
+    let ((before, _), (after, _), now) = (shared("live: 0"), shared("live: 100"), Instant::now());
+    let mut session = Session::new(&before);
+    assert_eq!(request(&mut session, "GET \"a\"b\nDEL a\n", now), "GET \"a\"b\nDEL a\n");
+    session.shared = &after;
+    assert!(matches!(session.receive_requests(b"DEL a\n", now), Err(Error::UndecodedRequests)));
+    assert!(session.to_server.is_empty());
 }
 
 #[test]

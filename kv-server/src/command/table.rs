@@ -1,7 +1,7 @@
 //! The command table, with the metadata that Redis 7.0 reports: arity (negative means a minimum), flags, key positions,
 //! ACL categories and tips.
 //!
-//! Write commands are listed too, so that they are refused before any data is accessed.
+//! Write commands are listed too, up to Redis 8.8 and Valkey 9.1, so that they are counted and refused as writes.
 
 use super::{
     Command, Keys, acl, client, cluster, config, connection, hello, help, info, introspection, keyspace, kv, read,
@@ -367,6 +367,13 @@ pub(super) static TABLE: &[Command] = &[
                 "@admin @slow @dangerous",
             ),
             Command::refused(
+                "cluster|flushslot",
+                -3,
+                "write admin no_async_loading",
+                Keys(0, 0, 0),
+                "@keyspace @write @admin @slow @dangerous",
+            ),
+            Command::refused(
                 "cluster|flushslots",
                 2,
                 "admin stale no_async_loading",
@@ -621,6 +628,13 @@ pub(super) static TABLE: &[Command] = &[
     Command::served("kv.version", -1, "loading stale fast", Keys(0, 0, 0), "@fast", kv::version),
     // Refused commands: writes, server administration and scripting.
     Command::refused("append", 3, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
+    Command::refused("ardel", -3, "write fast", Keys(1, 1, 1), "@write @array @fast"),
+    Command::refused("ardelrange", -4, "write", Keys(1, 1, 1), "@write @array @slow"),
+    Command::refused("arinsert", -3, "write denyoom fast", Keys(1, 1, 1), "@write @array @fast"),
+    Command::refused("armset", -4, "write denyoom fast", Keys(1, 1, 1), "@write @array @fast"),
+    Command::refused("arring", -4, "write denyoom", Keys(1, 1, 1), "@write @array @slow"),
+    Command::refused("arseek", 3, "write fast", Keys(1, 1, 1), "@write @array @fast"),
+    Command::refused("arset", -4, "write denyoom fast", Keys(1, 1, 1), "@write @array @fast"),
     Command::refused("bgrewriteaof", 1, "admin noscript no_async_loading", Keys(0, 0, 0), "@admin @slow @dangerous"),
     Command::refused("bgsave", -1, "admin noscript no_async_loading", Keys(0, 0, 0), "@admin @slow @dangerous"),
     Command::refused("bitfield", -2, "write denyoom", Keys(1, 1, 1), "@write @bitmap @slow"),
@@ -651,6 +665,7 @@ pub(super) static TABLE: &[Command] = &[
     Command::refused("decrby", 3, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
     Command::refused("del", -2, "write", Keys(1, -1, 1), "@keyspace @write @slow"),
     Command::refused("delex", -2, "write fast", Keys(1, 1, 1), "@write @string @fast"),
+    Command::refused("delifeq", 3, "write fast", Keys(1, 1, 1), "@write @string @fast"),
     Command::refused(
         "eval",
         -3,
@@ -701,6 +716,7 @@ pub(super) static TABLE: &[Command] = &[
     Command::refused("incr", 2, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
     Command::refused("incrby", 3, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
     Command::refused("incrbyfloat", 3, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
+    Command::refused("increx", -2, "write denyoom fast", Keys(1, 1, 1), "@write @string @fast"),
     Command::refused("linsert", 5, "write denyoom", Keys(1, 1, 1), "@write @list @slow"),
     Command::refused("lmove", 5, "write denyoom", Keys(1, 2, 1), "@write @list @slow"),
     Command::refused("lmpop", -4, "write movablekeys", Keys(0, 0, 0), "@write @list @slow"),
@@ -762,13 +778,22 @@ pub(super) static TABLE: &[Command] = &[
     Command::refused("srem", -3, "write fast", Keys(1, 1, 1), "@write @set @fast"),
     Command::refused("sunionstore", -3, "write denyoom", Keys(1, -1, 1), "@write @set @slow"),
     Command::refused("swapdb", 3, "write fast", Keys(0, 0, 0), "@keyspace @write @fast @dangerous"),
+    Command::refused("trimslots", -5, "write", Keys(0, 0, 0), "@keyspace @write @slow @dangerous"),
     Command::refused("unlink", -2, "write fast", Keys(1, -1, 1), "@keyspace @write @fast"),
+    Command::refused("vadd", -5, "write denyoom", Keys(1, 1, 1), "@write @slow"),
+    Command::refused("vrem", 3, "write", Keys(1, 1, 1), "@write @slow"),
+    Command::refused("vsetattr", 4, "write fast", Keys(1, 1, 1), "@write @fast"),
     Command::refused("xack", -4, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
+    Command::refused("xackdel", -6, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xadd", -5, "write denyoom fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xautoclaim", -6, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
+    Command::refused("xcfgset", -2, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xclaim", -6, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xdel", -3, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
+    Command::refused("xdelex", -5, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xgroup", -2, "", Keys(0, 0, 0), "@slow"),
+    Command::refused("xidmprecord", 5, "write denyoom fast", Keys(1, 1, 1), "@write @stream @fast"),
+    Command::refused("xnack", -7, "write fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xreadgroup", -7, "write blocking movablekeys", Keys(0, 0, 0), "@write @stream @slow @blocking"),
     Command::refused("xsetid", -3, "write denyoom fast", Keys(1, 1, 1), "@write @stream @fast"),
     Command::refused("xtrim", -4, "write", Keys(1, 1, 1), "@write @stream @slow"),

@@ -9,10 +9,19 @@ use std::time::Duration;
 
 use super::generate::{Conversation, Request};
 use super::intended;
+use super::releases::Release;
 use crate::wire::Reply;
 
 /// Timeout for a server to reply and close after the last request.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The ports of the two servers, and the release of Redis or Valkey.
+#[derive(Clone, Copy)]
+pub(crate) struct Servers {
+    pub(crate) redis: u16,
+    pub(crate) release: Release,
+    pub(crate) ours: u16,
+}
 
 /// The first pair of replies that differ unexpectedly.
 pub(crate) struct Difference {
@@ -47,13 +56,14 @@ const MARKER_REPLY: &[u8] = b"$23\r\neverything was answered\r\n";
 const TIMED_OUT: &[u8] = b"<timed out>";
 
 /// Sends the conversation to both servers. Returns the number of intended differences, or the first unintended one.
-pub(crate) fn exchange(conversation: &Conversation, redis: u16, ours: u16) -> Result<u64, Difference> {
+pub(crate) fn exchange(conversation: &Conversation, servers: Servers) -> Result<u64, Difference> {
+    let Servers { redis, release, ours } = servers;
     let (redis, ours) = thread::scope(|scope| {
         let redis = scope.spawn(|| send_conversation(redis, conversation));
         let ours = send_conversation(ours, conversation);
         (redis.join().expect("the thread does not panic"), ours)
     });
-    if redis == ours { Ok(0) } else { compare(&conversation.requests, &redis, &ours) }
+    if redis == ours { Ok(0) } else { compare(&conversation.requests, release, &redis, &ours) }
 }
 
 /// Sends the conversation and returns all output until the server closes. Shuts down the write side at the end, so that
@@ -103,7 +113,7 @@ fn send_conversation(port: u16, conversation: &Conversation) -> Vec<u8> {
     })
 }
 
-fn compare(requests: &[Request], redis: &[u8], ours: &[u8]) -> Result<u64, Difference> {
+fn compare(requests: &[Request], release: Release, redis: &[u8], ours: &[u8]) -> Result<u64, Difference> {
     let (redis_replies, our_replies) = (replies(redis), replies(ours));
     // Reply n belongs to the nth request that expects a reply.
     let answered = requests.iter().enumerate().filter(|(_, request)| request.expects_reply);
@@ -115,11 +125,13 @@ fn compare(requests: &[Request], redis: &[u8], ours: &[u8]) -> Result<u64, Diffe
             continue;
         }
         let request = owners.get(at).copied();
-        if let (Some(request), (Some(redis), Some(ours))) = (request, pair)
-            && intended::reason(&requests[request].parts, redis, ours).is_some()
-        {
-            count += 1;
-            continue;
+        if let (Some(redis), Some(ours)) = pair {
+            let is_intended =
+                request.is_some_and(|request| intended::reason(&requests[request], redis, ours).is_some());
+            if is_intended || release.explains(redis, ours) {
+                count += 1;
+                continue;
+            }
         }
         let shown = |reply: Option<&Reply>| reply.map_or("(closed)".to_owned(), |reply| shorten(&format!("{reply}")));
         return Err(Difference { request, redis: shown(pair.0), ours: shown(pair.1) });

@@ -15,6 +15,14 @@ pub(crate) struct Request {
     pub(crate) expects_reply: bool,
 }
 
+impl Request {
+    /// Returns whether the first arguments are the space-separated `words`, in any case.
+    pub(crate) fn starts_with(&self, words: &str) -> bool {
+        let mut parts = self.parts.iter();
+        words.split(' ').all(|word| parts.next().is_some_and(|part| part.eq_ignore_ascii_case(word.as_bytes())))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Conversation {
     /// Requests that get one reply each, unless `expects_reply` is false.
@@ -558,6 +566,11 @@ impl Generator {
         }
         request
     }
+}
+
+/// Returns whether `request` is one of the generated writes.
+pub(crate) fn is_write(request: &Request) -> bool {
+    WRITES.iter().filter_map(|template| template.split(' ').next()).any(|name| request.starts_with(name))
 }
 
 fn well_formed(parts: Vec<Vec<u8>>) -> Request {

@@ -1,5 +1,6 @@
-//! The intended differences from Redis, with their reasons.
+//! The intended differences from Redis 7.0, with their reasons.
 
+use super::generate::Request;
 use crate::wire::{Reply, request};
 
 /// The extent to which two replies must still agree.
@@ -98,12 +99,8 @@ const INTENDED: &[Intended] = &[
 ];
 
 /// Returns the reason that the replies may differ in this way, or `None` if they may not.
-pub(crate) fn reason(request: &[Vec<u8>], redis: &Reply, ours: &Reply) -> Option<&'static str> {
-    let begins_with = |words: &str| {
-        let mut parts = request.iter();
-        words.split(' ').all(|word| parts.next().is_some_and(|part| part.eq_ignore_ascii_case(word.as_bytes())))
-    };
-    let candidates = INTENDED.iter().filter(|intended| begins_with(intended.request));
+pub(crate) fn reason(request: &Request, redis: &Reply, ours: &Reply) -> Option<&'static str> {
+    let candidates = INTENDED.iter().filter(|intended| request.starts_with(intended.request));
     let agrees = |intended: &&Intended| match intended.agree {
         Agree::Kind => !redis.is_error() && !ours.is_error() && redis.kind() == ours.kind(),
         Agree::Fewer => redis.kind() == ours.kind() && ours.items().len() < redis.items().len(),
@@ -186,22 +183,16 @@ pub(crate) const KEYS_LIMIT: Limit = Limit {
     ours: Some("ERR KEYS would look at more than 1000000 keys, use SCAN instead"),
 };
 
-/// Commands whose metadata differs from Redis 7.0's, or that Redis 7.0 lacks, with the reasons.
-pub(crate) const DIFFERENT_METADATA: &[(&str, &str)] = &[
-    ("client|no-touch", NEWER_REDIS),
-    ("client|setinfo", NEWER_REDIS),
-    ("delex", NEWER_REDIS),
-    ("hexpire", NEWER_REDIS),
-    ("hexpireat", NEWER_REDIS),
-    ("hgetdel", NEWER_REDIS),
-    ("hgetex", NEWER_REDIS),
-    ("hpersist", NEWER_REDIS),
-    ("hpexpire", NEWER_REDIS),
-    ("hpexpireat", NEWER_REDIS),
-    ("hsetex", NEWER_REDIS),
-    ("kv.datasets", KV_SERVER_ONLY),
-    ("kv.version", KV_SERVER_ONLY),
-    ("msetex", NEWER_REDIS),
+/// Commands that Redis 7.0 lacks, with the reasons.
+pub(crate) const ADDED: &[(&str, &str)] = &[
+    ("client|no-touch client|setinfo", "added in Redis 7.2; clients use them"),
+    (
+        "ardel ardelrange arinsert armset arring arseek arset cluster|flushslot delex delifeq hexpire hexpireat \
+         hgetdel hgetex hpersist hpexpire hpexpireat hsetex increx msetex trimslots vadd vrem vsetattr xackdel \
+         xcfgset xdelex xidmprecord xnack",
+        "added in later releases of Redis or Valkey; they must be refused as writes",
+    ),
+    ("kv.datasets kv.version", "specific to kv-server: they report the served version"),
 ];
 
 /// Redis 7.0 commands that kv-server lacks, including their subcommands, with the reasons.
@@ -226,7 +217,3 @@ pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
     ("memory|doctor memory|malloc-stats memory|purge memory|stats object pfselftest", "Redis internals"),
     ("lolwut", "an Easter egg"),
 ];
-
-const NEWER_REDIS: &str = "added in Redis 7.2 or later; clients use it, or it must be refused as a write";
-
-const KV_SERVER_ONLY: &str = "specific to kv-server: reports the served version";

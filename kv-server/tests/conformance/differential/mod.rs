@@ -1,5 +1,5 @@
 //! Differential test: sends the same bytes to Redis and to kv-server and requires identical replies, except for those
-//! listed in `differential/intended.rs`.
+//! listed in `differential/intended.rs` and, for releases after Redis 7.0, in `differential/releases.rs`.
 //!
 //! ```text
 //! seed ──► conversations (random, pipelined, also malformed) ──► redis-server (a replica without master: it refuses writes too)
@@ -12,14 +12,16 @@
 mod exchange;
 mod generate;
 mod intended;
+mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use exchange::{Difference, exchange};
+use exchange::{Difference, Servers, exchange};
 use generate::{Conversation, Generator, Request};
+use releases::Release;
 use testkit::Rng;
 
 use crate::kv_server::{Datasets, KvServer};
@@ -45,6 +47,8 @@ fn replies_match_redis_byte_for_byte() {
     let seed = number("DIFFERENTIAL_SEED", SEED);
     let requests = number("DIFFERENTIAL_REQUESTS", testkit::budget(10_000, 120_000));
 
+    let release = Release::of(redis.port);
+    let servers = Servers { redis: redis.port, release, ours: ours.port };
     let generator = Generator::new(&data);
     let (mut sent, mut intended, mut failed) = (0, 0, 0);
     // Group failures by command, so that one common bug does not hide the others.
@@ -55,13 +59,14 @@ fn replies_match_redis_byte_for_byte() {
         }
         // Each conversation has its own seed, so that a failure can be reproduced alone.
         let conversation_seed = seed.wrapping_add(conversation_number);
-        let conversation = generator.conversation(&mut Rng::at_step(conversation_seed));
+        let mut conversation = generator.conversation(&mut Rng::at_step(conversation_seed));
+        release.restrict(&mut conversation);
         sent += (conversation.requests.len() + conversation.unpredictable.len()) as u64;
-        match exchange(&conversation, redis.port, ours.port) {
+        match exchange(&conversation, servers) {
             Ok(differences) => intended += differences,
             Err(difference) => {
                 failed += 1;
-                let (smallest, difference) = shrink(conversation, difference, redis.port, ours.port);
+                let (smallest, difference) = shrink(conversation, difference, servers);
                 let report = format!("{smallest}{difference}");
                 failures.insert(difference.command(&smallest), (conversation_seed, report));
             }
@@ -71,7 +76,7 @@ fn replies_match_redis_byte_for_byte() {
         .into_values()
         .map(|(seed, report)| format!("DIFFERENTIAL_SEED={seed} DIFFERENTIAL_REQUESTS=1\n{report}"));
     let reports: Vec<String> = reports.collect();
-    assert!(reports.is_empty(), "after {sent} requests:\n\n{}", reports.join("\n"));
+    assert!(reports.is_empty(), "{release:?}, after {sent} requests:\n\n{}", reports.join("\n"));
     println!("{sent} requests, {intended} intended differences");
     assert!(intended < sent / 2, "most replies should be identical");
 }
@@ -85,12 +90,17 @@ fn every_redis_write_command_is_refused_and_counted() {
     let writes = theirs.call(&["COMMAND", "LIST", "FILTERBY", "ACLCAT", "write"]).unwrap();
     let described = described(redis.port);
     let mut client = Connection::open(ours.port).unwrap();
+    let is_checked = Release::of(redis.port).is_checked();
     let mut refused = 0_u64;
-    for write in writes.items().iter().map(Reply::text) {
+    for write in writes.items().iter().map(|name| name.text().to_lowercase()) {
         let mut request: Vec<&str> = write.split('|').collect();
-        let arity: i64 = described[&write].0.parse().unwrap();
+        let arity = described[&write].arity;
         request.resize(usize::try_from(arity.unsigned_abs()).unwrap(), "1");
         let reply = client.call(&request).unwrap();
+        // kv-server cannot know the commands of later releases, or of modules, whose names have a dot.
+        if (!is_checked || write.contains('.')) && reply.is_error() && !reply.text().starts_with("READONLY") {
+            continue;
+        }
         assert!(reply.is_error() && reply.text().starts_with("READONLY"), "{write}: {reply}");
         refused += 1;
     }
@@ -158,20 +168,30 @@ fn command_metadata_matches_redis() {
     let ours = Datasets::new(&Data::new()).serve(&[]);
     let (theirs, ours) = (described(redis.port), described(ours.port));
     assert!(ours.len() > 200, "{} commands and subcommands", ours.len());
+    let release = Release::of(redis.port);
+    let added: BTreeSet<&str> = intended::ADDED.iter().flat_map(|(names, _why)| names.split(' ')).collect();
     let mut differ = BTreeMap::new();
     for (name, metadata) in &ours {
-        match theirs.get(name) {
-            Some(same) if same == metadata => {}
-            Some(other) => _ = differ.insert(name.as_str(), format!("redis {other:?}, ours {metadata:?}")),
-            None => _ = differ.insert(name.as_str(), "unknown to Redis".to_owned()),
+        let agrees = match theirs.get(name) {
+            Some(other) if release.is_reference() => metadata == other,
+            Some(other) => metadata.is_compatible_with(other),
+            None => added.contains(name.as_str()) || !release.is_checked(),
+        };
+        if !agrees {
+            differ.insert(name, format!("{release:?} {:?}, ours {metadata:?}", theirs.get(name)));
         }
     }
-    let listed: Vec<&str> = intended::DIFFERENT_METADATA.iter().map(|(name, _why)| *name).collect();
-    let unlisted: Vec<_> = differ.iter().filter(|(name, _)| !listed.contains(name)).collect();
-    assert!(unlisted.is_empty(), "not listed in intended.rs: {unlisted:#?}");
-    let same: Vec<_> = listed.iter().filter(|name| !differ.contains_key(*name)).collect();
-    assert!(same.is_empty(), "listed in intended.rs, but identical to Redis: {same:?}");
+    assert!(differ.is_empty(), "not listed in intended.rs: {differ:#?}");
+    if release.is_reference() {
+        let stale: Vec<_> =
+            added.iter().filter(|name| theirs.contains_key(**name) || !ours.contains_key(**name)).collect();
+        assert!(stale.is_empty(), "listed as added in intended.rs, but known to Redis or not implemented: {stale:?}");
+        assert_missing_commands_are_listed(&theirs, &ours);
+    }
+}
 
+/// Checks that `intended::UNSUPPORTED` lists exactly the commands of Redis 7.0 that kv-server lacks.
+fn assert_missing_commands_are_listed(theirs: &Described, ours: &Described) {
     // If a container command is refused or unsupported as a whole, its subcommands need no entries of their own.
     let has_subcommands = |name: &str| ours.keys().any(|it| it.split_once('|').is_some_and(|(it, _)| it == name));
     let is_ours = |name: &str| match name.split_once('|') {
@@ -196,14 +216,36 @@ fn wait_replies_like_a_primary() {
     let server = Datasets::new(&Data::new()).serve(&[]);
     let (mut theirs, mut ours) = (Connection::open(redis.port).unwrap(), Connection::open(server.port).unwrap());
     theirs.call(&["REPLICAOF", "NO", "ONE"]).unwrap();
+    let release = Release::of(redis.port);
     for [replicas, timeout] in [["0", "0"], ["0", "10"], ["0", "-1"], ["0", "x"], ["x", "-1"], ["-1", "10"]] {
         let request = ["WAIT", replicas, timeout];
-        assert_eq!(ours.call(&request).unwrap(), theirs.call(&request).unwrap(), "{request:?}");
+        let (ours, theirs) = (ours.call(&request).unwrap(), theirs.call(&request).unwrap());
+        assert!(ours == theirs || release.explains(&theirs, &ours), "{request:?}: {ours}, but Redis: {theirs}");
     }
 }
 
-/// Arity, flags and key positions of each command and subcommand.
-type Described = BTreeMap<String, (String, BTreeSet<String>, Vec<String>)>;
+/// The metadata of each command and subcommand.
+type Described = BTreeMap<String, Metadata>;
+
+#[derive(Debug, PartialEq, Eq)]
+struct Metadata {
+    /// The number of words, or the negated minimum.
+    arity: i64,
+    flags: BTreeSet<String>,
+    key_positions: Vec<String>,
+}
+
+impl Metadata {
+    /// Returns whether `later` is the same command in a later release, which may add options and most flags.
+    fn is_compatible_with(&self, later: &Self) -> bool {
+        let has_new_options = later.arity < 0 && later.arity.abs() <= self.arity.abs();
+        let same_flag = |flag: &str| self.flags.contains(flag) == later.flags.contains(flag);
+        (self.arity == later.arity || has_new_options)
+            && self.key_positions == later.key_positions
+            && same_flag("write")
+            && same_flag("readonly")
+    }
+}
 
 fn described(port: u16) -> Described {
     let commands = Connection::open(port).unwrap().call(&["COMMAND"]).unwrap();
@@ -215,14 +257,17 @@ fn described(port: u16) -> Described {
 fn describe(command: &Reply, into: &mut Described) {
     let parts = command.items();
     let flags = parts[2].items().iter().map(Reply::text).collect();
-    into.insert(parts[0].text(), (parts[1].text(), flags, parts[3..6].iter().map(Reply::text).collect()));
+    let arity = parts[1].text().parse().unwrap();
+    let key_positions = parts[3..6].iter().map(Reply::text).collect();
+    // Modules name their commands in upper case.
+    into.insert(parts[0].text().to_lowercase(), Metadata { arity, flags, key_positions });
     for subcommand in parts[9].items() {
         describe(subcommand, into);
     }
 }
 
 /// Shrinks a failing conversation by removing groups of requests and then single ones, as long as it still fails.
-fn shrink(mut failing: Conversation, mut difference: Difference, redis: u16, ours: u16) -> (Conversation, Difference) {
+fn shrink(mut failing: Conversation, mut difference: Difference, servers: Servers) -> (Conversation, Difference) {
     failing.cuts.clear();
     let started = SystemTime::now();
     let lists: [fn(&mut Conversation) -> &mut Vec<Request>; 2] =
@@ -238,7 +283,7 @@ fn shrink(mut failing: Conversation, mut difference: Difference, redis: u16, our
                 let mut smaller = failing.clone();
                 let requests = list(&mut smaller);
                 requests.drain(at..(at + part).min(requests.len()));
-                match exchange(&smaller, redis, ours) {
+                match exchange(&smaller, servers) {
                     Err(still) => (failing, difference) = (smaller, still),
                     Ok(_same) => at += part,
                 }

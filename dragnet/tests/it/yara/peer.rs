@@ -69,7 +69,7 @@ pub(super) struct Comparable {
 }
 
 impl Comparable {
-    /// Splits the `output` of a run with `args` into lines, and leaves out what the installed release prints differently.
+    /// Splits the `output` of a run with `args` into lines, without the known differences.
     pub(super) fn new(args: &[&str], output: &Output) -> Self {
         let lines = |text: &[u8]| -> Vec<String> {
             text.split(|byte| *byte == b'\n').map(|line| line.escape_ascii().to_string()).collect()

@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::{Context as _, Result};
 use client::findings::Outlines;
 use findings_index::OutlineCache;
-use local_scan::{ProgramCache, RuleCache};
+use local_scan::{FeedCache, ProgramCache, RuleCache};
 use rules::EncodedUnits;
 use types::Engine;
 
@@ -31,6 +31,11 @@ pub(crate) fn rule_cache(no_cache: bool) -> RuleCache {
 pub(crate) fn program_cache(units: &EncodedUnits, no_cache: bool) -> Option<ProgramCache> {
     let dir = cache_dir().ok().filter(|_| !no_cache && units.engine() == Engine::YaraX)?;
     Some(ProgramCache::new(RuleCache::open(&dir.join("programs")), units))
+}
+
+/// Opens this user's cache entry for the public feed `name`, or returns `None` if there is no private cache directory.
+pub(crate) fn feed_cache(name: &str) -> Option<FeedCache> {
+    FeedCache::open(&cache_dir().ok()?.join("feeds"), name)
 }
 
 /// Opens this user's cache of findings outlines, unless `no_cache` is set or its directory cannot be created.

@@ -10,10 +10,11 @@ use client::{
     feeds::{Credentials, Feed, FeedSettings, PutFeed, SavedFeed},
     names,
 };
+use feeds::PublicFeed;
 use rules::Definition;
 use types::{Conventions, Engine, FeedSource, Name, mask_keys};
 
-use super::{approve_command, poll, show};
+use super::{approve_command, poll, public, show};
 use crate::{
     commands::{
         Context,
@@ -26,30 +27,29 @@ use crate::{
 };
 
 #[derive(Debug, clap::Args)]
-#[command(
-    group(clap::ArgGroup::new("location").required(true)),
-    after_help = "\
+#[command(after_help = format!("\
+Without --git or --url, the name selects one of these public feeds, with its settings:
+{}
+
 Each change at the source becomes a version of the ruleset. An update that does not compile, or that loses most of its \
 rules, leaves the last good version running. Nothing is fetched until an admin adds or approves the feed.
 
 Running the command again replaces all settings. It keeps the credentials unless the URL changes, and the engine, \
 conventions, default severity and read budget unless you name them.
 
-Keep a key out of the URL: pass it with --token-file or --token-env. It is sent in place of {token} in the URL, in the \
+Keep a key out of the URL: pass it with --token-file or --token-env. It is sent in place of {{token}} in the URL, in the \
 header that --token-header names, or else as a bearer token.
 
 Examples:
-  dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid \\
-      --conventions thor --default-severity high
-  dragnet feeds add eset --git https://github.com/eset/malware-ioc.git --hash-lists --default-severity high
+  dragnet feeds add signature-base
+  dragnet feeds add eset --interval 1d --default-severity medium
   dragnet feeds add team --git https://git.example.com/rules.git --ref stable --token-file token.txt
   dragnet feeds add iocs --url https://example.com/hashes.csv --interval 1d
-  dragnet feeds add recent --url 'https://example.com/exports/{token}/recent.csv' --token-env KEY
+  dragnet feeds add recent --url 'https://example.com/exports/{{token}}/recent.csv' --token-env KEY
   dragnet feeds add misp --url https://misp.example.com/events/csv/download --token-header Authorization --token-env KEY
-  dragnet feeds add vendor --url https://example.com/rules.zip --interval 6h --known-good clean"
-)]
+  dragnet feeds add vendor --url https://example.com/rules.zip --interval 6h --known-good clean", public::table()))]
 pub struct Args {
-    /// Name of the ruleset, which need not exist yet
+    /// Name of the ruleset, which need not exist yet, or of a public feed
     name: Name,
     /// Follow the git repository at this HTTPS or HTTP URL
     #[arg(long, value_name = "URL", group = "location")]
@@ -137,6 +137,23 @@ fn parse_definition(text: &str) -> Result<String, rules::DefinitionError> {
 }
 
 impl Args {
+    /// Without `--git` or `--url`, takes the source and the missing settings from the public feed of the same name.
+    fn select_public_feed(&mut self) -> Result<Option<&'static PublicFeed>> {
+        if self.git.is_some() || self.url.is_some() {
+            return Ok(None);
+        }
+        let Some(feed) = PublicFeed::find(self.name.as_str()) else {
+            let (name, names) = (&self.name, public::names(""));
+            let text = format!("{name} is not a public feed; choose one of {names}, or pass --git URL or --url URL");
+            return Err(UsageError(text).into());
+        };
+        self.git = Some(feed.clone_url());
+        self.path.get_or_insert_with(|| feed.path.to_owned());
+        self.hash_lists |= feed.hash_lists;
+        self.skip_invalid |= feed.skip_invalid;
+        Ok(Some(feed))
+    }
+
     fn source(&self) -> Result<FeedSource> {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         let path = text(&self.path);
@@ -181,10 +198,24 @@ impl Args {
     }
 }
 
-pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+pub(super) async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
+    let public = args.select_public_feed()?;
     let name = &args.name;
     let (mut settings, credentials) = (args.settings()?, args.credentials()?);
     let before = ctx.cluster.feeds().await?.into_iter().find(|feed| feed.ruleset == *name);
+    match (public, &before) {
+        (Some(public), None) => {
+            settings.conventions.get_or_insert(public.conventions);
+            args.default_severity.get_or_insert(SeverityChange::Set(Some(public.default_severity)));
+        }
+        (Some(public), Some(before)) if before.settings.source.url() != public.clone_url() => {
+            let (source, url) = (one_line(&mask_keys(&before.source)), public.clone_url());
+            let text = format!("{name} follows {source}; pass that source again, or --git {url} for the public feed");
+            return Err(UsageError(text).into());
+        }
+        // An existing feed keeps its conventions and its default severity.
+        (Some(_), Some(_)) | (None, _) => {}
+    }
     if before.is_none() && settings.corpora.is_empty() {
         settings.corpora = corpora_of(&ctx.cluster, name).await?;
     }
@@ -212,6 +243,9 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     for corpus in missing_corpora(&ctx.cluster, args.known_good.as_slice()).await? {
         notify(format!("warning: there is no corpus {corpus} for --known-good; updates fail until it is added"));
+    }
+    if let Some(public) = public {
+        notify(format!("note: the licence of {} is {}: {}", public.title, public.licence, public.licence_url()));
     }
     if feed.approval.is_none() {
         notify(format!("note: nothing is fetched until an admin runs: {}", approve_command(name, &feed.source)));

@@ -1,8 +1,11 @@
 //! `dragnet feeds`: keeps rulesets up to date with git repositories and URLs.
 
 mod add;
+mod download;
 mod held;
+pub(super) mod local;
 mod poll;
+pub(super) mod public;
 mod show;
 
 use anyhow::Result;
@@ -18,7 +21,7 @@ const SHORT_REVISION_CHARS: usize = 12;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make a ruleset follow a git repository or a URL, or replace a feed's settings
+    /// Make a ruleset follow a public feed, a git repository or a URL, or replace a feed's settings
     Add(Box<add::Args>),
     /// List feeds and their states
     #[command(after_help = "Examples:\n  dragnet feeds list\n  dragnet feeds list --json | jq -r .state")]

@@ -6,7 +6,7 @@ use client::feeds::{Feed, FeedSettings, FeedState};
 use serde_json::{Value, json};
 use types::{FeedReport, FeedSource, Name, Timestamp};
 
-use super::{approve_command, held::describe_review, poll::describe_blocked, short_revision};
+use super::{approve_command, held::describe_review, poll::describe_blocked, public, short_revision};
 use crate::{
     commands::{
         Context,
@@ -21,7 +21,8 @@ pub(super) async fn list(ctx: &mut Context) -> Result<()> {
         return feeds.iter().try_for_each(|feed| ctx.out.value(&to_json(feed)));
     }
     if feeds.is_empty() {
-        return ctx.out.line("no feeds yet; add one: dragnet feeds add NAME --git URL");
+        ctx.out.line("no feeds yet; add one: dragnet feeds add NAME --git URL")?;
+        return ctx.out.line(format!("\nthese public feeds need only their name:\n{}", public::table()));
     }
     let (left, right) = (Align::Left, Align::Right);
     let columns = [("ruleset", left), ("state", left), ("version", right), ("revision", left), ("polled", left)];

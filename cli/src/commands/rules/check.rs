@@ -10,6 +10,7 @@ use super::{
     Context,
     compile::{self, Options},
     export::ensure_empty,
+    input::RuleInput,
     weak,
 };
 use crate::{
@@ -20,7 +21,8 @@ use crate::{
 
 pub(super) fn run(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     let started = tokio::time::Instant::now();
-    let compiled = compile::compile_with(path, options, ctx.out.is_json(), authoring::weak::names)?;
+    let loaded = compile::compile_input(&RuleInput::parse(path)?, options, ctx.out.is_json(), authoring::weak::names)?;
+    let compiled = loaded.report(ctx.out.is_json())?;
     let (rules, sources) = (compiled.rule_count(), compiled.source_count());
     let Compiled { artifact, program: weak_rules, skipped, unused, .. } = compiled;
     let quoted_path = shell_quote(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
@@ -98,14 +100,14 @@ pub(in crate::commands) fn compile_for_scanners(
     Ok(compiled)
 }
 
-pub(super) fn warn_unused(unused: &[String]) {
+pub(in crate::commands) fn warn_unused(unused: &[String]) {
     for name in unused {
         notify(format!("warning: --define {name}: no rule uses it"));
     }
 }
 
 /// Lists the files, rules and other statements that were skipped when a ruleset was compiled, one per line.
-pub(super) fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
+pub(in crate::commands) fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
     let files = skipped.iter().filter(|part| part.whole_file).count();
     let rules = skipped.iter().filter(|part| part.rule.is_some()).count();
     let counts = [(files, "file"), (rules, "rule"), (skipped.len().saturating_sub(files + rules), "other statement")];

@@ -14,7 +14,7 @@ const EXIT_UNSCANNED: u8 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Condition {
-    /// A rule matched: exit code 3
+    /// A rule matched, and --min-severity does not hide it: exit code 3
     Findings,
     /// A file has no complete result, or a link, special file or unreadable directory was skipped: exit code 4
     Unscanned,

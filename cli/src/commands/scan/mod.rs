@@ -3,10 +3,13 @@
 mod archives;
 mod buckets;
 mod fail_on;
+mod min_severity;
 mod on_cluster;
 mod receipt;
 mod reporter;
+mod rulesets;
 mod selection;
+mod warnings;
 
 pub(super) use self::buckets::bucket_advice;
 
@@ -20,12 +23,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use authoring::Compiled;
 use client::scan::FileScan;
 use findings::{Finding, Match};
 use local_scan::{FileReport, Outcome, Queue, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
-use types::{Cause, Digest, DisabledRules, Engine, Name, Skipped};
+use types::{Cause, Digest, Engine, Name, Severity, Skipped};
 
 pub(super) use self::archives::ArchiveArgs;
 use self::{
@@ -33,16 +35,14 @@ use self::{
     fail_on::FailOn,
     receipt::Receipt,
     reporter::Reporter,
+    rulesets::{Ruleset, Rulesets},
     selection::Selection,
 };
-use super::{
-    Context,
-    rules::{Options, compile_for_scanners},
-};
+use super::{Context, feeds::public, rules::Options};
 use crate::{
-    examples,
+    parse,
     render::{Out, export::Format, shell_quote},
-    report::{UsageError, notify},
+    report::UsageError,
     signals::Interrupt,
 };
 
@@ -50,12 +50,16 @@ const CHANGED: &str = "it changed during its scan; scan it again once it is comp
 const UNREADABLE: &str = "the file could not be read to its end, or was truncated";
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Directories are scanned recursively, and archives are unpacked in memory. Symbolic links, special files and pseudo file systems such as /proc in directories are \
 skipped and counted in the receipt. Files are scanned in sandboxed processes on all cores, so a file that crashes or \
 hangs a scanner does not affect the others. No dataset is queried. With --json, each line is a file with its rules, \
 as `dragnet findings --json` prints it, and the last line is the receipt. With --format csv, ocsf, ecs or sarif, the \
 receipt goes to standard error.
+
+--rules feed:NAME downloads one of these public feeds and applies its settings. The copy is updated once a day, and \
+also works offline:
+{}
 
 A URL names one object or all objects under a prefix, in Amazon S3 (s3://), Google Cloud Storage (gs://) or Azure Blob \
 Storage (az://). Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID, or from the \
@@ -68,7 +72,8 @@ With --on-cluster, a worker scans each file immediately with the cluster's rules
 
 Examples:
   dragnet scan ~/Downloads
-  dragnet scan --rules my-rules/ /usr/bin
+  dragnet scan --rules feed:signature-base --min-severity high ~/Downloads
+  dragnet scan --rules my-rules/ --rules downloaded.zip /usr/bin
   dragnet scan --rules my-rules/ s3://samples/incoming
   dragnet scan --rules livehunt/ --engine yara-x /srv
   dragnet scan --rules php.yar --matches /var/www upload.zip
@@ -78,11 +83,12 @@ Examples:
   dragnet scan --rules my-rules/ --fail-on findings,unscanned upload/
   dragnet scan --rules my-rules/ --format sarif . > dragnet.sarif
   dragnet scan --on-cluster upload.zip
-  dragnet scan --on-cluster --ruleset webshells --stored /var/www/index.php")]
+  dragnet scan --on-cluster --ruleset webshells --stored /var/www/index.php", public::table()))]
 pub struct Args {
-    /// YARA rule file, or a directory of them [default: the bundled example rules]
+    /// YARA rule file, a directory or ZIP file of them, or a public feed as feed:NAME. May be repeated [default: the
+    /// bundled example rules]
     #[arg(long, value_name = "PATH")]
-    rules: Option<PathBuf>,
+    rules: Vec<PathBuf>,
     #[command(flatten)]
     options: Options,
     /// Files, directories, and URLs of objects or prefixes to scan
@@ -92,6 +98,9 @@ pub struct Args {
     selection: Selection,
     #[command(flatten)]
     archives: ArchiveArgs,
+    /// Hide findings below this severity level, and count them in the receipt. Findings without a severity are shown
+    #[arg(long, value_name = "LEVEL", value_parser = parse::severity(), ignore_case = true)]
+    min_severity: Option<Severity>,
     #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
@@ -129,12 +138,13 @@ pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
 
 fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let Args { rules, options, targets, selection, threads, timeout, no_prefilter, .. } = args;
-    let (rules, engine) = (rules.as_deref(), options.engine.unwrap_or_default());
-    if rules.is_none() && engine != Engine::Libyara {
+    let inputs = rulesets::parse_inputs(rules)?;
+    let engine = options.engine.unwrap_or_default();
+    if rules.is_empty() && engine != Engine::Libyara {
         let text = format!("the example rules need libyara; to scan with {engine}, pass --rules PATH");
         return Err(UsageError(text).into());
     }
-    if rules.is_none() && !options.conventions.unwrap_or_default().is_default() {
+    if rules.is_empty() && !options.conventions.unwrap_or_default().is_default() {
         return Err(UsageError("the example rules need Dragnet's conventions; pass --rules PATH".to_owned()).into());
     }
     let (mut listed, mut urls) = (Vec::new(), Vec::new());
@@ -150,22 +160,11 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let scanners = threads.map_or_else(local_scan::cores, NonZeroUsize::get);
     // Start before compiling the rules, so that the first objects are ready for the scanners.
     let mut buckets = (!urls.is_empty()).then(|| Buckets::start(urls, selection, scanners)).transpose()?;
-    let (name, Compiled { program: units, artifact, .. }) = match rules {
-        Some(path) => (super::rules::default_name(path).ok(), compile_for_scanners(path, options, out.is_json())?),
-        None => {
-            let examples_dir = tempfile::tempdir().context("failed to create a temporary directory")?;
-            examples::write_rules(examples_dir.path())?;
-            notify("no --rules given: using the bundled example rules, which detect common traits but not all malware");
-            ("examples".parse().ok(), compile_for_scanners(examples_dir.path(), options, out.is_json())?)
-        }
-    };
-    let name = name.map_or_else(|| "rules".to_owned(), |name: types::Name| name.to_string());
-    let owners = rules::all_owners(&artifact);
-    let no_rules = !rules::has_enabled_rules(&artifact, &DisabledRules::default());
-    drop(artifact);
+    let rulesets = Rulesets::load(&inputs, options, out.is_json())?;
+    let no_rules = !rulesets.has_rules;
     let plan = ScanPlan {
-        programs: crate::dirs::program_cache(&units, options.no_cache || *no_prefilter),
-        units,
+        programs: crate::dirs::program_cache(&rulesets.units, options.no_cache || *no_prefilter),
+        units: rulesets.units.clone(),
         scanners,
         launcher: local_scan::launcher(
             *timeout,
@@ -185,6 +184,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         interrupted.is_some()
     };
     let mut reporter = Reporter::new(out, args);
+    reporter.receipt.feeds.clone_from(&rulesets.feeds);
     let (error_sender, dir_errors) = channel();
     let mut skipped = Skipped::default();
     let list = |queue: &Queue| {
@@ -208,8 +208,12 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             Outcome::Scanned { size, sha256, hits, rule_failures, archive, packed_programs, output: _ } => {
                 let sha256 = sha256.map_or(Digest::of(b""), Digest::from_bytes);
                 let file = ScannedFile { index, path: &path, size, sha256 };
-                let rows = hits.into_iter().filter_map(|hit| Some((owners.get(&hit.namespace, &hit.rule)?, hit)));
-                let mut findings: Vec<_> = rows.map(|(unit, hit)| finding(&name, engine, &file, unit, hit)).collect();
+                let mut findings = Vec::new();
+                for mut hit in hits {
+                    if let Some((ruleset, unit)) = rulesets.resolve(&mut hit) {
+                        findings.push(finding(ruleset, engine, &file, unit, hit));
+                    }
+                }
                 findings::mark_twins(&mut findings, &[]);
                 let failures = rule_failures.iter().map(RuleFailure::explain).collect();
                 FileScan { bytes: size, no_rules, findings, archive, packed_programs, failures }
@@ -217,7 +221,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             Outcome::Failed(failure) => failed(failure),
         };
         scan.failures.extend(has_changed.then(|| (Cause::Changed, CHANGED.to_owned())));
-        reporter.file(&path, &scan)?;
+        reporter.file(&path, scan)?;
         reporter.tick(listed)
     })?;
     reporter.unreadable_dirs(&dir_errors);
@@ -226,8 +230,8 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         buckets.finish(&mut reporter.receipt);
     }
     let dir = listed.iter().find(|(_, metadata)| metadata.is_dir()).and_then(|(dir, _)| fs::canonicalize(dir).ok());
-    let mut next = hunt_hint(rules, options, dir.or(corpus_url.map(PathBuf::from)), selection);
-    if rules.is_none() && reporter.receipt.findings == 0 {
+    let mut next = hunt_hint(args, &rulesets, dir.or(corpus_url.map(PathBuf::from)));
+    if rules.is_empty() && reporter.receipt.matched == 0 {
         next.insert_str(0, "to see example findings: dragnet scan /usr/bin\n");
     }
     reporter.finish(&next, interrupted)
@@ -252,14 +256,14 @@ struct ScannedFile<'a> {
     sha256: Digest,
 }
 
-fn finding(ruleset: &str, engine: Engine, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Finding {
+fn finding(ruleset: &Ruleset, engine: Engine, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Finding {
     let Hit { part: _, namespace, rule, tags, metadata, matches, truncated, member } = hit;
     let found =
         |PatternMatch { pattern, offset, length, data, xor_key }| Match { pattern, offset, length, data, xor_key };
     let path = file.path.as_os_str().as_bytes();
-    Finding {
+    let mut finding = Finding {
         tenant: String::new(),
-        ruleset: ruleset.to_owned(),
+        ruleset: ruleset.name.clone(),
         version: 0,
         corpus: String::new(),
         segment: 0,
@@ -286,7 +290,11 @@ fn finding(ruleset: &str, engine: Engine, file: &ScannedFile<'_>, unit: Digest, 
         host: None,
         lifecycle: None,
         gone_reason: None,
+    };
+    if ruleset.default_severity.is_some() && findings::stated_severity_level(&finding).is_none() {
+        finding.severity_override = ruleset.default_severity;
     }
+    finding
 }
 
 /// Escapes an untrusted path for display on a terminal.
@@ -296,19 +304,17 @@ fn escaped(path: &Path) -> String {
 
 /// Returns a hint with the commands that turn this one-time scan into a continuous hunt, with the same rules and
 /// directory or URL.
-fn hunt_hint(rules: Option<&Path>, options: &Options, dir: Option<PathBuf>, selection: &Selection) -> String {
-    let word =
-        |path: PathBuf, otherwise: &str| path.to_str().and_then(shell_quote).unwrap_or_else(|| otherwise.to_owned());
-    let dir = dir.map_or_else(|| "DIR".to_owned(), |dir| word(dir, "DIR"));
-    let (first, rules) = match rules {
-        Some(rules) => ("", word(rules.to_owned(), "RULES")),
-        None => ("dragnet rules examples my-rules && ", "my-rules".to_owned()),
+fn hunt_hint(args: &Args, rulesets: &Rulesets, dir: Option<PathBuf>) -> String {
+    let dir = dir.as_deref().and_then(Path::to_str).and_then(shell_quote).unwrap_or_else(|| "DIR".to_owned());
+    let (first, deploy) = if args.rules.is_empty() {
+        ("dragnet rules examples my-rules && ", format!("dragnet rules push my-rules{}", args.options.to_shell_args()))
+    } else {
+        ("", rulesets.deploy_commands(&args.options))
     };
     format!(
         "to hunt continuously, including new files: run dragnet up, and in another terminal \
-         {first}dragnet corpus add files {dir}{} && dragnet rules push {rules}{}",
-        selection.to_shell_args(),
-        options.to_shell_args()
+         {first}dragnet corpus add files {dir}{} && {deploy}",
+        args.selection.to_shell_args()
     )
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             Ok(opened) => opened,
             Err(error) => {
                 rejected += 1;
-                reporter.file(path, &FileScan::failed(Cause::Unreadable, error.to_string()))?;
+                reporter.file(path, FileScan::failed(Cause::Unreadable, error.to_string()))?;
                 reporter.tick(listed)?;
                 continue;
             }
@@ -91,14 +91,14 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
                 scan.findings.sort_by(|a, b| a.member.cmp(&b.member));
                 scan.failures
                     .extend(upload.filter(WatchedFile::has_changed).map(|_| (Cause::Changed, CHANGED.to_owned())));
-                reporter.file(path, &scan)?;
+                reporter.file(path, scan)?;
             }
             Err(error) => {
                 let Some(outcome) = rejection_outcome(&error, upload_bytes) else {
                     return Err(error).with_context(|| format!("failed to scan {} on the cluster", path.display()));
                 };
                 rejected += 1;
-                reporter.file(path, &FileScan::failed(outcome, error.to_string()))?;
+                reporter.file(path, FileScan::failed(outcome, error.to_string()))?;
             }
         }
         reporter.tick(listed)?;

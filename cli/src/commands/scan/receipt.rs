@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, fmt};
 use serde::Serialize;
 use types::{ArchiveTotals, Cause, Exception, Skipped};
 
-use crate::render::receipt::bucket_reads;
+use super::min_severity::SeverityFilter;
+use crate::{commands::feeds::local::UsedRevision, render::receipt::bucket_reads};
 
 /// The outcome counts of a scan, as `--json` prints them.
 #[derive(Debug, Default, Serialize)]
@@ -24,7 +25,11 @@ pub(super) struct Receipt {
     /// Number of files that were never scanned. Nonzero only if the scan was interrupted.
     pub(super) not_scanned: u64,
     pub(super) interrupted: bool,
+    /// Number of findings that were shown.
     pub(super) findings: u64,
+    /// `None` without `--min-severity`.
+    #[serde(flatten)]
+    pub(super) severity_filter: Option<SeverityFilter>,
     /// Number of files that have findings but were not fully scanned. Either some rules failed on such a file, or some
     /// of its archive members were not scanned.
     pub(super) partly_scanned: u64,
@@ -43,6 +48,8 @@ pub(super) struct Receipt {
     /// `None` if no bucket was scanned.
     #[serde(flatten)]
     pub(super) downloads: Option<Downloads>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) feeds: Vec<UsedRevision>,
     pub(super) elapsed_ms: u64,
 }
 

@@ -14,7 +14,7 @@ use local_scan::ListingTotals;
 use tokio::time::Instant;
 use types::{ArchiveTotals, Cause, Decision, FileVerdict};
 
-use super::{Args, FailOn, Receipt, escaped};
+use super::{Args, FailOn, Receipt, escaped, min_severity::SeverityFilter};
 use crate::{
     render::{
         Out, Progress, ScanBar, StdoutClosed, bytes, count, elapsed, export::Export, findings as shown, one_line,
@@ -47,7 +47,11 @@ impl<'a> Reporter<'a> {
         let (all_matches, fail_on) = (args.matches, &args.fail_on);
         let export = args.format.and_then(|format| Export::new(format, all_matches));
         let bar = (out.has_bars() && export.is_none()).then(ScanBar::new);
-        let receipt = Receipt { archives: ArchiveTotals::new(args.archives.limits().is_some()), ..Receipt::default() };
+        let receipt = Receipt {
+            archives: ArchiveTotals::new(args.archives.limits().is_some()),
+            severity_filter: args.min_severity.map(SeverityFilter::new),
+            ..Receipt::default()
+        };
         let (by_rule, started) = (shown::RuleSummary::default(), Instant::now());
         Self {
             out,
@@ -64,7 +68,7 @@ impl<'a> Reporter<'a> {
     }
 
     /// Counts a file, warns about the parts that were not scanned, and prints its findings.
-    pub(super) fn file(&mut self, path: &Path, scan: &FileScan) -> Result<()> {
+    pub(super) fn file(&mut self, path: &Path, mut scan: FileScan) -> Result<()> {
         let Decision { verdict, causes } = scan.decide();
         let is_matched = verdict == FileVerdict::Matched;
         let outcome = causes.first().filter(|_| !is_matched).map(|cause| self.receipt.count(*cause));
@@ -92,6 +96,10 @@ impl<'a> Reporter<'a> {
                 None => ("rule_failed", "some rules failed on"),
             };
             self.warn(kind, Some(path), &format!("{action} {}: {}", escaped(path), one_line(reason)));
+        }
+        // The outcome is decided first, so that a file with hidden findings is never clean.
+        if let Some(filter) = &mut self.receipt.severity_filter {
+            filter.apply(&mut scan.findings);
         }
         self.print_findings(&scan.findings)
     }
@@ -189,6 +197,10 @@ impl<'a> Reporter<'a> {
             export.warning("not_listed", &format!("not listed: {not_listed}"));
             line = format!("{line}; not listed: {not_listed}");
         }
+        if let Some(effect) = receipt.severity_filter.as_ref().and_then(SeverityFilter::describe) {
+            export.warning("min_severity", &effect);
+            line = format!("{line}; {effect}");
+        }
         if let Some(downloads) = receipt.downloads {
             line = format!("{line}; bucket: {downloads}");
         }
@@ -196,6 +208,20 @@ impl<'a> Reporter<'a> {
         self.out.flush()?;
         notify(line);
         Ok(())
+    }
+
+    fn headline_without_findings(&self, so_far: &str) -> String {
+        let receipt = &self.receipt;
+        let headline = match &receipt.severity_filter {
+            Some(filter) if filter.hidden_findings > 0 => {
+                format!("no findings of severity {} or higher{so_far}", filter.min_severity)
+            }
+            Some(_) | None => format!("nothing was found{so_far}"),
+        };
+        match receipt.done() - receipt.clean - receipt.matched + receipt.partly_scanned {
+            0 => headline,
+            files => format!("{headline}, but {} could not be fully scanned", plural(files, "file")),
+        }
     }
 
     fn print_receipt(&mut self, hint: &str) -> Result<()> {
@@ -218,11 +244,11 @@ impl<'a> Reporter<'a> {
             self.out.line(self.by_rule.table())?;
             let rules = plural(self.by_rule.rules(), "rule");
             self.out.line(format!("\n{} by {rules}{so_far}", plural(findings, "finding")))?;
-        } else if self.receipt.clean < self.receipt.done() {
-            let files = plural(self.receipt.done() - self.receipt.clean, "file");
-            self.out.line(format!("nothing was found{so_far}, but {files} could not be fully scanned"))?;
         } else {
-            self.out.line(format!("nothing was found{so_far}"))?;
+            self.out.line(self.headline_without_findings(so_far))?;
+        }
+        if let Some(effect) = self.receipt.severity_filter.as_ref().and_then(SeverityFilter::describe) {
+            self.out.line(effect)?;
         }
         self.out.line(format!("\n  bytes    {} in {}, {}", bytes(scanned), elapsed(time), rate(scanned, time)))?;
         if let Some(downloads) = self.receipt.downloads {

@@ -2,5 +2,6 @@
 
 mod broken_rules;
 mod fetch;
+mod public;
 pub(crate) mod server;
 mod updates;

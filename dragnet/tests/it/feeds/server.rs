@@ -33,6 +33,18 @@ pub(crate) struct Server {
     pub(crate) port: u16,
     pub(crate) ca_pem: String,
     log: Arc<Mutex<Vec<String>>>,
+    fault: Arc<Mutex<Option<Fault>>>,
+}
+
+/// A failure of every request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The connection is closed without a response.
+    Close,
+    /// A response with a commit's files is cut short.
+    TruncatePack,
+    /// No response is sent.
+    Stall,
 }
 
 struct Request {
@@ -45,21 +57,33 @@ struct Request {
 
 impl Server {
     pub(crate) fn start() -> Self {
-        let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        Self::start_as("localhost", false)
+    }
+
+    /// Starts an HTTP proxy that answers for `host` itself. It needs no token, and every repository there is this
+    /// server's.
+    pub(super) fn start_as_proxy(host: &str) -> Self {
+        Self::start_as(host, true)
+    }
+
+    fn start_as(host: &str, is_proxy: bool) -> Self {
+        let identity = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
         let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let config = Arc::new(config.with_single_cert(vec![identity.cert.der().clone()], key.into()).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (dir, port) = (tempfile::tempdir().unwrap(), listener.local_addr().unwrap().port());
-        let server = Self { dir, port, ca_pem: identity.cert.pem(), log: Arc::default() };
+        let server = Self { dir, port, ca_pem: identity.cert.pem(), log: Arc::default(), fault: Arc::default() };
         fs::create_dir(server.repository()).unwrap();
         server.git(&["init", "--quiet", "--initial-branch=main"]);
         let (root, log) = (server.dir.path().to_owned(), Arc::clone(&server.log));
+        let fault = Arc::clone(&server.fault);
         thread::spawn(move || {
             for socket in listener.incoming().flatten() {
                 let (config, root, log) = (Arc::clone(&config), root.clone(), Arc::clone(&log));
-                thread::spawn(move || serve(socket, config, &root, &log));
+                let fault = *fault.lock().unwrap();
+                thread::spawn(move || serve(socket, config, &root, &log, is_proxy, fault));
             }
         });
         server
@@ -67,6 +91,10 @@ impl Server {
 
     pub(crate) fn url(&self, path: &str) -> String {
         format!("https://localhost:{}/{path}", self.port)
+    }
+
+    pub(super) fn set_fault(&self, fault: Option<Fault>) {
+        *self.fault.lock().unwrap() = fault;
     }
 
     /// Returns the repository's working tree.
@@ -119,14 +147,32 @@ fn git(home: &Path) -> Command {
 }
 
 /// Answers one request, and closes the connection.
-fn serve(socket: TcpStream, config: Arc<ServerConfig>, root: &Path, log: &Mutex<Vec<String>>) -> io::Result<()> {
+fn serve(
+    mut socket: TcpStream,
+    config: Arc<ServerConfig>,
+    root: &Path,
+    log: &Mutex<Vec<String>>,
+    is_proxy: bool,
+    fault: Option<Fault>,
+) -> io::Result<()> {
     socket.set_nodelay(true)?;
+    if is_proxy {
+        let connect = read_request(&mut socket)?;
+        log.lock().unwrap().push(format!("{} {}", connect.method, connect.target));
+        socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+    }
+    if fault == Some(Fault::Close) {
+        return Ok(());
+    }
     let mut stream = StreamOwned::new(ServerConnection::new(config).unwrap(), socket);
     let request = read_request(&mut stream)?;
-    if request.target.starts_with("/stall") {
+    if request.target.starts_with("/stall") || fault == Some(Fault::Stall) {
         return stream.read_to_end(&mut Vec::new()).map(drop);
     }
-    let (status, rest) = respond(&request, root);
+    let (status, mut rest) = if is_proxy { respond_publicly(&request, root) } else { respond(&request, root) };
+    if fault == Some(Fault::TruncatePack) && rest.windows(4).any(|bytes| bytes == b"PACK") {
+        rest.truncate(rest.len() - 40);
+    }
     log.lock().unwrap().push(format!("{status} {}", request.target));
     stream.write_all(&[format!("HTTP/1.1 {status} Status\r\nConnection: close\r\n").as_bytes(), &rest].concat())?;
     stream.conn.send_close_notify();
@@ -159,7 +205,7 @@ fn respond(request: &Request, root: &Path) -> (u16, Vec<u8>) {
     }
     let (kind, rest) = without_key.unwrap_or(&request.target)[1..].split_once('/').unwrap_or_default();
     match (kind, fs::read(root.join(rest))) {
-        ("rules.git", _) => (200, git_backend(request, root)),
+        ("rules.git", _) => (200, git_backend(request, &request.target, root)),
         ("to", _) if rest == "loop" => (302, b"Location: /to/loop\r\n\r\n".to_vec()),
         ("to", _) => (302, format!("Location: {rest}\r\n\r\n").into_bytes()),
         ("unsized", Ok(content)) => (200, [b"\r\n", &content[..]].concat()),
@@ -174,9 +220,16 @@ fn respond(request: &Request, root: &Path) -> (u16, Vec<u8>) {
     }
 }
 
-fn git_backend(request: &Request, root: &Path) -> Vec<u8> {
+fn respond_publicly(request: &Request, root: &Path) -> (u16, Vec<u8>) {
+    match request.target.split_once(".git/") {
+        Some((_, rest)) => (200, git_backend(request, &format!("/rules.git/{rest}"), root)),
+        None => (404, b"\r\n".to_vec()),
+    }
+}
+
+fn git_backend(request: &Request, target: &str, root: &Path) -> Vec<u8> {
     let header = |name: &str| request.headers.get(name).map_or("", String::as_str);
-    let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let mut command = git(root);
     command.arg("http-backend").env("GIT_PROJECT_ROOT", root).envs([
         ("GIT_HTTP_EXPORT_ALL", "1"),

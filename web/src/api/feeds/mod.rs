@@ -1,6 +1,7 @@
 //! Manages rule feeds. The cluster fetches and compiles each feed's rules, and decides who may approve a feed.
 
 mod convert;
+mod public;
 mod types;
 
 use ::types::{MAX_OVERRIDE_CHANGES, Name, RuleRef};
@@ -16,6 +17,7 @@ use crate::{ApiError, AppState, Json, Page, Path, Scope, api::common::Engine};
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(list))
+        .routes(routes!(public::list))
         .routes(routes!(get, put, delete))
         .routes(routes!(approve))
         .routes(routes!(poll))

@@ -6,6 +6,13 @@ import { api, queryClient, type Schemas, unwrap } from "../api/client";
 import { useTenant } from "../session/tenant";
 
 export type Feed = Schemas["Feed"];
+export type PublicFeed = Schemas["PublicFeed"];
+
+export const publicFeedsQuery = queryOptions({
+  queryKey: ["public-feeds"],
+  queryFn: async () => (await unwrap(api.GET("/feeds/public"))).items,
+  staleTime: Infinity,
+});
 
 export function feedsQuery(tenant: string) {
   return queryOptions({

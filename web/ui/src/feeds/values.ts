@@ -4,7 +4,7 @@ import type { Schemas } from "../api/client";
 import { lines, optional, optionalNumber, words } from "../lib/form";
 import { formatDuration } from "../lib/format";
 import type { SeveritySetting } from "../rules/DefaultSeverity";
-import type { Feed } from "./queries";
+import type { Feed, PublicFeed } from "./queries";
 
 const MINUTE_MS = 60_000;
 const DEFAULT_INTERVAL_MS = 15 * MINUTE_MS;
@@ -52,6 +52,19 @@ export function initialValues(feed: Feed | undefined) {
     tokenHeader: feed?.token_header ?? "",
     clearCredentials: false,
     caPem: feed?.ca_pem ?? "",
+  };
+}
+
+/** Returns the values that follow a public feed. */
+export function presetValues(offer: PublicFeed): Partial<Values> {
+  return {
+    ruleset: offer.name,
+    url: offer.url,
+    path: offer.path ?? "",
+    conventions: offer.conventions,
+    hashLists: offer.hash_lists,
+    skipInvalid: offer.skip_invalid,
+    defaultSeverity: offer.default_severity,
   };
 }
 

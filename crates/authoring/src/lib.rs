@@ -23,6 +23,7 @@ pub mod file;
 pub mod push;
 pub mod query;
 pub mod related;
+pub mod retire;
 pub mod rollback;
 pub mod search;
 pub mod search_export;

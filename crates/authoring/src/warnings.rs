@@ -1,4 +1,5 @@
-//! Checks deployed rulesets for rules that reach no destination, or that need other conventions.
+//! Checks deployed rulesets for rules that reach no destination, or that need other conventions, and for
+//! findings that a retirement left closed.
 //!
 //! A push checks the rules that it sends. These functions read the rules from the cluster instead, for feeds and
 //! destinations.
@@ -10,7 +11,10 @@ use service::task::blocking;
 use types::Name;
 use utoipa::ToSchema;
 
-use crate::unrouted::{Routing, Unrouted};
+use crate::{
+    retire::ClosedFindings,
+    unrouted::{Routing, Unrouted},
+};
 
 /// Maximum number of rulesets that are read for one destination.
 const MAX_CHECKED_RULESETS: usize = 50;
@@ -24,6 +28,9 @@ pub struct RulesetWarnings {
     /// Names the rules that need the conventions `thor`. Null if there are none, or if the ruleset has them.
     #[schema(required)]
     pub conventions: Option<String>,
+    /// Number of findings that were closed when the ruleset was retired, and have not been reopened. Resuming the
+    /// ruleset reopens them.
+    pub closed_findings: u64,
 }
 
 /// The warnings about the rulesets that a destination selects.
@@ -50,10 +57,12 @@ pub async fn of_ruleset(cluster: &Cluster, name: &Name) -> client::Result<Rulese
         return Ok(RulesetWarnings::default());
     };
     let routes = Routing::read(cluster).await?.map(|routing| routing.routes(name, &corpora));
+    let closed_findings = ClosedFindings::read(cluster, name).await?.count();
     let (_, artifact) = cluster.read_artifact(name, None).await?;
     let check = move || RulesetWarnings {
         unrouted: routes.map_or_else(|| Some(Unrouted::without_destinations()), |routes| routes.unrouted(&artifact)),
         conventions: rules::thor_warning(&artifact),
+        closed_findings,
     };
     Ok(blocking(check).await)
 }

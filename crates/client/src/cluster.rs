@@ -286,6 +286,29 @@ impl Cluster {
         })
     }
 
+    /// Returns those of a corpus's segments `among` that a scan or an index job is reading, in ascending order.
+    pub fn segments_being_read<'a>(&'a self, corpus: &'a str, among: Vec<u32>) -> BoxFuture<'a, Result<Vec<u32>>> {
+        Box::pin(async move {
+            let request = v1::ListSegmentsRequest {
+                tenant: self.tenant.to_string(),
+                corpus: corpus.to_owned(),
+                // The segments themselves are not needed.
+                from_ordinal: u32::MAX,
+                omit_gone: true,
+                scanned_of: among,
+                ..Default::default()
+            };
+            let mut pages: Streaming<v1::ListSegmentsResponse> = self
+                .call_leader("list segments", request, async |mut client, request| client.list_segments(request).await)
+                .await?;
+            let mut being_read: Vec<u32> = Vec::new();
+            while let Some(page) = next_message(&mut pages).await? {
+                being_read.extend(page.being_read);
+            }
+            Ok(being_read)
+        })
+    }
+
     /// Lists the files that have no scan result, grouped by segment. An empty ruleset or corpus name matches all
     /// rulesets or corpora.
     pub fn exceptions(

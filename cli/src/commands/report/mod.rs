@@ -65,7 +65,7 @@ pub enum Command {
         /// Name of the report
         name: Name,
     },
-    /// Delete a report with its findings
+    /// Delete a report with its findings. Those that are in progress, assigned or have a note stay open
     #[command(alias = "delete", after_help = "Example:\n  dragnet report remove report-moth-1a2b3c4d")]
     Remove {
         /// Name of the report
@@ -108,7 +108,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
             reports::delete(&ctx.cluster, &name).await?;
             match ctx.out.is_json() {
                 true => ctx.out.value(&json!({ "name": name, "removed": true })),
-                false => ctx.out.line(format!("removed {name}")),
+                false => ctx.out.line(format!("removed {name} and its findings, except those in progress, assigned or with a note")),
             }
         }
     }

@@ -11,11 +11,13 @@ mod effects;
 mod explain;
 mod export;
 mod find;
+mod input;
 pub(super) mod overrides;
 mod push;
 mod query;
 mod read_ahead;
 pub(super) mod reads;
+mod retire;
 mod rollback;
 mod selective;
 mod show;
@@ -39,7 +41,9 @@ pub use self::{
     push::{Priority, default_name, describe_reuse, put, rule_count},
 };
 pub(super) use self::{
-    check::{compile_for_scanners, compile_with_program},
+    check::{compile_for_scanners, compile_with_program, describe_skipped, warn_unused},
+    compile::{Loaded, combine_for_scanners, compile_input},
+    input::{FEED_PREFIX, RuleInput},
     push::{current_engine, describe_engine_change},
 };
 use super::Context;
@@ -52,7 +56,7 @@ pub enum Command {
                       dragnet rules check my-rules/ --define environment=production"
     )]
     Check {
-        /// A .yar or .yara file, a directory of them, or a list of hashes
+        /// A .yar or .yara file, a directory or ZIP file of them, a list of hashes, or a public feed as feed:NAME
         path: PathBuf,
         #[command(flatten)]
         options: Options,
@@ -128,18 +132,14 @@ pub enum Command {
         /// Name of the ruleset
         name: Name,
     },
-    /// Resume a paused ruleset, which then scans the files it missed
+    /// Resume a paused or retired ruleset, which then scans the files it missed
     #[command(after_help = "Example:\n  dragnet rules resume webshells")]
     Resume {
         /// Name of the ruleset
         name: Name,
     },
-    /// End a ruleset's hunts; push it again to reactivate it
-    #[command(after_help = "Example:\n  dragnet rules retire webshells")]
-    Retire {
-        /// Name of the ruleset
-        name: Name,
-    },
+    /// End a ruleset's hunts, and optionally close its findings; push it again to reactivate it
+    Retire(retire::Retire),
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
@@ -168,6 +168,6 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
         Command::Explain(args) => explain::run(args, ctx).await,
         Command::Pause { name } => state::set(&name, v1::RulesetState::Paused, ctx).await,
         Command::Resume { name } => state::set(&name, v1::RulesetState::Active, ctx).await,
-        Command::Retire { name } => state::set(&name, v1::RulesetState::Retired, ctx).await,
+        Command::Retire(args) => Box::pin(retire::run(args, ctx)).await,
     }
 }

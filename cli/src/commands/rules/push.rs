@@ -24,7 +24,7 @@ use super::{
     read_ahead::ReadAhead,
     reads, selective,
     show::{format_corpora, priority_name, state_name},
-    stopped, unrouted, weak,
+    state, stopped, unrouted, weak,
 };
 use crate::{
     confirm::{confirm, is_interactive},
@@ -153,6 +153,8 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     };
     let weak_rules = analysis.join().unwrap_or_else(|panic| resume_unwind(panic));
     let pushed = pushed?;
+    let was_inactive = before.is_some_and(|before| before.state() != v1::RulesetState::Active);
+    let reopened = if was_inactive { state::reopen_findings(&ctx.cluster, &name).await } else { 0 };
     stopped::warn(&stopped);
     weak::warn(&weak_rules, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
@@ -174,6 +176,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
             "units_carried": pushed.units_carried,
             "missing_corpora": missing,
             "state_before": before.map(|before| state_name(before.state())),
+            "reopened": reopened,
             "left_out": skipped,
             "unused_definitions": unused,
             "engine": artifact.engine,
@@ -194,7 +197,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     corpora.sort();
     corpora.dedup();
     let lines = describe_changes(&name, &version_ref, before, &pushed, &artifact, &corpora, priority);
-    for line in severity_note.into_iter().chain(lines) {
+    for line in severity_note.into_iter().chain(lines).chain(state::describe_reopened(reopened)) {
         ctx.out.line(line)?;
     }
     if let Some(before) = conventions_before.filter(|before| *before != artifact.conventions) {

@@ -15,7 +15,7 @@ use types::{Name, RulesetArtifact};
 use super::{
     Context, Priority,
     changes::{Report, read_replaced, read_version},
-    comparison, describe_engine_change, reads, show,
+    comparison, describe_engine_change, reads, show, state,
 };
 use crate::{
     confirm::confirm,
@@ -212,6 +212,8 @@ async fn print_result(
     ctx: &mut Context,
 ) -> Result<()> {
     let version = saved.as_ref().and_then(|saved| saved.version.as_ref()).map(|version| version.number);
+    let is_reactivated = saved.is_some() && before.state() != v1::RulesetState::Active;
+    let reopened = if is_reactivated { state::reopen_findings(&ctx.cluster, name).await } else { 0 };
     if ctx.out.is_json() {
         return ctx.out.value(&json!({
             "name": name,
@@ -223,6 +225,7 @@ async fn print_result(
             "engine": plan.artifact.engine,
             "conventions": plan.artifact.conventions,
             "state_before": show::state_name(before.state()),
+            "reopened": reopened,
             "changes": plan.report.as_ref().map(Report::to_json),
             "comparison": plan.comparison,
         }));
@@ -230,9 +233,10 @@ async fn print_result(
     let Some(version) = version else { return ctx.out.line("dry run; nothing changed") };
     let digest = plan.artifact.digest().short();
     ctx.out.line(format!("{name} version {version} ({digest}) has the sources of version {}", plan.restored))?;
-    if before.state() != v1::RulesetState::Active {
+    if is_reactivated {
         ctx.out.line(format!("the ruleset was {} and is active again", show::state_name(before.state())))?;
     }
+    state::describe_reopened(reopened).into_iter().try_for_each(|line| ctx.out.line(line))?;
     let estimates = reads::brief(&ctx.cluster, name).await;
     estimates.iter().flat_map(|reads| reads::lines(name, reads)).try_for_each(|line| ctx.out.line(line))?;
     ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))

@@ -110,6 +110,9 @@ pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         version.effects = effects.iter().find(|effects| effects.version == version.version).cloned();
     }
     let skipped: Vec<_> = ruleset.left_out.iter().cloned().map(SkippedSource::from).collect();
+    if ruleset.state() != v1::RulesetState::Retired {
+        super::state::check_closed(&ctx.cluster, name).await;
+    }
     let default_severity = super::default_severity::read(&ctx.cluster, name).await;
     if ctx.out.is_json() {
         return ctx.out.object(&RulesetDetails { row, default_severity, left_out: &skipped });

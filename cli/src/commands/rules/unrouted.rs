@@ -26,9 +26,11 @@ pub(super) async fn check(
     }
 }
 
-/// Returns the warnings about a deployed ruleset, or `None` if they are unknown.
+/// Returns the warnings about a deployed ruleset, or `None` if they are unknown. Prints the one about closed findings.
 pub(in crate::commands) async fn check_ruleset(cluster: &Cluster, name: &Name) -> Option<RulesetWarnings> {
-    report_failure(Box::pin(warnings::of_ruleset(cluster, name)).await)
+    let warnings = report_failure(Box::pin(warnings::of_ruleset(cluster, name)).await)?;
+    super::state::warn_closed(cluster, name, warnings.closed_findings);
+    Some(warnings)
 }
 
 /// Returns the warnings about the rulesets that a destination selects, or `None` if they are unknown.

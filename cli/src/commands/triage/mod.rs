@@ -204,19 +204,24 @@ async fn apply(update: TriageUpdate<'_>, arguments: &[String], cluster: &Cluster
     let findings = collect_ids(arguments).await?;
     // Check first, because closing a kept finding ends it.
     let message = check_ids(&findings, cluster).await;
-    let recording = undo::Recording::start(&findings, update, cluster).await?;
-    let result = in_batches(&findings, |batch| cluster.update_triage(batch, update)).await;
-    // A failure may follow batches that succeeded.
-    let may_have_changed = result.is_ok() || findings.len() > MAX_FINDINGS_PER_CALL;
-    if may_have_changed {
-        recording.finish(cluster).await;
-    }
-    result?;
+    change(&findings, update, cluster).await?;
     message.into_iter().for_each(notify);
     if update.state.is_some_and(|state| !state.is_open()) {
         check_closed(&findings, cluster).await.into_iter().for_each(notify);
     }
     Ok(findings.len() as u64)
+}
+
+/// Changes the triage of findings, and prints the command that undoes the change.
+pub(super) async fn change(findings: &[FindingId], update: TriageUpdate<'_>, cluster: &Cluster) -> Result<()> {
+    let recording = undo::Recording::start(findings, update, cluster).await?;
+    let result = in_batches(findings, |batch| cluster.update_triage(batch, update)).await;
+    // A failure may follow batches that succeeded.
+    let may_have_changed = result.is_ok() || findings.len() > MAX_FINDINGS_PER_CALL;
+    if may_have_changed {
+        recording.finish(cluster).await;
+    }
+    result
 }
 
 /// Returns a message unless closing these findings is known to have closed their latest versions.

@@ -39,6 +39,8 @@ pub(crate) use self::{
     of_matches::attach_to_matches,
     places::places_of,
     rule_counts::by_all_rules,
+    triage::change as change_triage,
+    undo::UndoStep,
 };
 use crate::AppState;
 

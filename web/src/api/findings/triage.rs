@@ -88,20 +88,28 @@ pub(super) async fn triage_findings(
     }
     ids.sort_unstable();
     ids.dedup();
-    let mut steps = Vec::new();
-    if !ids.is_empty() {
-        let (state, object_hints) = (state.map(TriageState::from), &objects.keys());
-        let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
-        if undoable == Some(true) {
-            steps = undo::prepare(&scope, &ids, update).await?;
-        }
-        scope.cluster().update_triage(&ids, update).await?;
-        if state.is_some_and(|state| !state.is_open()) {
-            warnings.extend(check_closed(&scope, &ids).await);
-        }
+    let (state, object_hints) = (state.map(TriageState::from), &objects.keys());
+    let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
+    let undo = change(&scope, &ids, update, undoable == Some(true)).await?;
+    if !ids.is_empty() && state.is_some_and(|state| !state.is_open()) {
+        warnings.extend(check_closed(&scope, &ids).await);
     }
-    let undo = if steps.is_empty() { Vec::new() } else { undo::finish(&scope, steps).await };
     Ok(Json(TriageResponse { updated, warnings, undo }))
+}
+
+/// Changes the triage of findings. Returns the steps that undo the change if `is_undoable` is set, and otherwise none.
+pub(crate) async fn change(
+    scope: &Scope,
+    ids: &[FindingId],
+    update: TriageUpdate<'_>,
+    is_undoable: bool,
+) -> Result<Vec<undo::UndoStep>, ApiError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let steps = if is_undoable { undo::prepare(scope, ids, update).await? } else { Vec::new() };
+    scope.cluster().update_triage(ids, update).await?;
+    Ok(if steps.is_empty() { Vec::new() } else { undo::finish(scope, steps).await })
 }
 
 /// Returns the tenant's current decisions. A change copies them all while the caller holds them.

@@ -10,6 +10,7 @@ mod reads;
 mod rulesets;
 pub(super) mod settings;
 pub(super) mod sources;
+mod state;
 mod types;
 
 use utoipa_axum::{
@@ -27,8 +28,9 @@ pub(super) const MAX_BODY_BYTES: u64 = 2 * ::types::MAX_RULESET_BYTES as u64 + (
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(rulesets::list))
-        .routes(routes!(rulesets::get, rulesets::save, rulesets::update).layer(json_limit(MAX_BODY_BYTES)))
+        .routes(routes!(rulesets::get, rulesets::save, state::update).layer(json_limit(MAX_BODY_BYTES)))
         .routes(routes!(rulesets::get_version))
+        .routes(routes!(state::get_open_findings))
         .routes(routes!(effects::list))
         .routes(routes!(effects::list_ended))
         .routes(routes!(effects::acknowledge))

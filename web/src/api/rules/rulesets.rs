@@ -1,4 +1,4 @@
-//! Reads, saves, pauses and retires rulesets.
+//! Reads and saves rulesets.
 
 use authoring::{
     push,
@@ -15,7 +15,7 @@ use super::{
     drafts::problem,
     types::{
         FeedRevision, RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset,
-        SavedRuleset, SkippedRule, UpdateRuleset,
+        SavedRuleset, SkippedRule,
     },
 };
 use crate::{
@@ -124,6 +124,7 @@ pub(super) async fn save(
     if before.is_some() {
         super::sources::reserve(&scope, &name).await?;
     }
+    let was_inactive = before.as_ref().is_some_and(|before| before.state != RulesetState::Active);
     let base = match before.filter(|before| before.version == base_version) {
         // Ignore a failure to read the base version. If its stored sources are lost, saving again is the way to repair
         // the ruleset.
@@ -145,10 +146,11 @@ pub(super) async fn save(
         allow_conventions_change,
     };
     let saved = cluster.save_ruleset(request).await?;
+    let reopened = if was_inactive { super::state::reopen_findings(&scope, &name).await } else { 0 };
     let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
     let warnings = compiled.warnings.into_iter().map(problem).collect();
     let ruleset = fetch(cluster, &name).await?;
-    Ok(Json(SavedRuleset { ruleset, created: saved.created, missing_corpora, warnings, unrouted }))
+    Ok(Json(SavedRuleset { ruleset, created: saved.created, missing_corpora, warnings, unrouted, reopened }))
 }
 
 /// Returns the warning about the rules in an artifact, given as JSON, whose findings would reach no destination.
@@ -161,34 +163,12 @@ async fn unrouted(cluster: &Cluster, name: &Name, corpora: &[Name], json: &str) 
     tokio::task::spawn_blocking(check).await?.map_err(|error| ApiError::internal(&error))
 }
 
-/// Pause, resume or retire a ruleset
-#[utoipa::path(patch, path = "/tenants/{tenant}/rulesets/{name}", operation_id = "update_ruleset", tag = "rules",
-    params(RulesetPath), request_body = UpdateRuleset,
-    responses(
-        (status = 200, description = "The ruleset after the change", body = Ruleset),
-        (status = 404, description = "There is no such ruleset"),
-        (status = 409, description = "The tenant does not accept changes at the moment"),
-    ))]
-pub(super) async fn update(
-    scope: Scope,
-    Path(RulesetPath { name }): Path<RulesetPath>,
-    Json(request): Json<UpdateRuleset>,
-) -> Result<Json<Ruleset>, ApiError> {
-    let state = match request.state {
-        RulesetState::Active => v1::RulesetState::Active,
-        RulesetState::Paused => v1::RulesetState::Paused,
-        RulesetState::Retired => v1::RulesetState::Retired,
-    };
-    scope.cluster().set_ruleset_state(&name, state).await?;
-    fetch(scope.cluster(), &name).await.map(Json)
-}
-
 async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Ruleset>, ApiError> {
     let mut rulesets = cluster.rulesets().await?.into_iter();
     rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())).map(view).transpose()
 }
 
-async fn fetch(cluster: &Cluster, name: &Name) -> Result<Ruleset, ApiError> {
+pub(super) async fn fetch(cluster: &Cluster, name: &Name) -> Result<Ruleset, ApiError> {
     find(cluster, name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()).into())
 }
 

@@ -80,7 +80,7 @@ pub(super) async fn put(
 /// Get the warnings about a ruleset
 ///
 /// Checks the current version for rules whose findings reach no destination, and for rules that need other
-/// conventions. A retired ruleset has no warnings.
+/// conventions. Also counts the findings that an earlier retirement left closed. A retired ruleset has no warnings.
 #[utoipa::path(get, path = "/tenants/{tenant}/rulesets/{name}/warnings", operation_id = "get_ruleset_warnings",
     tag = "rules", params(RulesetPath),
     responses(

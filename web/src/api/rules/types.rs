@@ -147,12 +147,8 @@ pub(super) struct SavedRuleset {
     /// Null unless no alert destination would receive the findings of some rules.
     #[schema(required)]
     pub(super) unrouted: Option<authoring::unrouted::Unrouted>,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct UpdateRuleset {
-    pub(super) state: RulesetState,
+    /// Number of findings that were closed when the ruleset was retired, and are now open again.
+    pub(super) reopened: u64,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]

@@ -92,6 +92,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/feeds/public": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List public feeds
+         * @description Returns well-known sources of rules, each with its licence and the settings that it needs. Nothing is fetched.
+         */
+        get: operations["list_public_feeds"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/openapi.json": {
         parameters: {
             query?: never;
@@ -1888,7 +1908,11 @@ export interface paths {
         delete?: never;
         options?: never;
         head?: never;
-        /** Pause, resume or retire a ruleset */
+        /**
+         * Pause, resume or retire a ruleset
+         * @description A retired ruleset's findings stay in the inbox unless the request has `close_findings`. Resuming or saving the
+         *     ruleset reopens the findings that were closed this way. A failed request is safe to repeat.
+         */
         patch: operations["update_ruleset"];
         trace?: never;
     };
@@ -1930,6 +1954,26 @@ export interface paths {
          *     The counts are final and complete only if `partial` is empty.
          */
         get: operations["list_version_effects"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/rulesets/{name}/open-findings": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Count a ruleset's open findings
+         * @description Shows what retiring the ruleset with `close_findings` would close and keep. Reads findings for at most 3 s.
+         */
+        get: operations["count_open_findings"];
         put?: never;
         post?: never;
         delete?: never;
@@ -2111,7 +2155,7 @@ export interface paths {
         /**
          * Get the warnings about a ruleset
          * @description Checks the current version for rules whose findings reach no destination, and for rules that need other
-         *     conventions. A retired ruleset has no warnings.
+         *     conventions. Also counts the findings that an earlier retirement left closed. A retired ruleset has no warnings.
          */
         get: operations["get_ruleset_warnings"];
         put?: never;
@@ -5035,6 +5079,26 @@ export interface components {
             /** @description The name to show on the login button. */
             name: string;
         };
+        /** @description The numbers of a ruleset's open findings. They include the findings of deleted files. */
+        OpenFindings: {
+            /**
+             * Format: int64
+             * @description The findings in the inbox that are in progress, or have an assignee or a note.
+             */
+            started: number;
+            /**
+             * Format: int64
+             * @description The findings that would count as `untouched` if they were not suppressed.
+             */
+            suppressed: number;
+            /**
+             * Format: int64
+             * @description The findings in the inbox that are new, and have no assignee and no note.
+             */
+            untouched: number;
+            /** @description The reasons why there may be more. Empty if the numbers are exact. */
+            warnings: string[];
+        };
         /** @description The state of the cluster from one tenant's point of view. */
         Overview: {
             backlog: components["schemas"]["OverviewBacklog"];
@@ -5413,6 +5477,26 @@ export interface components {
             next_cursor: string | null;
         };
         /** @description One page of a list. */
+        Page_PublicFeed: {
+            items: {
+                conventions: components["schemas"]["Conventions"];
+                default_severity: components["schemas"]["SeverityLevel"];
+                description: string;
+                hash_lists: boolean;
+                licence: string;
+                licence_url: string;
+                /** @description The name that `dragnet feeds add` and `dragnet scan --rules feed:NAME` take. */
+                name: string;
+                /** @description The directory with the rules. Null for the whole repository. */
+                path: string | null;
+                skip_invalid: boolean;
+                title: string;
+                url: string;
+            }[];
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+        };
+        /** @description One page of a list. */
         Page_RuleExample: {
             items: {
                 /** @description The kinds of files that the ruleset finds. */
@@ -5628,6 +5712,22 @@ export interface components {
             example: string;
             /** @description The name, escaped like a path. */
             name: string;
+        };
+        /** @description A well-known git repository of rules. `put_feed` takes `url` and the fields that follow it. */
+        PublicFeed: {
+            conventions: components["schemas"]["Conventions"];
+            default_severity: components["schemas"]["SeverityLevel"];
+            description: string;
+            hash_lists: boolean;
+            licence: string;
+            licence_url: string;
+            /** @description The name that `dragnet feeds add` and `dragnet scan --rules feed:NAME` take. */
+            name: string;
+            /** @description The directory with the rules. Null for the whole repository. */
+            path: string | null;
+            skip_invalid: boolean;
+            title: string;
+            url: string;
         };
         /**
          * @description The settings of a corpus. If omitted, `max_file_bytes`, `listing_interval_ms`, `datasets`, `include`, `exclude` and
@@ -6712,6 +6812,12 @@ export interface components {
         };
         /** @description The warnings about the current version of a ruleset. */
         RulesetWarnings: {
+            /**
+             * Format: int64
+             * @description Number of findings that were closed when the ruleset was retired, and have not been reopened. Resuming the
+             *     ruleset reopens them.
+             */
+            closed_findings: number;
             /** @description Names the rules that need the conventions `thor`. Null if there are none, or if the ruleset has them. */
             conventions: string | null;
             unrouted: components["schemas"]["Unrouted"] | null;
@@ -6741,6 +6847,11 @@ export interface components {
             created: boolean;
             /** @description The corpora that the ruleset names but that do not exist yet. */
             missing_corpora: string[];
+            /**
+             * Format: int64
+             * @description Number of findings that were closed when the ruleset was retired, and are now open again.
+             */
+            reopened: number;
             /** @description The ruleset after the change. Saving makes a paused or retired ruleset active. */
             ruleset: components["schemas"]["Ruleset"];
             unrouted: components["schemas"]["Unrouted"] | null;
@@ -7575,7 +7686,30 @@ export interface components {
             paused: boolean;
         };
         UpdateRuleset: {
+            /**
+             * @description With the state `retired`, also resolves the findings that are new and have no assignee and no note. The ruleset
+             *     may be retired already. Default: false.
+             */
+            close_findings?: boolean | null;
             state: components["schemas"]["RulesetState"];
+            /** @description Whether to return the steps that reopen the closed findings. Default: false. */
+            undoable?: boolean | null;
+        };
+        /** @description A ruleset after a change of its state, with the effect on its findings. */
+        UpdatedRuleset: components["schemas"]["Ruleset"] & {
+            /**
+             * Format: int64
+             * @description Number of findings that `close_findings` resolved, including suppressed ones.
+             */
+            closed: number;
+            open: components["schemas"]["OpenFindings"] | null;
+            /**
+             * Format: int64
+             * @description Number of findings that were closed when the ruleset was retired, and that the state `active` has reopened.
+             */
+            reopened: number;
+            /** @description The steps for `/findings/triage/undo`. Absent unless the request was `undoable` and closed findings. */
+            undo?: components["schemas"]["UndoStep"][];
         };
         /** @description The limit on a tenant's stored uploads. Both fields are null if there is no limit. */
         UploadQuota: {
@@ -8090,6 +8224,89 @@ export interface operations {
             };
             /** @description The server or the cluster has failed */
             500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    list_public_feeds: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The public feeds */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_PublicFeed"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -19610,7 +19827,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Ruleset"];
+                    "application/json": components["schemas"]["UpdatedRuleset"];
                 };
             };
             /** @description A parameter or the body is invalid */
@@ -19658,7 +19875,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The tenant does not accept changes at the moment */
+            /** @description The tenant does not accept changes at the moment, or the ruleset was retired and has too many findings to close */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -19978,6 +20195,109 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Page_VersionEffects"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such ruleset */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    count_open_findings: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the ruleset.
+                 * @example webshells
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The numbers of open findings */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OpenFindings"];
                 };
             };
             /** @description A parameter or the body is invalid */

@@ -144,7 +144,7 @@ function DeleteButton({ report: { name, title, in_inbox } }: { report: Report })
           onClose={() => setConfirming(false)}
         >
           Its indicators and results are deleted{in_inbox && ", and it sends no more alerts"}. Export it first to keep a
-          copy.
+          copy. Findings that are in progress, assigned or with a note stay open.
         </ConfirmDialog>
       )}
     </>

@@ -13,6 +13,7 @@ import { ConventionsSwitchNotice } from "./conventions";
 import { EngineSwitchNotice } from "./engine";
 import { SkippedLines } from "./HashListSummary";
 import { type Ruleset, rulesetQuery, sourcesQuery } from "./queries";
+import { reloadState } from "./retirement";
 import { PRIORITIES } from "./StateBadge";
 import { LossCheck } from "./test/LossCheck";
 import type { Workspace } from "./workspace";
@@ -42,7 +43,7 @@ export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }:
   const corpora = chosenCorpora ?? (ruleset?.corpora.length ? ruleset.corpora : "all");
   const priority = chosenPriority ?? ruleset?.priority ?? "sweep";
 
-  const reload = () => client.invalidateQueries({ queryKey: [tenant, "rulesets"] });
+  const reload = () => reloadState(tenant);
   const deploy = useMutation({
     mutationFn: async () => {
       const body = {

@@ -1,4 +1,4 @@
-// Reports a deployment, a conflict with a newer version, a feed and skipped rules above the editor.
+// Reports a deployment, a conflict with a newer version, a retirement, a feed and skipped rules above the editor.
 
 import { useQuery } from "@tanstack/react-query";
 
@@ -15,6 +15,8 @@ import { EngineSwitchNotice } from "./engine";
 import { SkippedLines } from "./HashListSummary";
 import type { Ruleset } from "./queries";
 import { Reads } from "./Reads";
+import { describeReopened } from "./retirement";
+import { RetiredNotice, StillClosedNotice } from "./RetirementNotices";
 import { UnroutedNotice } from "./UnroutedNotice";
 import type { Workspace } from "./workspace";
 
@@ -40,6 +42,7 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
       {fresh && (
         <Notice tone={saved.missing_corpora.length > 0 ? "warning" : "success"} action={next}>
           Version {saved.ruleset.version} is deployed.
+          {saved.reopened > 0 && ` ${describeReopened(saved.reopened)}`}
           {saved.missing_corpora.length > 0 && ` These corpora do not exist yet: ${saved.missing_corpora.join(", ")}.`}
           {saved.unrouted?.has_destinations === false && " There is no alert destination yet."}
         </Notice>
@@ -59,6 +62,8 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
           files that you edited.
         </Notice>
       )}
+      {ruleset?.state === "retired" && <RetiredNotice ruleset={name} />}
+      {ruleset?.state === "active" && <StillClosedNotice ruleset={name} />}
       {ruleset && <Reads ruleset={name} version={ruleset.version} onlyHeld={!fresh} />}
       <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
       <ConventionsSwitchNotice from={ruleset && deployed.conventions} to={conventions} />

@@ -242,7 +242,7 @@ mkdir "$dir/samples"
 for word in moth wasp; do echo "a $word with a needle" >"$dir/samples/$word.txt"; done
 seq 100000 >"$dir/samples/numbers.log"
 head -c 262144 /dev/zero | openssl enc -aes-128-ctr -K 00000000000000000000000000000000 -iv 00000000000000000000000000000000 \
-    >"$dir/samples/encrypted.zip"
+    >"$dir/samples/encrypted.bin"
 # The headers of an ELF file that UPX has packed, as in crates/testkit/src/upx.rs.
 python3 - >"$dir/samples/packed" <<'EOF'
 import sys

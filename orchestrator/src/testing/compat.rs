@@ -295,7 +295,7 @@ async fn backup_of_66631865_keeps_new_settings_and_packed_programs() {
     let (corpus_id, corpus) = state.corpora().find(|(_, corpus)| corpus.key.name.as_str() == "samples").unwrap();
     assert!(corpus.spec.archives.unwrap().scan_large_files);
     let (id, ruleset) = state.rulesets().find(|(_, ruleset)| ruleset.key.name.as_str() == "narrowed").unwrap();
-    // The files are `encrypted.zip`, `moth.txt`, `numbers.log`, `packed` and `wasp.txt`.
+    // The files are `encrypted.bin`, `moth.txt`, `numbers.log`, `packed` and `wasp.txt`.
     let packed = state.coverage(corpus_id, id).unwrap().packed_of(SegmentOrdinal(0));
     assert_eq!(Vec::from_iter(packed), [(FileOrdinal(3), 1)]);
 

@@ -25,8 +25,10 @@ const AZURE_DOMAINS: [&str; 2] = [".core.windows.net", ".fabric.microsoft.com"];
 
 /// Returns a client for a bucket such as `gs://bucket`.
 pub(crate) fn google(url: &Url, options: &[(String, String)]) -> Result<GoogleCloudStorage, object_store::Error> {
+    // Bulk deletion uses the JSON API, which proxies and compatible servers may lack. All other requests use the XML API.
     let builder = GoogleCloudStorageBuilder::new()
         .with_url(url.as_str())
+        .with_disable_bulk_delete(true)
         .with_client_options(s3_config::client_options(options)?);
     let recognized = recognized_options(options, "GOOGLE_");
     let builder = recognized.fold(builder, |builder, (key, value)| builder.with_config(key, value));

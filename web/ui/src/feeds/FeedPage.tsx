@@ -111,7 +111,8 @@ function RemoveDialog({ ruleset, onClose }: { ruleset: string; onClose: () => vo
       onConfirm={remove.mutate}
       onClose={onClose}
     >
-      The ruleset keeps running with its current version, and gets no more updates.
+      The ruleset keeps running with its current version, and gets no more updates. Its findings stay open. To close the
+      untouched ones, retire the ruleset.
     </ConfirmDialog>
   );
 }

@@ -26,6 +26,7 @@ mod member_columns;
 pub mod ndjson;
 mod parquet_file;
 mod policy;
+pub mod retirement;
 mod rows;
 mod rule_failure;
 mod selection;

@@ -12,6 +12,7 @@ use testkit::receiver::Receiver;
 
 use crate::{
     cluster::{Cluster, Suspended, eventually, processes_using, stderr, stdout},
+    feeds::server::{Server, TOKEN},
     web::Web,
 };
 
@@ -134,6 +135,53 @@ fn reactivation_reopens_the_findings_and_their_tickets() {
         Value::from_iter(events.iter().map(|event| event["data"]["triage"]["state"].clone()))
     };
     eventually("every change is sent", || states() == json!(["resolved", "new", "resolved", "new", "resolved"]));
+}
+
+/// Makes the ruleset `trial` follow a file with its rule, and returns the file's server.
+fn add_feed(cluster: &Cluster, tenant: &str) -> Server {
+    let server = Server::start();
+    server.publish("words.yar", NEEDLE.as_bytes());
+    cluster.write_dir("feed", &[("ca.pem", &server.ca_pem), ("token", TOKEN)]);
+    let url = server.url("files/words.yar");
+    ok(
+        cluster,
+        &format!("feeds add trial --url {url} --ca-file feed/ca.pem --token-file feed/token --tenant {tenant}"),
+    );
+    server
+}
+
+#[test]
+fn leader_reopens_the_findings_when_a_feed_reactivates_the_ruleset() {
+    let (cluster, receiver) = (Cluster::start(), Receiver::start());
+    hunt(&cluster, "default", &["plain", "reviewed"]);
+    hunt(&cluster, "red", &["plain"]);
+    cluster.write_dir("removed", &[("ended", "needle ended")]);
+    ok(&cluster, "corpus add removed removed");
+    ok(&cluster, "hunt watch --until-caught-up");
+    ok(&cluster, &format!("alerts add tickets --triage --url {}", receiver.url("/tickets")));
+    let [plain, reviewed, ended] = ["plain", "reviewed", "ended"].map(|file| id_in(&cluster, file));
+    ok(&cluster, CLOSE);
+    ok(&cluster, &format!("{CLOSE} --tenant red"));
+    ok(&cluster, &format!("triage note harmless {reviewed}"));
+    ok(&cluster, "corpus remove removed");
+
+    let _server = add_feed(&cluster, "default");
+    eventually("only the analyst's decision is left", || {
+        let resolved = ok(&cluster, "triage list --state resolved --json");
+        resolved.contains(&reviewed) && !resolved.contains(&plain) && !resolved.contains(&ended)
+    });
+    assert_eq!(ids(&cluster, "--open"), BTreeSet::from([plain.clone()]));
+    assert!(ids(&cluster, "--open --tenant red").is_empty());
+    let reopened_tickets = || {
+        let mut events = receiver.alerts("/tickets");
+        events.retain(|event| event["data"]["triage"]["state"] == "new");
+        Value::from_iter(events.iter().map(|event| event["data"]["finding_id"].clone()))
+    };
+    eventually("the ticket reopens", || reopened_tickets() == json!([plain]));
+
+    ok(&cluster, "corpus add removed removed");
+    ok(&cluster, "hunt watch --until-caught-up");
+    assert_eq!(ids(&cluster, "--open"), BTreeSet::from([plain, ended]));
 }
 
 #[test]

@@ -11,6 +11,7 @@ pub(crate) mod hash_index;
 pub(crate) mod pins;
 pub(crate) mod prefilter_misses;
 pub(crate) mod queries;
+pub(crate) mod reopen;
 pub(crate) mod reports;
 pub(crate) mod rescan;
 pub(crate) mod retention;

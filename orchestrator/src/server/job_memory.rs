@@ -37,6 +37,7 @@ const BOUNDS: &[(&str, Bound)] = &[
     ("prefilter_rescans", State),
     ("query_expiry", State),
     ("read_estimates", State),
+    ("reopen_findings", State),
     ("replaced_objects", Charged),
     ("report_records", Charged),
     ("reports", State),

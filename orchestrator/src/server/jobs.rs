@@ -9,7 +9,7 @@ use crate::{
     config::Config,
     jobs::{Failure, Job, Pass, Scope, Spec},
     leader::watches::tenants_needing_workers,
-    maintenance::{effects, failed_lookups, hash_index, reports, retention, scrub, shared_segments, too_large},
+    maintenance::{effects, failed_lookups, hash_index, reopen, reports, retention, scrub, shared_segments, too_large},
     node::Node,
     records, storage,
     verdicts::datasets,
@@ -165,6 +165,10 @@ impl List<'_> {
         let spec = Spec { max_backoff: SECOND, stuck_after: HOUR, ..leader("effects", SECOND / 10) };
         self.add(spec, |node, comparer: &mut effects::Comparer, pass| {
             Box::pin(comparer.step(&node.replica, &node.proposer, &node.storage.store, pass))
+        });
+        let spec = Spec { stuck_after: HOUR, ..leader("reopen_findings", 5 * SECOND) };
+        self.add(spec, |node, reopener: &mut reopen::Reopener, pass| {
+            Box::pin(reopener.step(&node.replica, &node.proposer, &node.storage.store, pass))
         });
         self.add(leader("reports", SECOND), |node, searches, pass| {
             Box::pin(reports::step(&node.replica, &node.proposer, searches, pass))

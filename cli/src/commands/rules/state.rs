@@ -40,7 +40,7 @@ pub(super) fn describe_reopened(reopened: u64) -> Option<String> {
     (reopened > 0).then(|| format!("reopened {} closed when the ruleset was retired", plural(reopened, "finding")))
 }
 
-/// Warns if an active ruleset has findings that were closed when it was retired.
+/// Warns if a ruleset that is no longer retired has findings that were closed when it was retired.
 pub(super) async fn check_closed(cluster: &Cluster, name: &Name) {
     match Box::pin(ClosedFindings::read(cluster, name)).await {
         Ok(closed) => warn_closed(cluster, name, closed.count()),

@@ -14,7 +14,7 @@ use client::{
     text::{count, plural},
     triage::{MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate},
 };
-use findings::FindingId;
+use findings::{FindingId, retirement};
 use types::Name;
 
 use self::open::Survey;
@@ -64,18 +64,13 @@ impl Closing {
         }
         let suppressed = open.suppressed;
         let remaining = OpenFindings { untouched: 0, suppressed: 0, ..open };
-        Ok(Self { ids, suppressed, remaining, note: closing_note(ruleset) })
+        Ok(Self { ids, suppressed, remaining, note: retirement::note(ruleset) })
     }
 
     /// Returns the change to send for [`Self::ids`].
     pub fn update(&self) -> TriageUpdate<'_> {
         TriageUpdate { state: Some(TriageState::Resolved), note: Some(&self.note), ..TriageUpdate::default() }
     }
-}
-
-/// Returns the note that marks the findings that [`Closing`] closed. Stored triage has this text, so it cannot change.
-fn closing_note(ruleset: &Name) -> String {
-    format!("Closed without review because ruleset {ruleset} was retired.")
 }
 
 /// Returns the number of findings that count towards [`MAX_TRIAGED_FINDINGS`].

@@ -1,4 +1,6 @@
 //! Reopens the findings that were closed when their ruleset was retired.
+//!
+//! The leader does the same a few seconds after any activation. A client does it at once, in order to report it.
 
 use std::collections::HashSet;
 
@@ -8,11 +10,11 @@ use client::{
     findings::{Filter, ObjectReader},
     triage::{Decision, TriageState, TriageUpdate},
 };
-use findings::FindingId;
+use findings::{FindingId, retirement};
 use tokio::time::timeout;
 use types::Name;
 
-use super::{COUNT_TIMEOUT, closing_note};
+use super::COUNT_TIMEOUT;
 
 /// The findings that a [`Closing`](super::Closing) closed, and whose triage has not changed since.
 #[derive(Debug)]
@@ -25,7 +27,7 @@ pub struct ClosedFindings<'a> {
 impl<'a> ClosedFindings<'a> {
     /// Selects the findings from the tenant's triage. Reads no findings objects.
     pub async fn read(cluster: &'a Cluster, ruleset: &'a Name) -> Result<Self> {
-        let note = closing_note(ruleset);
+        let note = retirement::note(ruleset);
         let is_closing = |decision: &Decision| {
             decision.state == TriageState::Resolved && decision.note == note && decision.assignee.is_empty()
         };

@@ -34,7 +34,7 @@ use crate::{
 };
 pub(crate) use locator::Locator;
 use released::Released;
-pub(crate) use search::key;
+pub(crate) use search::{current_objects, key, read_ids};
 
 /// Maximum time that a triage call waits for its pins.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

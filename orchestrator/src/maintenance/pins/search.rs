@@ -35,7 +35,7 @@ pub(super) fn parse_any_key(key: &str) -> Option<(Tenant, Pin)> {
 }
 
 /// Returns the objects of the tenant's results whose lease index is at least `first_lease`, newest first.
-pub(super) fn current_objects(state: &State, tenant: &Tenant, first_lease: u64) -> Vec<Pin> {
+pub(crate) fn current_objects(state: &State, tenant: &Tenant, first_lease: u64) -> Vec<Pin> {
     let mut objects = Vec::new();
     for (corpus_id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
         for (ruleset_id, coverage) in state.coverage_of(corpus_id) {
@@ -66,7 +66,7 @@ pub(super) async fn other_objects(store: &Store, tenant: &Tenant, current: &[Pin
 }
 
 /// Returns the IDs of an object's findings. A missing or corrupt object has none.
-pub(super) async fn read_ids(store: &Store, tenant: &Tenant, object: &Pin) -> Result<Vec<u128>, Status> {
+pub(crate) async fn read_ids(store: &Store, tenant: &Tenant, object: &Pin) -> Result<Vec<u128>, Status> {
     read(store, tenant, object, |bytes| Rows::new(bytes).outlines(), |id, _| Some(id)).await
 }
 

@@ -185,6 +185,21 @@ fn leader_reopens_the_findings_when_a_feed_reactivates_the_ruleset() {
 }
 
 #[test]
+fn removing_a_feed_says_how_to_close_its_findings() {
+    let cluster = Cluster::start();
+    hunt(&cluster, "red", &["plain"]);
+    let _server = add_feed(&cluster, "red");
+    let command = format!("{CLOSE} --tenant red");
+    let expected = format!(
+        "removed the feed of trial; the ruleset keeps running, and its findings stay open\n\
+         to retire it and close its untouched findings: dragnet {command}\n"
+    );
+    assert_eq!(ok(&cluster, "feeds remove trial --tenant red"), expected);
+    ok(&cluster, "hunt watch --until-caught-up --tenant red");
+    assert!(ok(&cluster, &command).contains("closed 1 untouched finding"));
+}
+
+#[test]
 fn rollback_reopens_the_findings() {
     let cluster = Cluster::start();
     hunt(&cluster, "default", &["plain"]);

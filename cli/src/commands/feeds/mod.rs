@@ -10,10 +10,12 @@ mod show;
 
 use anyhow::Result;
 use clap::Subcommand;
+use client::names::has_name;
+use protocol::v1::RulesetState;
 use serde_json::json;
 use types::Name;
 
-use super::Context;
+use super::{Context, rules::close_command};
 use crate::render::{one_line, shell_quote};
 
 /// Number of digits of a revision that tables and messages show.
@@ -111,8 +113,20 @@ async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "ruleset": name, "removed": removed }));
     }
-    ctx.out.line(match removed {
-        true => format!("removed the feed of {name}; to end the ruleset's hunts too: dragnet rules retire {name}"),
-        false => format!("{name} has no feed; nothing changed"),
-    })
+    if !removed {
+        return ctx.out.line(format!("{name} has no feed; nothing changed"));
+    }
+    let rulesets = ctx.cluster.rulesets().await?;
+    let Some(ruleset) = rulesets.iter().find(|ruleset| has_name(ruleset.key.as_ref(), name.as_str())) else {
+        // The feed never delivered rules.
+        return ctx.out.line(format!("removed the feed of {name}"));
+    };
+    let effect = if ruleset.state() == RulesetState::Active {
+        "the ruleset keeps running, and its findings stay open"
+    } else {
+        "the ruleset and its findings are unchanged"
+    };
+    ctx.out.line(format!("removed the feed of {name}; {effect}"))?;
+    let command = close_command(name, ctx.cluster.tenant());
+    ctx.out.line(format!("to retire it and close its untouched findings: {command}"))
 }

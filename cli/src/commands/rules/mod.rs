@@ -45,6 +45,7 @@ pub(super) use self::{
     compile::{Loaded, combine_for_scanners, compile_input},
     input::{FEED_PREFIX, RuleInput},
     push::{current_engine, describe_engine_change},
+    retire::close_command,
 };
 use super::Context;
 

@@ -101,7 +101,12 @@ fn next_step(name: &Name, tenant: &Tenant, open: &OpenFindings) -> Option<String
 }
 
 fn close_hint(name: &Name, tenant: &Tenant) -> String {
-    format!("to close its untouched findings: dragnet rules retire {name} --close-findings{}", tenant_option(tenant))
+    format!("to close its untouched findings: {}", close_command(name, tenant))
+}
+
+/// Returns the command that retires a ruleset and closes its untouched findings.
+pub(in crate::commands) fn close_command(name: &Name, tenant: &Tenant) -> String {
+    format!("dragnet rules retire {name} --close-findings{}", tenant_option(tenant))
 }
 
 /// Returns the option, with a leading space, that makes a suggested command use `tenant`. Empty if none is needed.

@@ -23,7 +23,7 @@ use crate::{
     },
     parse,
     render::one_line,
-    report::{UsageError, notify},
+    report::{CheckFailed, UsageError, notify},
 };
 
 #[derive(Debug, clap::Args)]
@@ -136,6 +136,11 @@ fn parse_definition(text: &str) -> Result<String, rules::DefinitionError> {
     text.parse::<Definition>().map(|_| text.to_owned())
 }
 
+/// Returns the error for a command that needs `--git` or `--url`. It has the exit code of any missing argument.
+fn missing_source(message: String) -> anyhow::Error {
+    CheckFailed { exit_code: 2, message }.into()
+}
+
 impl Args {
     /// Without `--git` or `--url`, takes the source and the missing settings from the public feed of the same name.
     fn select_public_feed(&mut self) -> Result<Option<&'static PublicFeed>> {
@@ -145,7 +150,7 @@ impl Args {
         let Some(feed) = PublicFeed::find(self.name.as_str()) else {
             let (name, names) = (&self.name, public::names(""));
             let text = format!("{name} is not a public feed; choose one of {names}, or pass --git URL or --url URL");
-            return Err(UsageError(text).into());
+            return Err(missing_source(text));
         };
         self.git = Some(feed.clone_url());
         self.path.get_or_insert_with(|| feed.path.to_owned());
@@ -211,7 +216,7 @@ pub(super) async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
         (Some(public), Some(before)) if before.settings.source.url() != public.clone_url() => {
             let (source, url) = (one_line(&mask_keys(&before.source)), public.clone_url());
             let text = format!("{name} follows {source}; pass that source again, or --git {url} for the public feed");
-            return Err(UsageError(text).into());
+            return Err(missing_source(text));
         }
         // An existing feed keeps its conventions and its default severity.
         (Some(_), Some(_)) | (None, _) => {}

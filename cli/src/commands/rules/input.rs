@@ -18,7 +18,6 @@ use scanner::{
 use crate::{
     commands::feeds::public,
     render::{bytes, one_line},
-    report::UsageError,
 };
 
 pub(in crate::commands) const FEED_PREFIX: &str = "feed:";
@@ -39,7 +38,7 @@ impl RuleInput {
         };
         if let Some(name) = text.strip_prefix(FEED_PREFIX) {
             let names = public::names(FEED_PREFIX);
-            let unknown = || UsageError(format!("{} is not a public feed; choose one of {names}", one_line(text)));
+            let unknown = || anyhow!("{} is not a public feed; choose one of {names}", one_line(text));
             return Ok(Self::Feed(PublicFeed::find(name).ok_or_else(unknown)?));
         }
         if let Some(feed) = PublicFeed::find(text) {

@@ -214,7 +214,7 @@ fn each_feed_gets_its_settings_and_other_rules_do_not() {
 fn bare_words_and_existing_paths_are_never_feeds() {
     let fixture = Fixture::start();
     let names = "feed:signature-base, feed:reversinglabs, feed:eset";
-    assert!(fixture.run("scan --rules feed:other sample", 64).1.contains(names));
+    assert!(fixture.run("scan --rules feed:other sample", 1).1.contains(names));
     assert!(fixture.run("scan --rules eset sample", 1).1.contains("for the public feed, write feed:eset"));
     for path in ["eset", "feed:eset", "feed:other"] {
         fs::write(fixture.path(path), rule("beta")).unwrap();
@@ -246,7 +246,7 @@ fn feeds_add_follows_a_public_feed_by_name() {
         json!(["state", "source", "skip_invalid", "conventions", "default_severity"].map(|field| &feed[field]))
     };
     assert!(run("feeds list", 0).contains("Licence: MIT"));
-    assert!(run("feeds add other", 64).contains("signature-base, reversinglabs, eset, or pass --git URL"));
+    assert!(run("feeds add other", 2).contains("signature-base, reversinglabs, eset, or pass --git URL"));
 
     assert!(run("feeds add signature-base", 0).contains("Detection Rule License 1.1"));
     let source = "https://github.com/Neo23x0/signature-base.git#HEAD:yara";
@@ -257,5 +257,5 @@ fn feeds_add_follows_a_public_feed_by_name() {
 
     // A feed of the same name must not move from its mirror to the public repository by accident.
     run(&format!("feeds add eset --git {}/mirror.git --request-approval", fixture.proxy_url()), 0);
-    assert!(run("feeds add eset", 64).contains("/mirror.git"));
+    assert!(run("feeds add eset", 2).contains("/mirror.git"));
 }

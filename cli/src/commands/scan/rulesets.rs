@@ -125,9 +125,11 @@ impl Rulesets {
     pub(super) fn deploy_commands(&self, options: &Options) -> String {
         let command = |Ruleset { name, input, .. }: &Ruleset| match input {
             RuleInput::Feed(feed) => {
-                let engine = options.engine.map_or_else(String::new, |engine| format!(" --engine {engine}"));
-                let conventions = options.conventions.map_or_else(String::new, |name| format!(" --conventions {name}"));
-                format!("dragnet feeds add {}{engine}{conventions}", feed.name)
+                // `feeds add` lacks the options for local files.
+                let mut accepted = options.clone();
+                accepted.follow_links = false;
+                accepted.no_cache = false;
+                format!("dragnet feeds add {}{}", feed.name, accepted.to_shell_args())
             }
             RuleInput::Path(path) => {
                 let word = path.to_str().and_then(shell_quote).unwrap_or_else(|| "RULES".to_owned());

@@ -211,6 +211,12 @@ fn each_feed_gets_its_settings_and_other_rules_do_not() {
 }
 
 #[test]
+fn suggested_command_keeps_the_definitions() {
+    let (output, _) = Fixture::start().run("scan --rules feed:reversinglabs --define site=north --no-cache sample", 0);
+    assert!(output.ends_with(" && dragnet feeds add reversinglabs --define site=north\n"), "{output}");
+}
+
+#[test]
 fn bare_words_and_existing_paths_are_never_feeds() {
     let fixture = Fixture::start();
     let names = "feed:signature-base, feed:reversinglabs, feed:eset";

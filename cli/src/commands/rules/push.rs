@@ -21,6 +21,7 @@ use super::{
     changes::{self, Report},
     check::{describe_skipped, warn_unused},
     compile,
+    input::RuleInput,
     read_ahead::ReadAhead,
     reads, selective,
     show::{format_corpora, priority_name, state_name},
@@ -105,6 +106,9 @@ impl From<Priority> for v1::RulesetPriority {
 pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     let Push { path, mut options, name, corpora, default_severity, priority, selective_first, selective_timeout, yes } =
         args;
+    if let Ok(RuleInput::Feed(feed)) = RuleInput::parse(&path) {
+        anyhow::bail!("a public feed cannot be pushed; to follow it, run: dragnet feeds add {}", feed.name);
+    }
     let name = match name {
         Some(name) => name,
         None => default_name(&path)?,

@@ -217,6 +217,12 @@ fn suggested_command_keeps_the_definitions() {
 }
 
 #[test]
+fn pushing_a_feed_suggests_following_it() {
+    let (_, error) = Fixture::start().run("rules push feed:eset", 1);
+    assert!(error.contains("run: dragnet feeds add eset"), "{error}");
+}
+
+#[test]
 fn bare_words_and_existing_paths_are_never_feeds() {
     let fixture = Fixture::start();
     let names = "feed:signature-base, feed:reversinglabs, feed:eset";

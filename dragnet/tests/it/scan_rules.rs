@@ -194,7 +194,7 @@ fn min_severity_counts_what_it_hides_and_never_makes_a_file_clean() {
     let scan = |arguments: &str, exit_code| {
         dir.run(&format!("scan --rules r.yar --min-severity high --fail-on any {arguments}"), exit_code)
     };
-    let effect = "--min-severity high hid 1 finding, including all those of 1 matched file";
+    let effect = "--min-severity high hid 1 finding (1 matched file not shown)";
     let output = scan("in/low", 0).0;
     assert!(output.starts_with(&format!("no findings of severity high or higher\n{effect}\n")), "{output}");
     let (sarif, messages) = scan("in/low --format sarif", 0);

@@ -46,7 +46,7 @@ impl SeverityFilter {
         if self.hidden_findings > 0 {
             let mut part = format!("hid {}", plural(self.hidden_findings, "finding"));
             if self.hidden_files > 0 {
-                part.push_str(&format!(", including all those of {}", plural(self.hidden_files, "matched file")));
+                part.push_str(&format!(" ({} not shown)", plural(self.hidden_files, "matched file")));
             }
             parts.push(part);
         }

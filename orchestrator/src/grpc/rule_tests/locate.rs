@@ -117,7 +117,7 @@ impl<'a> Locator<'a> {
             let places = located.places.get(&hash).cloned().unwrap_or_default();
             let mut doubt = None;
             if places.is_empty() && !located.is_conclusive(&hash) {
-                let advice = format!("it may be stored, but not hashed; see `dragnet find {hash}`, or give its path");
+                let advice = format!("it may be stored, but not hashed; see `dragnet lookup {hash}`, or give its path");
                 doubt = Some(located.error.clone().unwrap_or(advice));
             }
             chosen.push(Chosen { given, places, doubt });

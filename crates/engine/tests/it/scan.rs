@@ -2,7 +2,7 @@ use std::{collections::BTreeSet, io::Write as _, os::unix::fs::FileExt as _, tim
 
 use engine::{
     FileVars, Hit, MAX_MATCH_BYTES_PER_FILE, MAX_MATCH_DATA, MAX_MATCHES_PER_RULE, MetadataValue, Part, PrefilterMode,
-    Program, ScanError, compile, engine_version,
+    Program, ScanError, compile,
 };
 
 use crate::{TIMEOUT, compiled, hits, loaded, matching_rules, source};
@@ -230,7 +230,7 @@ fn empty_program_matches_nothing() {
 #[cfg(feature = "bundled-libyara")]
 fn notice_names_the_bundled_libyara_version() {
     let notice = std::fs::read_to_string(testkit::package_path("../../NOTICE")).unwrap();
-    assert!(notice.contains(&format!("libyara {},", engine_version())));
+    assert!(notice.contains(&format!("libyara {},", engine::engine_version())));
 }
 
 /// Returns a 4 KiB 64-bit ELF executable with `marked` at its entry point, which is at offset `entry`.

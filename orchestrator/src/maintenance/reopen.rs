@@ -31,7 +31,7 @@ pub(crate) struct Reopener {
     waiting: BTreeSet<RulesetKey>,
 }
 
-/// The findings that retirements have closed in a tenant.
+/// The findings that retirements have closed in a tenant. Some may have been triaged again since.
 #[derive(Default)]
 struct Closed {
     triage_revision: u64,
@@ -62,12 +62,17 @@ impl Reopener {
         Ok(())
     }
 
-    /// Reads the triage of the tenants in which it has changed.
+    /// Reads a tenant's whole triage only if it has new closed findings, or some that are about to be reopened.
     fn refresh(&mut self, state: &State) {
         let mut before = std::mem::take(&mut self.tenants);
         for (tenant, triage) in state.all_triage().filter(|(tenant, _)| state.check_write(tenant).is_ok()) {
-            let unchanged = before.remove(tenant).filter(|closed| closed.triage_revision == triage.revision());
-            let closed = unchanged.unwrap_or_else(|| run_blocking(|| Closed::read(triage)));
+            let is_waiting = self.waiting.iter().any(|key| key.tenant == *tenant);
+            let closed = run_blocking(|| match before.remove(tenant) {
+                Some(closed) if !is_waiting && closed.is_complete(triage) => {
+                    Closed { triage_revision: triage.revision(), ..closed }
+                }
+                Some(_) | None => Closed::read(triage),
+            });
             self.tenants.insert(tenant.clone(), closed);
         }
     }
@@ -82,6 +87,13 @@ impl Closed {
             }
         }
         closed
+    }
+
+    /// Returns whether no retirement has closed findings since these were read.
+    fn is_complete(&self, triage: &Triage) -> bool {
+        let changes = triage.changes_after(self.triage_revision);
+        let has_closed_more = changes.iter().any(|(decision, _)| retired_ruleset(decision).is_some());
+        self.triage_revision <= triage.revision() && !has_closed_more
     }
 }
 

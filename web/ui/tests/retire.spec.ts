@@ -1,5 +1,3 @@
-import { readFileSync } from "node:fs";
-
 import { choose } from "./support/editor";
 import { CONTENT, series } from "./support/samples";
 import { checkNarrow, expect, newTenant, test } from "./support/test";
@@ -52,24 +50,20 @@ test("retiring closes the untouched findings, and deploying reopens them", async
   expect(openIds()).toHaveLength(3);
 });
 
-test("a ruleset that a feed reactivates offers to reopen its findings", async ({ page, cluster, server, signIn }) => {
+test("a ruleset that is paused after its retirement offers to reopen its findings", async ({
+  page,
+  cluster,
+  signIn,
+}) => {
   const tenant = newTenant();
   const run = (...args: string[]) => cluster.run("--tenant", tenant, ...args);
   cluster.addCorpus(tenant, "sensors", series(2, "sensor-#/miner.json", CONTENT.miner));
   cluster.pushRules(tenant, "intrusions");
   cluster.waitForHunts(tenant);
   run("rules", "retire", "intrusions", "--close-findings");
-  server.response.body = readFileSync(new URL("rules/intrusions.yar", import.meta.url), "utf8");
+  run("rules", "pause", "intrusions");
 
-  await signIn({ tenant, path: "/feeds" });
-  await page.getByRole("button", { name: "New feed" }).click();
-  await page.getByLabel("Ruleset").fill("intrusions");
-  await page.getByLabel("Source").selectOption("url");
-  await page.getByLabel("URL").fill(`${server.origin}/intrusions.yar`);
-  await page.getByRole("button", { name: "Add feed" }).click();
-  await expect.poll(() => JSON.parse(run("rules", "list", "--json")).state).toBe("active");
-
-  await page.goto("/rules/intrusions");
+  await signIn({ tenant, path: "/rules/intrusions" });
   const warning = page.getByText("The inbox lacks 2 findings closed when this ruleset was retired.");
   await expect(warning).toBeVisible();
   await page.getByRole("button", { name: "Reopen findings" }).click();

@@ -4,7 +4,6 @@ import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 
 import { api, unwrap } from "../api/client";
-import { StillClosedNotice } from "../rules/RetirementNotices";
 import { UnroutedNotice } from "../rules/UnroutedNotice";
 import { useTenant } from "../session/tenant";
 import { Button, ErrorNotice, Notice } from "../ui";
@@ -37,7 +36,6 @@ export function FeedWarnings({ feed }: { feed: Feed }) {
         </Notice>
       )}
       {data?.unrouted && <UnroutedNotice ruleset={ruleset} unrouted={data.unrouted} />}
-      {applied !== null && can("Scan/ReadRuleset") && <StillClosedNotice ruleset={ruleset} />}
       {editing && <FeedDialog feed={feed} preset={{ conventions: "thor" }} onClose={() => setEditing(false)} />}
     </>
   );

@@ -37,7 +37,7 @@ export function RetiredNotice({ ruleset }: { ruleset: string }) {
   );
 }
 
-/** Warns about findings that are still closed, as after a feed or a YaraRuleset has reactivated the ruleset. */
+/** Warns about findings that are still closed, because the ruleset is paused or has only just become active. */
 export function StillClosedNotice({ ruleset }: { ruleset: string }) {
   const { tenant } = useTenant();
   const params = { path: { tenant, name: ruleset } };

@@ -108,7 +108,9 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
             reports::delete(&ctx.cluster, &name).await?;
             match ctx.out.is_json() {
                 true => ctx.out.value(&json!({ "name": name, "removed": true })),
-                false => ctx.out.line(format!("removed {name} and its findings, except those in progress, assigned or with a note")),
+                false => ctx.out.line(format!(
+                    "removed {name} and its findings, except those in progress, assigned or with a note"
+                )),
             }
         }
     }

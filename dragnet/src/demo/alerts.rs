@@ -66,7 +66,7 @@ impl Webhook {
     pub(super) async fn connect(&mut self, cluster: &Cluster) -> Result<()> {
         let mut settings = DestinationSettings { batch_size: Some(1), ..DestinationSettings::new(AlertFormat::Json) };
         settings.filter.corpora = vec![story::CORPUS.parse()?];
-        let put = PutDestination { url: Some(Secret::new(&self.server.url(PATH))), ..PutDestination::new(settings) };
+        let put = PutDestination { url: Some(Secret::new(self.server.url(PATH))), ..PutDestination::new(settings) };
         let saved = cluster.put_destination(&self.name, put).await?;
         let secret = saved.generated_secret.context("no secret was generated")?;
         self.key = Some(SigningKey::new(&outbound::Secret::new(secret.expose()))?);

@@ -66,7 +66,7 @@ test("a ruleset that is paused after its retirement offers to reopen its finding
   await signIn({ tenant, path: "/rules/intrusions" });
   const warning = page.getByText("The inbox lacks 2 findings closed when this ruleset was retired.");
   await expect(warning).toBeVisible();
-  await page.getByRole("button", { name: "Reopen findings" }).click();
+  await page.getByRole("button", { name: "Resume and reopen findings" }).click();
   await expect(page.getByText("Reopened 2 findings")).toBeVisible();
   await expect(warning).toBeHidden();
 });

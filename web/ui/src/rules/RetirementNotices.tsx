@@ -38,7 +38,7 @@ export function RetiredNotice({ ruleset }: { ruleset: string }) {
 }
 
 /** Warns about findings that are still closed, because the ruleset is paused or has only just become active. */
-export function StillClosedNotice({ ruleset }: { ruleset: string }) {
+export function StillClosedNotice({ ruleset, isPaused }: { ruleset: string; isPaused: boolean }) {
   const { tenant } = useTenant();
   const params = { path: { tenant, name: ruleset } };
   const { data } = useQuery({
@@ -51,7 +51,7 @@ export function StillClosedNotice({ ruleset }: { ruleset: string }) {
   if (!data?.closed_findings) return null;
   const action = (
     <Button size="small" busy={setState.isPending} onClick={() => setState.mutate("active")}>
-      Reopen findings
+      {isPaused ? "Resume and reopen findings" : "Reopen findings"}
     </Button>
   );
   return (

@@ -63,7 +63,9 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
         </Notice>
       )}
       {ruleset?.state === "retired" && <RetiredNotice ruleset={name} />}
-      {ruleset?.state === "active" && <StillClosedNotice ruleset={name} />}
+      {ruleset && ruleset.state !== "retired" && (
+        <StillClosedNotice ruleset={name} isPaused={ruleset.state === "paused"} />
+      )}
       {ruleset && <Reads ruleset={name} version={ruleset.version} onlyHeld={!fresh} />}
       <EngineSwitchNotice from={ruleset && deployed.engine} to={engine} />
       <ConventionsSwitchNotice from={ruleset && deployed.conventions} to={conventions} />

@@ -148,7 +148,8 @@ impl Args {
             return Ok(None);
         }
         let Some(feed) = PublicFeed::find(self.name.as_str()) else {
-            let (name, names) = (&self.name, public::names(""));
+            let name = &self.name;
+            let names = public::names("");
             let text = format!("{name} is not a public feed; choose one of {names}, or pass --git URL or --url URL");
             return Err(missing_source(text));
         };
@@ -214,7 +215,8 @@ pub(super) async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
             args.default_severity.get_or_insert(SeverityChange::Set(Some(public.default_severity)));
         }
         (Some(public), Some(before)) if before.settings.source.url() != public.clone_url() => {
-            let (source, url) = (one_line(&mask_keys(&before.source)), public.clone_url());
+            let source = one_line(&mask_keys(&before.source));
+            let url = public.clone_url();
             let text = format!("{name} follows {source}; pass that source again, or --git {url} for the public feed");
             return Err(missing_source(text));
         }

@@ -12,7 +12,8 @@ use crate::signals::Interrupt;
 
 /// Returns the feed's newest revision and its files. Omits the files if that revision is `known`.
 pub(super) fn run(feed: &PublicFeed, known: Option<&str>, limits: Limits) -> Result<(String, Option<Selected>)> {
-    let (source, proxy) = (feed.source(), proxy(feed)?);
+    let source = feed.source();
+    let proxy = proxy(feed)?;
     let known: Vec<_> = known.map(str::to_owned).into_iter().collect();
     let Fetched { revision, content, cached: _ } = fetch(Request {
         source: &source,

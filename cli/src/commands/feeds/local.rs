@@ -135,7 +135,8 @@ fn save(feed: &PublicFeed, cache: &FeedCache, copy: &FeedCopy) {
 
 /// Prints the revision, age and licence of the copy in use, and the reason why it was not updated.
 fn report(feed: &'static PublicFeed, copy: FeedCopy, failure: Option<FeedFailure>) -> UsedRevision {
-    let (name, revision) = (feed.name, short_revision(&copy.revision));
+    let name = feed.name;
+    let revision = short_revision(&copy.revision);
     let age = match age_of(copy.checked_at) {
         Some(age) if age.as_secs() < 60 => "less than a minute old".to_owned(),
         Some(age) => format!("{} old", elapsed(age)),

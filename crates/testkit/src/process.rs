@@ -1,6 +1,6 @@
 //! Finds and runs the programs that tests start.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -23,6 +23,27 @@ pub fn workspace_program(name: &str) -> PathBuf {
     let program = test.ancestors().nth(2).expect("the test executable is in `deps`").join(name);
     assert!(program.is_file(), "{} is missing; run `cargo build` in the workspace root first", program.display());
     program
+}
+
+/// Sends `signal` to a process. After SIGSTOP, it also waits until every thread has stopped.
+///
+/// Signals are delivered asynchronously. On a busy machine, a server can still answer requests that were sent after
+/// its SIGSTOP.
+#[track_caller]
+pub fn send_signal(pid: u32, signal: Signal) {
+    let process = Pid::from_raw(pid.cast_signed()).expect("the process ID is positive");
+    kill_process(process, signal).expect("the process exists");
+    if signal == Signal::STOP {
+        eventually("all threads have stopped", || !has_running_thread(pid));
+    }
+}
+
+/// Returns whether the process has a thread that has neither stopped nor exited.
+fn has_running_thread(pid: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    let mut stats = threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    // The state follows the thread's name, which is in parentheses and may contain any character.
+    stats.any(|stat| stat.rsplit_once(") ").is_some_and(|(_name, rest)| !rest.starts_with(['T', 'Z', 'X'])))
 }
 
 /// A child process that is killed on drop. Its output is captured, and printed if the test fails.
@@ -72,9 +93,10 @@ impl Process {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    /// Calls [`send_signal`].
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("the process exists");
+        send_signal(self.id(), signal);
     }
 
     /// Sends `signal` and waits for the process to exit.
@@ -166,6 +188,17 @@ mod tests {
         let entry = format!("/proc/{}", process.id());
         drop(process);
         assert!(!Path::new(&entry).exists());
+    }
+
+    #[test]
+    fn process_has_stopped_when_the_signal_returns() {
+        let process = shell("while :; do :; done");
+        for _ in 0..100 {
+            process.signal(Signal::STOP);
+            let status = fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+            assert!(status.contains("T (stopped)"), "{status}");
+            process.signal(Signal::CONT);
+        }
     }
 
     #[test]

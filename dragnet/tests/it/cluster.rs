@@ -8,7 +8,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 pub(crate) use testkit::eventually;
@@ -187,25 +187,18 @@ impl Cluster {
 }
 
 /// A process that is suspended until this value is dropped.
-pub(crate) struct Suspended(Pid);
+pub(crate) struct Suspended(u32);
 
 impl Suspended {
-    /// Sends SIGSTOP, and waits until it has taken effect.
     pub(crate) fn new(pid: u32) -> Self {
-        let suspended = Self(Pid::from_raw(pid.cast_signed()).unwrap());
-        kill_process(suspended.0, Signal::STOP).unwrap();
-        eventually("all its threads are stopped", || {
-            let tasks = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
-            let is_stopped = |stat: String| stat.rsplit_once(") ").is_some_and(|(_name, rest)| rest.starts_with('T'));
-            tasks.flatten().all(|task| fs::read_to_string(task.path().join("stat")).is_ok_and(is_stopped))
-        });
-        suspended
+        testkit::send_signal(pid, Signal::STOP);
+        Self(pid)
     }
 }
 
 impl Drop for Suspended {
     fn drop(&mut self) {
-        kill_process(self.0, Signal::CONT).unwrap();
+        testkit::send_signal(self.0, Signal::CONT);
     }
 }
 

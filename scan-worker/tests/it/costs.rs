@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::v1;
 use rules::{program, split};
 use store::keys;
+use testkit::Signal;
 use types::{RulesetSource, UnitCost, UnitCosts};
 
 use crate::fixture::{Fixture, target};
@@ -34,7 +35,7 @@ async fn stopping_worker_adds_rule_costs_to_stored_totals() {
     let query = v1::ScanTarget { is_query: true, ..target(2, &rules) };
     fixture.scan(&segment, vec![query.clone(), target(1, &rules)]).await;
     fixture.scan(&segment, vec![query]).await;
-    assert_eq!(fixture.signal_and_wait("-TERM").await.code(), Some(0));
+    assert_eq!(fixture.signal_and_wait(Signal::TERM).await.code(), Some(0));
 
     let written: UnitCosts = serde_json::from_slice(&fixture.store.get(keys::UNIT_COSTS).await.unwrap()).unwrap();
     let cost = |rule| written.units.get(&digest(rule)).map(|kept| (kept.cost.files, kept.cost.ran));

@@ -13,12 +13,13 @@ use auth::authority::Authority;
 use findings::{Enrichment, LookupResult};
 use protocol::v1;
 use testkit::{
-    Process, asynchronous::eventually, free_address, free_port, http, metrics::assert_documented, workspace_program,
+    Process, Signal, asynchronous::eventually, free_address, free_port, http, metrics::assert_documented, send_signal,
+    workspace_program,
 };
 
 use crate::{
     archives,
-    fixture::{Fixture, Results, Segment, delta, digest_of, kill, target},
+    fixture::{Fixture, Results, Segment, delta, digest_of, target},
     work_stealing::{LAST, Stalled, numbered},
 };
 
@@ -411,14 +412,14 @@ async fn hung_server_does_not_block_jobs() {
     fixture.write("a", "evil");
     let segment = fixture.segment(0).await;
     let rules = fixture.rules(1, ENRICHMENT_RULES).await;
-    kill("-STOP", kv.process.id());
+    send_signal(kv.process.id(), Signal::STOP);
     for _ in 0..5 {
         let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
         assert_eq!(results.done(1).matched, 1);
         let rows = fixture.rows(1, 1, lease).await;
         assert!(rows.iter().all(|row| states(&row.enrichment) == [("packages", "unavailable")]), "{rows:?}");
     }
-    kill("-CONT", kv.process.id());
+    send_signal(kv.process.id(), Signal::CONT);
 }
 
 #[tokio::test]

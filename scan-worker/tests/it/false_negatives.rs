@@ -9,6 +9,7 @@ use scan_worker::{
     pool::AnalyzedRules,
 };
 use store::keys;
+use testkit::Signal;
 use types::{Digest, RulesetKey, RulesetSource, Tenant, UnitCosts};
 
 use crate::fixture::{Fixture, target};
@@ -120,7 +121,7 @@ async fn worker_loads_false_negatives_before_scanning() {
     let rules = fixture.rules(1, RULES).await;
     fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!(fixture.rescans(), [("r1".to_owned(), 7)]);
-    assert_eq!(fixture.signal_and_wait("-TERM").await.code(), Some(0));
+    assert_eq!(fixture.signal_and_wait(Signal::TERM).await.code(), Some(0));
     let costs: UnitCosts = serde_json::from_slice(&fixture.store.get(keys::UNIT_COSTS).await.unwrap()).unwrap();
     let ran = |unit| costs.units.get(&unit).map(|kept| kept.cost.ran);
     assert_eq!([needle, thread].map(ran), [Some(3), None]);

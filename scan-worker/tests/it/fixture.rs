@@ -12,7 +12,7 @@ use findings::{Finding, RuleFailureRecord};
 use protocol::v1::{self, ruleset_result::Verdict};
 use store::{Store, keys};
 use tempfile::TempDir;
-use testkit::{Process, asynchronous::eventually, workspace_program};
+use testkit::{Process, Signal, asynchronous::eventually, workspace_program};
 use types::{CorpusKey, Digest, RulesetArtifact, RulesetKey, RulesetSource, RulesetVersion, SegmentOrdinal, Tenant};
 
 use crate::fake_leader::FakeLeader;
@@ -204,8 +204,8 @@ impl Fixture {
         .await
     }
 
-    pub(crate) async fn signal_and_wait(&mut self, signal: &str) -> std::process::ExitStatus {
-        kill(signal, self.worker.id());
+    pub(crate) async fn signal_and_wait(&mut self, signal: Signal) -> std::process::ExitStatus {
+        self.worker.signal(signal);
         eventually("the worker exits", async || self.worker.try_wait()).await
     }
 }
@@ -238,10 +238,6 @@ fn worker_command(leader: &FakeLeader, program: &Path, flags: &[&str]) -> Comman
 fn make_world_readable(path: &Path) {
     use std::os::unix::fs::PermissionsExt;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
-}
-
-pub(crate) fn kill(signal: &str, pid: u32) {
-    assert!(Command::new("kill").args([signal, &pid.to_string()]).status().unwrap().success());
 }
 
 pub(crate) fn children_of(parent: u32) -> Vec<u32> {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use testkit::{asynchronous::eventually, free_address, http::get, metrics::assert_documented};
+use testkit::{Signal, asynchronous::eventually, free_address, http::get, metrics::assert_documented, send_signal};
 
-use crate::fixture::{Fixture, kill, target};
+use crate::fixture::{Fixture, target};
 
 const SLOW: &str = r#"rule slow { condition: for all i in (1..60000000) : (i != 0) }"#;
 
@@ -34,7 +34,7 @@ async fn worker_exports_documented_metrics() {
     let slow = r#"rule slow { condition: filename == "f0" and for all i in (1..60000000) : (i != 0) }"#;
     let slow = fixture.rules(2, slow).await;
     let lease = fixture.grant_scan(&segment, vec![target(3, &slow)]);
-    kill("-KILL", fixture.busy_scanner(None).await);
+    send_signal(fixture.busy_scanner(None).await, Signal::KILL);
     fixture.leader.settled(lease).await;
 
     let samples = eventually("both jobs are counted", async || {
@@ -83,7 +83,7 @@ async fn a_worker_is_ready_while_it_has_a_leader_and_does_not_drain() {
     let rules = fixture.rules(1, SLOW).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
     fixture.busy_scanner(None).await;
-    kill("-TERM", fixture.worker.id());
+    send_signal(fixture.worker.id(), Signal::TERM);
     let (_, reason) =
         eventually("it drains", async || get(&address, "/readyz").filter(|(status, _)| *status == 503)).await;
     assert_eq!(reason, "draining\n");

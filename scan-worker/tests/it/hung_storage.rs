@@ -8,7 +8,7 @@ use std::{
 
 use protocol::v1::{self, ruleset_result::Verdict, settle_listing::Result as Listed};
 use testbucket::s3::S3;
-use testkit::asynchronous::eventually;
+use testkit::{Signal, asynchronous::eventually};
 
 use crate::{
     buckets::{MARKER_RULE, listed},
@@ -128,7 +128,7 @@ async fn worker_with_a_stuck_thread_exits_on_sigterm() {
     let mut fixture = Fixture::new(&["--stall-timeout", "1s"]).await;
     let _mount = Fuse::mount(&fixture.path("nfs"), Vec::new(), Some(fuse::INIT));
     assert!(matches!(fixture.list().await.result, Some(Listed::Failed(_))));
-    assert!(fixture.signal_and_wait("-TERM").await.success());
+    assert!(fixture.signal_and_wait(Signal::TERM).await.success());
 }
 
 #[tokio::test]

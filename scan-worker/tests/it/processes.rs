@@ -3,9 +3,9 @@
 use std::{io::Write, process::Command};
 
 use protocol::v1::{self, FileException};
-use testkit::asynchronous::eventually;
+use testkit::{Signal, asynchronous::eventually, send_signal};
 
-use crate::fixture::{Fixture, Segment, kill, target};
+use crate::fixture::{Fixture, Segment, target};
 
 /// Returns rules that are CPU-bound on the 1-byte file `slow` and trivial on all others.
 fn slow_rule(steps: u64) -> String {
@@ -32,7 +32,7 @@ async fn file_is_retried_after_its_scanner_is_killed() {
     let segment = slow_segment(&fixture).await;
     let rules = fixture.rules(1, &slow_rule(SECONDS)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
-    kill("-KILL", fixture.busy_scanner(None).await);
+    send_signal(fixture.busy_scanner(None).await, Signal::KILL);
     let settle = fixture.leader.settled(lease).await;
     let results = crate::fixture::Results(settle.results);
     assert_eq!((results.done(1).matched, results.done(1).findings), (201, 202));
@@ -45,8 +45,8 @@ async fn file_that_kills_two_scanners_is_marked_crashed() {
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
     let first = fixture.busy_scanner(None).await;
-    kill("-KILL", first);
-    kill("-KILL", fixture.busy_scanner(Some(first)).await);
+    send_signal(first, Signal::KILL);
+    send_signal(fixture.busy_scanner(Some(first)).await, Signal::KILL);
     let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::Crashed)].into());
     assert_eq!((results.done(1).matched, results.done(1).findings), (200, 200));
@@ -60,7 +60,7 @@ async fn a_scanner_that_hangs_is_replaced_and_the_file_timed_out() {
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
     let hung = fixture.busy_scanner(None).await;
-    kill("-STOP", hung);
+    send_signal(hung, Signal::STOP);
     let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
     assert_eq!(results.excepted(1, &segment), [("slow".to_owned(), FileException::TimedOut)].into());
     assert_eq!(results.done(1).matched, 200);
@@ -149,7 +149,7 @@ async fn scanners_die_with_their_worker() {
     let rules = fixture.rules(1, &slow_rule(FOREVER)).await;
     fixture.grant_scan(&segment, vec![target(1, &rules)]);
     let busy = fixture.busy_scanner(None).await;
-    fixture.signal_and_wait("-KILL").await;
+    fixture.signal_and_wait(Signal::KILL).await;
     eventually("the scanner exits", async || !is_alive(busy)).await;
 }
 

@@ -1,6 +1,7 @@
 //! Tests of broken streams, leader changes and graceful shutdown.
 
 use protocol::v1::{self, SessionId};
+use testkit::Signal;
 
 use crate::{
     fake_leader::FakeLeader,
@@ -167,7 +168,7 @@ async fn sigterm_finishes_running_scans_and_ends_the_session() {
     let rules = fixture.rules(1, SLOW).await;
     let lease = fixture.grant_scan(&segment, vec![target(1, &rules)]);
     fixture.busy_scanner(None).await;
-    let status = fixture.signal_and_wait("-TERM").await;
+    let status = fixture.signal_and_wait(Signal::TERM).await;
     assert_eq!(status.code(), Some(0));
     let settle = fixture.leader.settled(lease).await;
     assert_eq!(settle.ask, 0);
@@ -183,7 +184,7 @@ async fn sigterm_releases_jobs_after_the_grace_period() {
     let rules = fixture.rules(1, FOREVER).await;
     fixture.grant_scan(&segment, vec![target(1, &rules)]);
     fixture.busy_scanner(None).await;
-    let status = fixture.signal_and_wait("-TERM").await;
+    let status = fixture.signal_and_wait(Signal::TERM).await;
     assert_eq!(status.code(), Some(0));
     fixture.leader.until("the goodbye", |state| (state.goodbyes == 1).then_some(())).await;
     assert_eq!(fixture.leader.state().settled.len(), 0);
@@ -195,6 +196,6 @@ async fn a_worker_without_a_leader_can_be_stopped() {
     fixture.leader.until("a session", |state| (!state.hellos.is_empty()).then_some(())).await;
     fixture.leader.state().redirect_to = Some("127.0.0.1:1".parse().unwrap());
     fixture.leader.drop_stream();
-    let status = fixture.signal_and_wait("-INT").await;
+    let status = fixture.signal_and_wait(Signal::INT).await;
     assert_eq!(status.code(), Some(0));
 }

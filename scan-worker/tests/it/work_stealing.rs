@@ -5,10 +5,10 @@ use std::fs;
 use corpus::Hashes;
 use protocol::v1::{self, FileException, leader_message::Message};
 use store::keys;
-use testkit::asynchronous::eventually;
+use testkit::{Signal, asynchronous::eventually, send_signal};
 use types::{Digest, FileOrdinal};
 
-use crate::fixture::{Fixture, Results, Segment, delta, kill, target};
+use crate::fixture::{Fixture, Results, Segment, delta, target};
 
 const FILES: u32 = 500;
 /// The segment's last file, which is in the first steal.
@@ -30,7 +30,7 @@ impl<'w> Stalled<'w> {
         let thief = Fixture::with_storage(tempfile::tempdir().unwrap(), &storage, &[], None).await;
         thief.leader.until("the thief's session", |state| (state.heartbeats > 0).then_some(())).await;
         let [scanner] = owner.scanners()[..] else { panic!("one scanner") };
-        kill("-STOP", scanner);
+        send_signal(scanner, Signal::STOP);
         let lease = owner.leader.grant(v1::grant::Job::Scan(job.clone()));
         Self { owner, thief, job, lease, scanner }
     }
@@ -67,7 +67,7 @@ impl<'w> Stalled<'w> {
     }
 
     pub(crate) async fn finish(self) -> (v1::LeaseId, Results) {
-        kill("-CONT", self.scanner);
+        send_signal(self.scanner, Signal::CONT);
         let settle = self.owner.leader.settled(self.lease).await;
         assert!(settle.cost_ms.is_some_and(|cost| cost > 0));
         (self.lease, Results(settle.results))

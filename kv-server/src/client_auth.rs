@@ -8,7 +8,7 @@ use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use std::{
 use arc_swap::ArcSwap;
 use auth::{accounts::Accounts, tls::ServerCertFiles};
 use tokio_rustls::rustls::{self, ServerConfig, ServerConnection};
+use types::Lock as _;
 
 /// Name of the default user, as in Redis.
 const DEFAULT_USER: &str = "default";
@@ -110,7 +111,7 @@ impl AuthConfig {
     /// Reloads the password and certificate files. If a file is invalid, keeps the current values and logs the error
     /// once.
     pub(crate) fn reload(&self) {
-        let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_error = self.last_error.locked();
         match self.try_reload() {
             Ok(()) => last_error.clear(),
             Err(error) => {

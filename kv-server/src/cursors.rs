@@ -8,10 +8,11 @@
 use std::{
     collections::{BTreeMap, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use dataset::SlotRange;
+use types::Lock as _;
 
 /// Memory limit for all cursors. Enough for about 40,000 concurrent scans with 256-byte keys.
 const MAX_BYTES: usize = 16 << 20;
@@ -58,7 +59,7 @@ impl Cursors {
         let mut hasher = DefaultHasher::new();
         position.hash(&mut hasher);
         let cursor = (hasher.finish() >> 1).max(1); // 63 bits, because some clients lack unsigned integers
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.locked();
         let table = &mut *table;
         let entry = table.positions.entry(cursor).or_insert_with(|| {
             table.bytes += cost(&position);
@@ -76,7 +77,7 @@ impl Cursors {
 
     /// Returns the position at which a scan with `cursor` resumes.
     pub(crate) fn get(&self, cursor: u64) -> Option<Position> {
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.locked();
         let entry = table.positions.get_mut(&cursor)?;
         entry.pending_scans = entry.pending_scans.saturating_sub(1);
         let position = entry.position.clone();

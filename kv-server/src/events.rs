@@ -1,13 +1,10 @@
 //! Logs the events of connections under a rate limit, so that a misbehaving client cannot fill the disk with logs.
 
-use std::{
-    net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Mutex, time::Duration};
 
 use tokio::time::Instant;
 use tracing::{error, info, warn};
+use types::Lock as _;
 
 use crate::metrics::CloseReason;
 
@@ -59,11 +56,11 @@ impl Events {
 
     /// Returns the number of log lines that the rate limit or a blocked output has dropped.
     pub fn lost(&self) -> u64 {
-        self.limit().skipped_in_total + telemetry::output::lost_lines()
+        self.0.locked().skipped_in_total + telemetry::output::lost_lines()
     }
 
     fn admits_line(&self) -> bool {
-        let mut limit = self.limit();
+        let mut limit = self.0.locked();
         if limit.since.is_none_or(|since| since.elapsed() > Duration::from_secs(1)) {
             if limit.skipped > 0 {
                 info!(skipped = limit.skipped, "log lines dropped by the rate limit");
@@ -77,9 +74,5 @@ impl Events {
         limit.skipped += 1;
         limit.skipped_in_total += 1;
         false
-    }
-
-    fn limit(&self) -> MutexGuard<'_, RateLimit> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,6 @@
 //! HTTP endpoints for metrics and health checks.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use service::{
     MetricsAuth,
@@ -8,6 +8,7 @@ use service::{
 };
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use types::Lock as _;
 
 use crate::metrics::Metrics;
 
@@ -23,15 +24,15 @@ impl Default for Health {
 
 impl Health {
     pub fn ready(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.locked() = None;
     }
 
     pub fn not_ready(&self, reason: String) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
+        *self.0.locked() = Some(reason);
     }
 
     fn readiness(&self) -> Result<&'static str, Unhealthy> {
-        let reason = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reason = self.0.locked().clone();
         match reason {
             Some(reason) => Err(Unhealthy::new(reason)),
             None => Ok("ok"),

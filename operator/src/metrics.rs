@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -17,6 +17,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use tokio::time::Instant;
+use types::Lock as _;
 
 /// Histogram buckets for reconcile durations, in seconds. The smallest fits a no-op reconcile. The largest fits a
 /// reconcile that waits for an orchestrator member.
@@ -73,7 +74,7 @@ impl Default for Metrics {
 
 impl Metrics {
     fn register(&self) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.locked();
         registry.register(
             "dragnet_operator_is_leader",
             "1 if this replica is the leader, and 0 if it is on standby",
@@ -130,7 +131,7 @@ impl Metrics {
             ("name", name.to_owned()),
             ("type", condition.to_owned()),
         ];
-        let mut conditions = self.conditions.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut conditions = self.conditions.0.locked();
         match is_true {
             Some(is_true) => {
                 conditions.insert(labels, (is_true, Instant::now()));
@@ -143,7 +144,7 @@ impl Metrics {
 
     /// Removes the series of a deleted resource.
     pub fn remove_resource(&self, kind: Kind, namespace: &str, name: &str) {
-        let mut conditions = self.conditions.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut conditions = self.conditions.0.locked();
         conditions.retain(|[of, within, named, _type], _| {
             (of.1.as_str(), within.1.as_str(), named.1.as_str()) != (kind.as_str(), namespace, name)
         });
@@ -151,14 +152,14 @@ impl Metrics {
 
     /// Appends all metrics to `text` in the OpenMetrics text format.
     pub fn encode(&self, text: &mut String) -> std::fmt::Result {
-        encode(text, &self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        encode(text, &self.registry.locked())
     }
 }
 
 impl Conditions {
     /// Removes expired series.
     fn remove_expired(&self, now: Instant) {
-        let mut conditions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut conditions = self.0.locked();
         conditions.retain(|_, (_, updated_at)| now.saturating_duration_since(*updated_at) < CONDITION_TTL);
     }
 }
@@ -166,7 +167,7 @@ impl Conditions {
 impl Collector for Conditions {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         self.remove_expired(Instant::now());
-        let conditions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let conditions = self.0.locked();
         let help = "Status of a resource's condition: 1 if True, 0 if False, and absent while Unknown.";
         let mut family = encoder.encode_descriptor(
             "dragnet_operator_resource_condition",

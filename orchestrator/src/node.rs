@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 use outbound::Keyring;
 use scheduling::{PendingWork, PendingWorkCache, State, WorkClass};
 use store::Store;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use crate::{
     alerts::Alerts,
@@ -234,6 +234,6 @@ impl Node {
 
     /// Returns [`State::pending_work`], at a cost that depends on what has changed since the last call.
     pub(crate) fn pending_work(&self, state: &State) -> BTreeMap<(Tenant, WorkClass), PendingWork> {
-        self.pending_work.lock().unwrap_or_else(PoisonError::into_inner).update(state)
+        self.pending_work.locked().update(state)
     }
 }

@@ -1,8 +1,9 @@
 //! Runs requests to cells that no client waits for.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use tokio::task::JoinSet;
+use types::Lock as _;
 
 /// Maximum number of tasks. Each makes at most one call to a cell, so they use at most 1/4 of its limit of 4,096.
 const MAX_TASKS: usize = 1024;
@@ -14,7 +15,7 @@ pub(crate) struct Background(Mutex<JoinSet<()>>);
 impl Background {
     /// Starts `task`, or drops it if the set is full. Use this only for work that is repeated or repaired later.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.0.locked();
         while let Some(result) = tasks.try_join_next() {
             if let Err(error) = result {
                 tracing::error!(%error, "background request failed");

@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -17,7 +17,7 @@ use auth::{
 use client::Cluster;
 use protocol::dialer::Dialer;
 use tokio::time::Instant;
-use types::{Name, Tenant};
+use types::{Lock as _, Name, Tenant};
 
 use crate::{ApiError, ErrorCode, login::Grant};
 
@@ -105,7 +105,7 @@ impl Clusters {
 
     fn cached_client(&self, caller: String, tenant: &Tenant) -> Result<Arc<Cluster>, ApiError> {
         let (key, used_at) = ((caller, tenant.clone()), Instant::now());
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.locked();
         if let Some(cached) = clients.get_mut(&key) {
             cached.used_at = used_at;
             return Ok(Arc::clone(&cached.cluster));
@@ -127,7 +127,7 @@ impl Clusters {
     /// The check is unnecessary with mTLS. The web server's certificate has the role `router`, which an older leader
     /// rejects.
     async fn check_release(&self, cluster: &Cluster) -> Result<(), ApiError> {
-        let trusted_until = || self.release_trusted_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let trusted_until = || self.release_trusted_until.locked();
         if cluster.dialer().has_credentials() || trusted_until().is_some_and(|until| Instant::now() < until) {
             return Ok(());
         }

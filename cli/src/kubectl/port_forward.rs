@@ -9,7 +9,7 @@ use std::{
     io,
     os::unix::{fs::FileExt as _, process::CommandExt as _},
     process::{Child, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     task::Poll,
     time::Duration,
 };
@@ -21,6 +21,7 @@ use rustix::{
     process::{Pid, Signal, kill_process_group},
 };
 use tokio::time::Instant;
+use types::Lock as _;
 
 use crate::kubectl::{Kubectl, target::Site};
 
@@ -107,7 +108,7 @@ impl PortForwards {
             Servers::Members { .. } => "pod",
             Servers::Routers { .. } => "service",
         };
-        let mut by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_name = self.by_name.locked();
         let mut forward = match by_name.remove(server).and_then(Forward::unless_exited) {
             Some(forward) => forward,
             None => Forward::spawn(&self.kubectl, &format!("{kind}/{server}"), None, PORT)?,

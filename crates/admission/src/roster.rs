@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Duration,
 };
@@ -10,6 +10,7 @@ use std::{
 use auth::certificate::CertificateInfo;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Status;
+use types::Lock as _;
 
 use crate::Caller;
 
@@ -59,7 +60,7 @@ impl UserChecks {
         if let Caller::Certified(certificate) = caller
             && certificate.identity.role.is_person()
         {
-            let is_new = self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(certificate, now);
+            let is_new = self.reported.locked().insert(certificate, now);
             if is_new {
                 self.roster.saw(certificate);
             }

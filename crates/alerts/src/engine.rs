@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
-use types::{CorpusKey, DestinationKey, DestinationSpec, FindingPolicy};
+use types::{CorpusKey, DestinationKey, DestinationSpec, FindingPolicy, Lock as _};
 
 use crate::{
     Host, Status, counter,
@@ -125,7 +125,7 @@ impl Engine {
     /// Panics if a delivery task panics.
     pub async fn run(&self) {
         let (mut changes, mut tasks) = (self.context.host.watch_state(), JoinSet::new());
-        self.running().clear();
+        self.running.locked().clear();
         loop {
             changes.mark_unchanged();
             self.reconcile(&mut tasks);
@@ -161,7 +161,7 @@ impl Engine {
     /// Fails while the pending alerts of any destination cannot be read. A receiver's failures are only in its
     /// destination's status.
     pub fn check(&self) -> Result<(), String> {
-        for lane in self.running().values().flat_map(|task| task.lanes.iter()) {
+        for lane in self.running.locked().values().flat_map(|task| task.lanes.iter()) {
             if let Some(error) = &lane.observed().count_error {
                 return Err(format!("destination {}: {error}", lane.key));
             }
@@ -216,7 +216,7 @@ impl Engine {
     /// Starts, wakes and stops delivery tasks to match the destinations in the replicated state.
     fn reconcile(&self, tasks: &mut JoinSet<()>) {
         let wanted = if self.context.host.is_leader() { self.context.host.read(signals) } else { BTreeMap::new() };
-        let mut running = self.running();
+        let mut running = self.running.locked();
         running.retain(|key, task| {
             let is_wanted = wanted.get(key).is_some_and(|it| it.generation == task.lanes[0].generation);
             if !is_wanted {
@@ -252,11 +252,7 @@ impl Engine {
     }
 
     fn lanes(&self, key: &DestinationKey) -> Option<Arc<[Shared; 2]>> {
-        self.running().get(key).map(|task| Arc::clone(&task.lanes))
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<DestinationKey, Task>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.locked().get(key).map(|task| Arc::clone(&task.lanes))
     }
 }
 

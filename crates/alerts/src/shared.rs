@@ -1,13 +1,13 @@
 //! State that the alert engine shares with the two tasks of each destination and lane. The sender task delivers alerts,
 //! and the counter task counts pending alerts.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use outbound::{Keyring, Proxy};
 use scheduling::{Cursor, Destination, Lane, Outbox, State};
 use store::Store;
 use tokio::sync::watch;
-use types::DestinationKey;
+use types::{DestinationKey, Lock as _};
 
 use crate::{
     Failure, Host, alerted::Alerted, counter::Count, matchers::MatcherCache, reader::Reader, traffic::Traffic,
@@ -96,16 +96,16 @@ impl Shared {
     }
 
     pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observed.locked()
     }
 
     pub(crate) fn alerted(&self) -> MutexGuard<'_, Alerted> {
-        self.common.alerted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.common.alerted.locked()
     }
 
     /// Returns the reason for the destination's most recent permanent failure of an alert.
     pub(crate) fn last_loss(&self) -> MutexGuard<'_, Option<String>> {
-        self.common.last_loss.lock().unwrap_or_else(PoisonError::into_inner)
+        self.common.last_loss.locked()
     }
 
     /// Returns the destination and the lane's outbox. Returns `None` if the destination was deleted or this cell does

@@ -10,7 +10,7 @@ use std::{
     fmt, fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -30,6 +30,7 @@ use tokio_rustls::{
         version::TLS13,
     },
 };
+use types::Lock as _;
 
 use crate::{
     authority::IssuedCertificate,
@@ -148,7 +149,7 @@ impl Credentials {
     /// Replaces the certificate for new connections, in all clones of these credentials.
     pub fn rotate(&self, issued: &IssuedCertificate) -> Result<(), Error> {
         let loaded = build_configs_from_issued(issued)?;
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner).loaded = loaded;
+        self.0.state.locked().loaded = loaded;
         Ok(())
     }
 
@@ -167,7 +168,7 @@ impl Credentials {
     /// previous credentials stay in use.
     fn current(&self) -> Loaded {
         let Shared { dir, state } = &*self.0;
-        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = state.locked();
         if let Some(dir) = dir
             && state.checked_at.elapsed() >= RELOAD_INTERVAL
         {

@@ -2,11 +2,12 @@
 
 use std::{
     num::NonZeroU64,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use tokio::time::{Instant, sleep_until};
+use types::Lock as _;
 
 /// Maximum amount of oversleeping that the rate limiter makes up for by shortening later waits.
 ///
@@ -52,7 +53,7 @@ impl Limit {
     /// Reserves `bytes` at time `now` and returns when they may be read.
     fn reserve(&self, now: Instant, bytes: u64) -> Instant {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.get() as f64);
-        let mut next_free = self.next_free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next_free = self.next_free.locked();
         let start = next_free.map_or(now, |free_at| free_at.max(now.checked_sub(MAX_CATCH_UP).unwrap_or(now)));
         *next_free = Some(start + cost);
         start.max(now)

@@ -5,7 +5,7 @@ use std::{
     fs,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,7 +14,7 @@ use std::{
 use futures::future::join_all;
 use tokio::time::Instant;
 use tracing::debug;
-use types::Name;
+use types::{Lock as _, Name};
 
 use crate::{
     Error, Limits, Lookup, Metrics, Options, Reason, Source,
@@ -252,7 +252,7 @@ impl Dataset {
 
     pub(crate) async fn reset(&self) {
         *self.topology.lock().await = None;
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.locked();
         nodes.values().for_each(|node| node.retire());
         nodes.clear();
     }
@@ -362,11 +362,11 @@ impl Dataset {
     /// Returns whether the servers may support dataset versions. This is `false` once a server has rejected
     /// `KV.VERSION` as an unknown command.
     pub(crate) fn may_report_versions(&self) -> bool {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).values().all(|node| node.may_report_versions())
+        self.nodes.locked().values().all(|node| node.may_report_versions())
     }
 
     fn node(&self, server: &Arc<str>) -> Result<Arc<Node>, Reason> {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.locked();
         if let Some(node) = nodes.get(server) {
             return Ok(Arc::clone(node));
         }
@@ -414,7 +414,7 @@ impl Dataset {
     /// replaced.
     fn prune(&self, topology: &Topology) {
         let in_use: BTreeSet<_> = topology.servers().chain(&self.seeds).collect();
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).retain(|server, node| {
+        self.nodes.locked().retain(|server, node| {
             let keep = in_use.contains(server);
             if !keep {
                 node.retire();

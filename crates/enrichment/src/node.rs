@@ -333,11 +333,11 @@ impl Node {
 
     /// Returns the slot's connection and whether it was just opened. Connects if there is no connection.
     async fn connection(&self, slot: &Slot) -> Result<(Connection, bool), RedisError> {
-        if let Some(connection) = &*slot.lock() {
+        if let Some(connection) = &*slot.connection.locked() {
             return Ok((connection.clone(), false));
         }
         let _connecting = slot.connecting.lock().await;
-        if let Some(connection) = &*slot.lock() {
+        if let Some(connection) = &*slot.connection.locked() {
             return Ok((connection.clone(), true));
         }
         // The caller's deadline is the only timeout.
@@ -349,7 +349,7 @@ impl Node {
         let number = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
         let connection = Connection { number, redis, _driver: driver };
         self.supports_version.store(true, Ordering::Relaxed);
-        *slot.lock() = Some(connection.clone());
+        *slot.connection.locked() = Some(connection.clone());
         Ok((connection, true))
     }
 

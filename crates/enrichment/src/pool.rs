@@ -1,9 +1,10 @@
 //! The connections to one server.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinSet;
+use types::Lock as _;
 
 /// A fixed-size connection pool. Each slot opens its connection on first use.
 pub(crate) struct Pool(Vec<Arc<Slot>>);
@@ -11,7 +12,7 @@ pub(crate) struct Pool(Vec<Arc<Slot>>);
 /// A pool slot, which holds at most one connection. Several requests may use it at once.
 #[derive(Default)]
 pub(crate) struct Slot {
-    connection: Mutex<Option<Connection>>,
+    pub(crate) connection: Mutex<Option<Connection>>,
     /// Held while connecting, so that concurrent lookups share one connection.
     pub(crate) connecting: tokio::sync::Mutex<()>,
 }
@@ -40,10 +41,6 @@ impl Pool {
 impl Slot {
     /// Discards a connection. Returns `false` if it has already been discarded.
     pub(crate) fn discard(&self, number: u64) -> bool {
-        self.lock().take_if(|connection| connection.number == number).is_some()
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Connection>> {
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connection.locked().take_if(|connection| connection.number == number).is_some()
     }
 }

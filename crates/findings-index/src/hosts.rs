@@ -2,9 +2,10 @@
 //!
 //! Runs are immutable, so a run's result stays valid until a host pattern changes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use findings::HostPatterns;
+use types::Lock as _;
 
 use crate::{
     HashMap, Result, Snapshot,
@@ -72,7 +73,7 @@ impl HostRows {
         let (mut runs, mut all) = (Vec::with_capacity(snapshot.runs.len()), Numbering::new());
         for live in &snapshot.runs {
             // Holding the lock lets concurrent queries share one evaluation.
-            let mut cached = live.run.hosts.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cached = live.run.hosts.0.locked();
             let column = match &*cached {
                 Some((own, column)) if own == patterns => Arc::clone(column),
                 Some(_) | None => Arc::new(Column::new(&live.run, patterns)?),

@@ -3,10 +3,10 @@
 //! Runs are immutable, so a run's result stays valid until the policy changes. While findings arrive, a query evaluates
 //! only the new runs.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use findings::{Location, Matcher, RulePolicy};
-use types::Digest;
+use types::{Digest, Lock as _};
 
 use crate::{
     Result, Snapshot,
@@ -38,7 +38,7 @@ impl SuppressedRows {
         let mut columns = Vec::with_capacity(snapshot.runs.len());
         for live in &snapshot.runs {
             // Holding the lock lets concurrent queries share one evaluation.
-            let mut cached = cache(&live.run).0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cached = cache(&live.run).0.locked();
             if cached.key != Some(matcher.key()) {
                 *cached = Cached { key: Some(matcher.key()), rows: evaluator.column(&live.run)? };
             }

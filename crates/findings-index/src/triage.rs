@@ -7,7 +7,7 @@
 use std::{
     collections::HashSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -17,7 +17,7 @@ use client::{
     triage::{Decision, TriageChanges, TriageState},
 };
 use findings::{Chains, FindingId, HostPatterns, Location, Matcher, Presence, Verdict};
-use types::Severity;
+use types::{Lock as _, Severity};
 
 use crate::{Entry, HashMap, Rule, run::Key};
 
@@ -205,7 +205,7 @@ impl Triage {
     ///
     /// The cache lacks the most recent decisions. Pass each state to [`Triage::current_state`] to apply them.
     pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
-        let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = cache.0.locked();
         if cached.0 != self.epoch {
             *cached = (self.epoch, keys.iter().map(|key| self.state(&Key::decode(key).id)).collect());
         }

@@ -3,11 +3,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use serde::{Serialize, de::DeserializeOwned};
-use types::{Conventions, Digest, Engine, RulesetSource};
+use types::{Conventions, Digest, Engine, Lock as _, RulesetSource};
 
 use crate::{ANALYZER_VERSION, index::SourceIndex, parallel};
 
@@ -59,7 +59,7 @@ impl<'c> Analyzer<'c> {
 
     /// Returns the index of each text.
     pub(crate) fn index(&self, engine: Engine, texts: &[Text<'_>]) -> Vec<SharedIndex> {
-        let mut indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexes = self.indexes.locked();
         let known: Vec<_> = texts.iter().map(|text| indexes.get(&(engine, text.digest)).cloned()).collect();
         let new: Vec<_> = texts.iter().zip(&known).filter(|(_, it)| it.is_none()).map(|(text, _)| text).collect();
         let memo = self.memo.for_engine(engine);

@@ -2,9 +2,11 @@
 
 use std::{
     fs,
-    sync::{LazyLock, Mutex, PoisonError},
+    sync::{LazyLock, Mutex},
     time::{Duration, SystemTime},
 };
+
+use types::Lock as _;
 
 /// Maximum difference at which [`prefer_wall`] trusts the wall clock.
 const MAX_ESTIMATE_ERROR_MS: u64 = 1_000;
@@ -42,7 +44,7 @@ pub fn uptime_millis() -> u64 {
     use std::time::Instant;
 
     static LAST_READ: Mutex<Option<(Instant, Duration)>> = Mutex::new(None);
-    let mut last_read = LAST_READ.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last_read = LAST_READ.locked();
     let uptime = match *last_read {
         Some((at, uptime)) if at.elapsed() < Duration::from_secs(1) => uptime + at.elapsed(),
         last => {

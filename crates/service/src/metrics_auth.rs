@@ -7,7 +7,7 @@
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use axum::{
 };
 use tokio::{net::TcpStream, task::spawn_blocking, time::Instant};
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig, server::TlsStream};
+use types::Lock as _;
 
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -190,7 +191,7 @@ impl<T: Clone> Reloading<T> {
     }
 
     fn current(&self) -> T {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.locked();
         if state.1.elapsed() >= RELOAD_INTERVAL {
             state.1 = Instant::now();
             match (self.read)(&self.path, Some(&state.0)) {

@@ -5,13 +5,14 @@
 //! an object as missing. The orchestrator decides when to write the marker.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
 use object_store::ObjectStoreExt as _;
 use tokio::{sync::RwLock, time::Instant};
+use types::Lock as _;
 
 use crate::{
     Error, Store, durable,
@@ -33,11 +34,11 @@ impl CachedCheck {
     }
 
     fn passed_within(&self, age: Duration) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < age)
+        self.0.locked().is_some_and(|at| at.elapsed() < age)
     }
 
     pub(crate) fn set(&self, passed: bool) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = passed.then(Instant::now);
+        *self.0.locked() = passed.then(Instant::now);
     }
 }
 

@@ -9,11 +9,12 @@
 use std::{
     collections::VecDeque,
     hash::{DefaultHasher, Hash, Hasher as _},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use types::Lock as _;
 use url::form_urlencoded;
 
 use crate::{
@@ -174,7 +175,7 @@ impl LoopDetector {
     fn check(&self, listing: u64, token: Option<&str>, page: &Page) -> Result<(), Incomplete> {
         let content = if page.keys.is_empty() { hash(&page.token) } else { hash(&page.keys) };
         let id = token.map(|token| hash((listing, token)));
-        let mut positions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = self.0.locked();
         let previous = id.and_then(|id| positions.iter().rfind(|position| position.id == id).copied());
         if previous.is_some_and(|previous| previous.checkpoint == content) {
             return Err(Incomplete::Loop);

@@ -11,7 +11,7 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ use object_store::{
     aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential},
 };
 use tokio::time::Instant;
+use types::Lock as _;
 use url::Url;
 
 use crate::http_client;
@@ -120,7 +121,7 @@ impl KeyFiles {
 
     /// Returns the cached credentials, reloading them if they are stale. If the reload fails, keeps the previous ones.
     fn current(&self, now: Instant) -> Result<Arc<AwsCredential>, object_store::Error> {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached.locked();
         if let Some((_, credential)) =
             cached.as_ref().filter(|(at, _)| now.saturating_duration_since(*at) < RELOAD_INTERVAL)
         {

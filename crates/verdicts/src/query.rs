@@ -4,14 +4,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use findings::Matcher;
 use scheduling::{Corpus, Gate};
 use service::budget::{self, MIB};
 use store::{Store, opaque_etag};
-use types::{Cause, Digest, FileOrdinal, FileVerdict, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp};
+use types::{
+    Cause, Digest, FileOrdinal, FileVerdict, Lock as _, Name, RulesetVersion, SegmentOrdinal, Tenant, Timestamp,
+};
 
 use crate::{
     FileVersion, ReadError,
@@ -168,8 +170,7 @@ impl Queries {
     }
 
     async fn matcher(&self, gate: &Gate, now: Timestamp) -> Arc<Matcher> {
-        let (tenant, matchers) =
-            (&gate.corpus.key.tenant, || self.matchers.lock().unwrap_or_else(PoisonError::into_inner));
+        let (tenant, matchers) = (&gate.corpus.key.tenant, || self.matchers.locked());
         let cached = matchers().get(tenant).cloned().unwrap_or_default();
         let matcher = assessment::refresh(cached, gate, now).await;
         matchers().insert(tenant.clone(), Arc::clone(&matcher));

@@ -4,7 +4,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tracing::warn;
+use types::Lock as _;
 
 use super::{Error, api_error::ApiError};
 
@@ -54,7 +55,7 @@ impl Token {
 
     /// Returns the most recently loaded token.
     pub fn current(&self) -> Arc<str> {
-        self.0.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.token.locked().clone()
     }
 
     /// Reloads the token file, unless it was just reloaded. Keeps the current token if the file cannot be read.
@@ -71,7 +72,7 @@ impl Token {
             // one thread, however many callers try to reload.
             let reading = spawn_blocking(move || {
                 match read(&shared.path) {
-                    Ok(token) => *shared.token.lock().unwrap_or_else(PoisonError::into_inner) = token,
+                    Ok(token) => *shared.token.locked() = token,
                     Err(error) => {
                         warn!(error = chain(&error), "failed to reload the admin token; keeping the current one")
                     }

@@ -17,13 +17,14 @@ mod version;
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use arc_swap::ArcSwap;
 use dataset::Manifest;
+use types::Lock as _;
 
 pub use read_mode::MemoryBudget;
 pub use serving::{Route, ServedDataset, Serving};
@@ -126,7 +127,7 @@ impl Catalog {
         let index = self.specs.iter().position(|spec| spec.name == name);
         let index = index.ok_or_else(|| Error::UnknownDataset { name: name.to_owned() })?;
         let replaced = {
-            let _guard = self.switching.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = self.switching.locked();
             let (next, replaced) = self.serving.load().with_version(index, version);
             let generation = next.generation();
             // Store the generation before the snapshot. Otherwise one thread could serve the new version while other
@@ -136,7 +137,7 @@ impl Catalog {
             replaced
         };
         // Wake idle event loops, which would otherwise keep the old snapshot and its version alive.
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(|listener| listener());
+        self.listeners.locked().iter().for_each(|listener| listener());
         Ok(replaced)
     }
 
@@ -153,6 +154,6 @@ impl Catalog {
     /// Registers `listener` to be called after each switch of a dataset version. The call runs on the thread that made
     /// the switch.
     pub fn on_change(&self, listener: impl Fn() + Send + Sync + 'static) {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(listener));
+        self.listeners.locked().push(Box::new(listener));
     }
 }

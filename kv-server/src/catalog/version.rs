@@ -5,7 +5,7 @@ use std::{
     ops::ControlFlow,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, TryLockError,
+        Arc, Mutex, OnceLock, TryLockError,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -13,6 +13,7 @@ use std::{
 use dataset::{Manifest, SlotRange, VersionId};
 use resp::{HASH_SLOTS, hash_slot};
 use shard::{InMemory, OpenOptions, ReadMode, Shard};
+use types::Lock as _;
 
 use super::MemoryBudget;
 
@@ -181,7 +182,7 @@ impl Version {
     /// Returns the exact number of keys in the shards that this server holds. Unless [`Version::is_counted`], this
     /// reads every record, or waits for another thread that is doing so.
     pub fn exact_keys(&self) -> Result<u64, shard::Error> {
-        let _guard = (!self.is_counted()).then(|| self.counting.lock().unwrap_or_else(PoisonError::into_inner));
+        let _guard = (!self.is_counted()).then(|| self.counting.locked());
         if let Some(keys) = self.exact_keys.get() {
             return Ok(*keys);
         }

@@ -6,7 +6,7 @@
 use std::{
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -14,6 +14,7 @@ use std::{
 use arc_swap::ArcSwap;
 use resp::{HASH_SLOTS, hash_slot};
 use serde::{Deserialize, Serialize};
+use types::Lock as _;
 
 /// Maximum number of nodes in a topology. Larger than any cluster needs.
 const MAX_NODES: usize = 4096;
@@ -249,7 +250,7 @@ impl Cluster {
         if !self.has_node_id {
             return Err(Error::NoNodeId);
         }
-        let _guard = self.update_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.update_lock.locked();
         let view = self.view.load();
         if let Some(current) = &view.topology {
             if current.epoch == spec.epoch && current.nodes == spec.nodes {

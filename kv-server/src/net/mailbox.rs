@@ -3,13 +3,14 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use mio::{Waker, net::TcpStream};
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::pool::JobResult;
 use crate::clients::Client;
@@ -40,7 +41,7 @@ impl Mailbox {
     }
 
     pub fn send(&self, message: Message) -> io::Result<()> {
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner).push(message);
+        self.messages.locked().push(message);
         self.wake()
     }
 
@@ -55,6 +56,6 @@ impl Mailbox {
     pub(super) fn take(&self, into: &mut Vec<Message>) {
         // Clear the flag first, so that any later send wakes the loop again.
         self.woken.store(false, Ordering::Release);
-        into.append(&mut self.messages.lock().unwrap_or_else(PoisonError::into_inner));
+        into.append(&mut self.messages.locked());
     }
 }

@@ -17,6 +17,7 @@ use std::{
 };
 
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::{Mailbox, Message, connection::ConnectionState};
 use crate::{
@@ -103,12 +104,12 @@ impl Pool {
     }
 
     pub(super) fn submit(&self, job: Job, lane: Lane) {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).put(job, lane);
+        self.queue.locked().put(job, lane);
         self.job_available.notify_one();
     }
 
     pub fn stop(&self) {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).stopped = true;
+        self.queue.locked().stopped = true;
         self.job_available.notify_all();
     }
 
@@ -139,7 +140,7 @@ impl Pool {
     /// Waits for the next job. Pass the lane of the job that this thread just finished, so that a finished scan no
     /// longer counts towards the limit on concurrent scans.
     fn next(&self, previous_lane: Option<Lane>) -> Option<(Job, Lane)> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.locked();
         queue.running_scans -= usize::from(previous_lane == Some(Lane::ScanPool));
         loop {
             if let Some(job) = queue.take() {

@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ use kube::{
 };
 use tokio::time::Instant;
 use tracing::info;
+use types::Lock as _;
 
 use super::{Pki, random_token, workload_certs};
 use crate::runtime::{Error, apply::FIELD_MANAGER, metadata::Additions, pods};
@@ -103,7 +104,7 @@ impl Pki {
     }
 
     fn recent_keyring_checks(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        let mut checks = self.keyring_checks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checks = self.keyring_checks.locked();
         checks.retain(|_, at| at.elapsed() < RECHECK_INTERVAL);
         checks
     }

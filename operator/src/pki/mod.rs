@@ -20,7 +20,7 @@ mod workload_certs;
 use std::{
     collections::BTreeMap,
     fmt::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use auth::{authority::Authority, credentials::Credentials, identity::Role};
@@ -29,7 +29,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use protocol::dialer::Dialer;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
-use types::{Name, Tenant};
+use types::{Lock as _, Name, Tenant};
 
 use crate::{
     metrics::Metrics,
@@ -101,7 +101,7 @@ impl Pki {
         let name = Name::new("operator").expect("the constant is a valid name");
         let identity = Identity { domain, tenant, role: Role::Admin, name };
         let key = identity.to_string();
-        let mut all = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.own.locked();
         let existing = all.get_mut(&key);
         if let Some(own) = &existing
             && now < own.renew_at

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     fmt::Debug,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -23,6 +23,7 @@ use kube::{
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::{Context, Error, apply};
 
@@ -92,14 +93,14 @@ struct Rejection {
 impl ResizeRejections {
     /// Returns the cached error if the API server recently refused to expand the PVC to `size`.
     fn get(&self, claim: &(String, String), size: &Quantity, now: Instant) -> Option<Box<Status>> {
-        let mut rejections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejections = self.0.locked();
         rejections.retain(|_, rejection| now.duration_since(rejection.at) < REJECTION_RETRY_DELAY);
         rejections.get(claim).filter(|rejection| rejection.size == *size).map(|rejection| rejection.status.clone())
     }
 
     fn record(&self, claim: (String, String), size: &Quantity, status: Box<Status>, now: Instant) {
         let rejection = Rejection { at: now, size: size.clone(), status };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(claim, rejection);
+        self.0.locked().insert(claim, rejection);
     }
 }
 

@@ -26,12 +26,13 @@ mod workers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use kube::runtime::reflector::ObjectRef;
 use tokio::sync::mpsc;
+use types::Lock as _;
 
 pub(crate) use client::{Endpoints, Error, HuntStatus, TenantClient, TenantKey};
 pub(crate) use eta::format_eta;
@@ -84,7 +85,7 @@ pub(crate) fn tenant_clients() -> (Arc<TenantClients>, Watchers, ReconcileTrigge
 impl TenantClients {
     /// Returns the client for a tenant, creating it and starting its watch if needed.
     pub(crate) fn get_or_create(&self, key: &TenantKey, endpoints: Endpoints) -> Arc<TenantClient> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.locked();
         if let Some(client) = clients.get(key).filter(|client| client.matches_endpoints(&endpoints)) {
             return Arc::clone(client);
         }
@@ -102,12 +103,12 @@ impl TenantClients {
     /// Removes any record of it under another Orchestrator or Site.
     pub(crate) fn declare_corpus(&self, client: &TenantKey, name: &str) {
         self.withdraw_corpus(&client.namespace, name);
-        let mut declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut declared = self.declared.locked();
         declared.entry(client.clone()).or_default().insert(name.to_owned());
     }
 
     pub(crate) fn withdraw_corpus(&self, namespace: &str, name: &str) {
-        let mut declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut declared = self.declared.locked();
         for (_, names) in declared.iter_mut().filter(|(client, _)| client.namespace == namespace) {
             names.remove(name);
         }
@@ -117,13 +118,13 @@ impl TenantClients {
     /// Returns the names of the tenant's unpaused Corpus resources, including those that the orchestrator does not know
     /// yet. A ruleset is not complete until it has also scanned these corpora.
     pub(crate) fn declared_corpora(&self, client: &TenantKey) -> BTreeSet<String> {
-        let declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
+        let declared = self.declared.locked();
         declared.get(client).cloned().unwrap_or_default()
     }
 
     /// Stops watching an Orchestrator or Site that was deleted, or no longer serves the tenant.
     pub(crate) fn remove(&self, key: &TenantKey) {
-        if let Some(client) = self.clients.lock().unwrap_or_else(PoisonError::into_inner).remove(key) {
+        if let Some(client) = self.clients.locked().remove(key) {
             client.close();
         }
     }

@@ -5,13 +5,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use crd::SiteRef;
 use futures::{Stream, StreamExt as _, stream};
 use kube::{Resource, ResourceExt as _, runtime::reflector::ObjectRef};
+use types::Lock as _;
 
 use super::SiteKey;
 use crate::runtime::{Context, Key};
@@ -33,11 +34,11 @@ impl SiteUsers {
             return self.remove(resource);
         };
         let version = version(ctx, &site);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(resource.clone(), (site, version));
+        self.0.locked().insert(resource.clone(), (site, version));
     }
 
     pub(crate) fn remove(&self, resource: &Key) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(resource);
+        self.0.locked().remove(resource);
     }
 
     /// Yields each resource once for every change of its Site.
@@ -51,7 +52,7 @@ impl SiteUsers {
     }
 
     fn take_outdated(&self, current: impl Fn(&SiteKey) -> Version) -> Vec<Key> {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.0.locked();
         let outdated = users.iter_mut().filter_map(|(resource, (site, seen))| {
             let before = std::mem::replace(seen, current(site));
             (before != *seen).then(|| resource.clone())

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use tokio::{
     time::Instant,
 };
 use tonic::Status;
-use types::{Digest, RulesetArtifact, RulesetKey, Tenant};
+use types::{Digest, Lock as _, RulesetArtifact, RulesetKey, Tenant};
 
 /// Maximum number of concurrent processes. A tenant runs one at a time, so it cannot occupy them all.
 const MAX_PROCESSES: usize = 2;
@@ -78,7 +78,7 @@ impl Splitter {
     }
 
     fn turn(&self, tenant: &Tenant) -> Arc<Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.locked();
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(tenant).and_then(Weak::upgrade).unwrap_or_default();
         turns.insert(tenant.clone(), Arc::downgrade(&turn));

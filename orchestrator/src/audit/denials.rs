@@ -11,6 +11,7 @@ use axum::{
 use scheduling::AuditAction;
 use tokio::time::Instant;
 use tonic::{Code, Status, service::Routes};
+use types::Lock as _;
 
 use super::AuditLog;
 use crate::auth::Caller;
@@ -40,7 +41,7 @@ impl AuditLog {
 
     /// Records `count` denied calls, of which `action` describes the first.
     pub(crate) fn record_denials(&self, action: AuditAction, count: u64) {
-        if self.backlog().add_denials(action, count, Instant::now()) {
+        if self.backlog.locked().add_denials(action, count, Instant::now()) {
             self.has_backlog.notify_one();
         }
     }

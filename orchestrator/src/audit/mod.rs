@@ -15,7 +15,7 @@ mod reader;
 mod reads;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
+    sync::{Arc, Mutex, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -88,7 +88,7 @@ impl AuditLog {
     pub(crate) async fn record_eventually(&self, action: AuditAction) {
         if self.deliver(action.clone()).await.is_err() {
             log(&action, "audit record is delayed");
-            self.backlog().push(action);
+            self.backlog.locked().push(action);
         }
     }
 
@@ -125,12 +125,12 @@ impl AuditLog {
     async fn deliver_backlog(&self) -> Result<(), Status> {
         // Send one record before the rest, so that each attempt costs only one call while delivery is failing.
         for limit in [1, usize::MAX] {
-            let actions = self.backlog().take(limit);
+            let actions = self.backlog.locked().take(limit);
             let results = join_all(actions.iter().map(|action| self.deliver(action.clone()))).await;
             let failed = actions.into_iter().zip(results).filter_map(|(action, result)| Some((action, result.err()?)));
             let (failed, mut errors): (Vec<_>, Vec<_>) = failed.unzip();
             if let Some(error) = errors.pop() {
-                self.backlog().put_back(failed);
+                self.backlog.locked().put_back(failed);
                 return Err(error);
             }
         }
@@ -140,21 +140,17 @@ impl AuditLog {
     /// Makes one last attempt to write the queued audit records. Also writes summaries of denied calls that have been
     /// counted but not yet recorded.
     pub(crate) async fn flush(&self) {
-        self.backlog().close_all_windows();
+        self.backlog.locked().close_all_windows();
         // A failure is tolerable, because the records were already written to this process's log output.
         let _ = timeout(FLUSH_TIMEOUT, self.deliver_backlog()).await;
     }
 
     /// Sends this member's queued audit records to the leader, and then waits briefly for more.
     pub(crate) async fn deliver_queued(&self, pass: &mut Pass) -> Result<(), Failure> {
-        self.backlog().close_windows(Instant::now());
+        self.backlog.locked().close_windows(Instant::now());
         self.deliver_backlog().await?;
         let _ = timeout(DELIVERY_INTERVAL, self.has_backlog.notified()).await;
         pass.next_in(Duration::ZERO);
         Ok(())
-    }
-
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.locked()
     }
 }

@@ -3,11 +3,11 @@
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use scheduling::{FindingsJournal, State};
-use types::{CorpusId, RulesetId, SegmentOrdinal, Tenant};
+use types::{CorpusId, Lock as _, RulesetId, SegmentOrdinal, Tenant};
 
 /// The journals of this process, each with a random ID. A cursor includes that ID, so it is invalid in any other
 /// member, cell or restored cluster.
@@ -25,7 +25,7 @@ pub(crate) struct FindingsChanges {
 impl FindingsJournals {
     /// Returns the changes between `cursor` and `state`. Blocks for a time in proportion to the changes.
     pub(crate) fn changes(&self, state: &State, tenant: &Tenant, cursor: &str) -> FindingsChanges {
-        let mut journals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut journals = self.0.locked();
         if !journals.contains_key(tenant) {
             let existing = state.tenants();
             journals.retain(|tenant, _| existing.contains(tenant));

@@ -3,13 +3,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use protocol::v1;
-use types::Timestamp;
+use types::{Lock as _, Timestamp};
 
 use super::peer_reports::PeerReports;
 use crate::raft::{
@@ -66,51 +66,53 @@ impl Observations {
 
     /// Records that a worker reaches this member but not the leader.
     pub(crate) fn record_stranded_worker(&self) {
-        self.lock().stranded_at_ms = Some(self.uptime_ms());
+        self.inner.locked().stranded_at_ms = Some(self.uptime_ms());
     }
 
     pub(crate) fn has_stranded_workers(&self) -> bool {
-        self.lock().stranded_at_ms.is_some_and(|at_ms| self.uptime_ms().saturating_sub(at_ms) < STRANDED_LIFETIME_MS)
+        self.inner
+            .locked()
+            .stranded_at_ms
+            .is_some_and(|at_ms| self.uptime_ms().saturating_sub(at_ms) < STRANDED_LIFETIME_MS)
     }
 
     /// Records a worker's clock. Unless `may_vote` is set, the reading does not affect cluster time.
     pub(crate) fn record_worker_clock(&self, worker: &str, clock: v1::ClockReading, may_vote: bool) {
         let offset = self.view.clock().offset_of(Timestamp(clock.now_ms));
         let reading = Reading { source: Source::Worker, machine: clock.machine, offset };
-        self.lock().workers.insert(worker.to_owned(), WorkerClock { reading, at_ms: self.uptime_ms(), may_vote });
+        self.inner
+            .locked()
+            .workers
+            .insert(worker.to_owned(), WorkerClock { reading, at_ms: self.uptime_ms(), may_vote });
     }
 
     /// Drops outdated readings of workers' clocks, and returns the others that may vote.
     pub(super) fn worker_votes(&self) -> Vec<Reading> {
-        let (now_ms, mut inner) = (self.uptime_ms(), self.lock());
+        let (now_ms, mut inner) = (self.uptime_ms(), self.inner.locked());
         inner.workers.retain(|_, clock| now_ms.saturating_sub(clock.at_ms) < READING_LIFETIME_MS);
         inner.workers.values().filter(|clock| clock.may_vote).map(|clock| clock.reading).collect()
     }
 
     /// Replaces the readings of the members' and the storage's clocks.
     pub(super) fn set_clocks(&self, members: BTreeMap<u64, Offset>, storage: Option<Offset>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         (inner.members, inner.storage) = (members, storage);
     }
 
     /// Returns how far a worker's clock is ahead of cluster time, in milliseconds.
     pub(crate) fn worker_skew_ms(&self, worker: &str) -> Option<i64> {
-        self.view.clock().skew_ms(self.lock().workers.get(worker)?.reading.offset)
+        self.view.clock().skew_ms(self.inner.locked().workers.get(worker)?.reading.offset)
     }
 
     pub(crate) fn member_skew_ms(&self, member: u64) -> Option<i64> {
-        self.view.clock().skew_ms(*self.lock().members.get(&member)?)
+        self.view.clock().skew_ms(*self.inner.locked().members.get(&member)?)
     }
 
     pub(crate) fn storage_skew_ms(&self) -> Option<i64> {
-        self.view.clock().skew_ms(self.lock().storage?)
+        self.view.clock().skew_ms(self.inner.locked().storage?)
     }
 
     fn uptime_ms(&self) -> u64 {
         self.view.clock().host.uptime_ms()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

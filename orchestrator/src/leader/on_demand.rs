@@ -8,7 +8,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -17,7 +17,7 @@ use tokio::{
     sync::{Notify, mpsc, oneshot},
     time::{Instant, timeout_at},
 };
-use types::{Digest, Tenant};
+use types::{Digest, Lock as _, Tenant};
 
 use super::{
     demand::{Demand, Pool},
@@ -184,22 +184,22 @@ impl Dispatcher {
     }
 
     pub(crate) fn announce_autoscaler(&self) {
-        self.lock().demand.announce_autoscaler(Instant::now());
+        self.inner.locked().demand.announce_autoscaler(Instant::now());
     }
 
     pub(crate) fn is_autoscaled(&self) -> bool {
-        self.lock().demand.is_autoscaled(Instant::now())
+        self.inner.locked().demand.is_autoscaled(Instant::now())
     }
 
     /// Returns the state of the tenant's pool.
     pub(crate) fn pool(&self, tenant: &Tenant) -> Pool {
-        let inner = self.lock();
+        let inner = self.inner.locked();
         inner.demand.pool(tenant, inner.has_workers(tenant), Instant::now())
     }
 
     /// Records that the tenant needs a worker, and returns the state of its pool.
     pub(crate) fn wake(&self, tenant: &Tenant) -> Pool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         let (has_worker, now) = (inner.has_workers(tenant), Instant::now());
         inner.demand.record(tenant, has_worker, now);
         inner.demand.pool(tenant, has_worker, now)
@@ -208,7 +208,7 @@ impl Dispatcher {
     /// Returns the number of tenants that have recently needed a worker or are using one. With `only`, no other tenant
     /// counts.
     pub(crate) fn demand(&self, only: Option<&Tenant>) -> u64 {
-        let inner = self.lock();
+        let inner = self.inner.locked();
         let running = inner.workers.values().flat_map(|worker| worker.active.values()).map(|order| &order.tenant);
         let tenants: BTreeSet<_> = inner.demand.tenants(Instant::now()).chain(running).collect();
         tenants.into_iter().filter(|tenant| only.is_none_or(|own| own == *tenant)).count() as u64
@@ -216,7 +216,7 @@ impl Dispatcher {
 
     /// Frees the memory of expired demand. Must be called periodically.
     pub(crate) fn prune_demand(&self) {
-        self.lock().demand.prune(Instant::now());
+        self.inner.locked().demand.prune(Instant::now());
     }
 
     pub(crate) fn register(
@@ -226,7 +226,7 @@ impl Dispatcher {
         orders: OrderSender,
     ) -> Registration<'_> {
         let v1::ScanReady { worker: name, opens_archives, kinds, archive_formats } = ready;
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         inner.demand.on_worker(tenant.as_ref());
         inner.last_id += 1;
         let stream = inner.last_id;
@@ -280,7 +280,7 @@ impl Dispatcher {
 
     /// Reserves a worker for this kind of on-demand request if one is free and no caller is waiting for a worker.
     pub(crate) fn assign_idle(&self, tenant: &Tenant, kind: v1::OrderKind) -> Option<(Assignment<'_>, ResultReceiver)> {
-        let has_waiters = self.lock().waiting.values().any(|callers| *callers > 0);
+        let has_waiters = self.inner.locked().waiting.values().any(|callers| *callers > 0);
         if has_waiters { None } else { self.try_assign(tenant, Need::Order(kind)) }
     }
 
@@ -294,7 +294,7 @@ impl Dispatcher {
         kind: v1::OrderKind,
         part: v1::scan_order::Part,
     ) -> Option<(String, ResultReceiver)> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         inner.last_id += 1;
         let order = inner.last_id;
         let mut able: Vec<_> =
@@ -313,11 +313,11 @@ impl Dispatcher {
 
     /// Returns whether a worker of any release serves the tenant.
     pub(crate) fn has_workers(&self, tenant: &Tenant) -> bool {
-        self.lock().has_workers(tenant)
+        self.inner.locked().has_workers(tenant)
     }
 
     fn has_workers_for(&self, tenant: &Tenant, need: Need<'_>) -> bool {
-        self.lock().workers.values().any(|worker| worker.serves(tenant) && worker.supports(need))
+        self.inner.locked().workers.values().any(|worker| worker.serves(tenant) && worker.supports(need))
     }
 
     /// Waits for a suitable worker to become free, and reserves it. The timeout is normally [`ACQUIRE_TIMEOUT`]. If no
@@ -349,11 +349,18 @@ impl Dispatcher {
 
     /// Returns the number of connected workers that serve the tenant.
     pub(crate) fn worker_count(&self, tenant: &Tenant) -> u32 {
-        self.lock().workers.values().filter(|worker| worker.serves(tenant)).count().try_into().unwrap_or(u32::MAX)
+        self.inner
+            .locked()
+            .workers
+            .values()
+            .filter(|worker| worker.serves(tenant))
+            .count()
+            .try_into()
+            .unwrap_or(u32::MAX)
     }
 
     fn try_assign(&self, tenant: &Tenant, need: Need<'_>) -> Option<(Assignment<'_>, ResultReceiver)> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         let order = inner.last_id + 1;
         let opens_archives = inner.workers.values().any(|worker| worker.opens_archives && worker.serves(tenant));
         let is_able = |worker: &Worker| worker.serves(tenant) && worker.supports(need);
@@ -380,12 +387,6 @@ impl Dispatcher {
         inner.last_id = order;
         Some((Assignment { dispatcher: self, stream, order, worker, opens_archives, orders }, receiver))
     }
-
-    /// Locks the worker registry. Ignores lock poisoning: each change is a single assignment, so the data stays
-    /// consistent.
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Returns the error for a caller that is waiting for an autoscaler, or `None` if it is not.
@@ -404,7 +405,7 @@ struct WaitGuard<'d> {
 
 impl<'d> WaitGuard<'d> {
     fn new(dispatcher: &'d Dispatcher, lane: Lane) -> Result<Self, NoWorker> {
-        let mut inner = dispatcher.lock();
+        let mut inner = dispatcher.inner.locked();
         let waiting = inner.waiting.entry(lane).or_default();
         if *waiting >= MAX_WAITING {
             return Err(NoWorker::Busy);
@@ -416,7 +417,7 @@ impl<'d> WaitGuard<'d> {
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        self.dispatcher.lock().waiting.entry(self.lane).and_modify(|waiting| *waiting -= 1);
+        self.dispatcher.inner.locked().waiting.entry(self.lane).and_modify(|waiting| *waiting -= 1);
     }
 }
 
@@ -424,14 +425,14 @@ impl Registration<'_> {
     /// Forwards a chunk of a file download without blocking. Aborts the download if the worker sends more chunks than
     /// flow control allows.
     pub(crate) fn deliver(&self, v1::ChunkReport { order, chunk }: v1::ChunkReport) {
-        if let Some(current) = self.dispatcher.lock().current(self.stream, order) {
+        if let Some(current) = self.dispatcher.inner.locked().current(self.stream, order) {
             current.chunks.take_if(|chunks| chunks.try_send(chunk.unwrap_or_default()).is_err());
         }
     }
 
     pub(crate) fn complete(&self, report: v1::ScanDoneReport) {
         let v1::ScanDoneReport { order, result } = report;
-        let mut inner = self.dispatcher.lock();
+        let mut inner = self.dispatcher.inner.locked();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
         let current = worker.active.remove(&order).map(|current| current.reply);
         if let Some(reply) = current.or_else(|| worker.background.take_if(|it| it.0 == order).map(|it| it.1)) {
@@ -446,7 +447,7 @@ impl Registration<'_> {
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.dispatcher.lock().workers.remove(&self.stream);
+        self.dispatcher.inner.locked().workers.remove(&self.stream);
     }
 }
 
@@ -454,7 +455,7 @@ impl Assignment<'_> {
     /// Returns the receiver for the chunks of a file download. The channel closes when the download request ends.
     pub(crate) fn receive_chunks(&self) -> mpsc::Receiver<v1::FileChunk> {
         let (sender, receiver) = mpsc::channel(DOWNLOAD_CREDITS as usize);
-        if let Some(current) = self.dispatcher.lock().current(self.stream, self.order) {
+        if let Some(current) = self.dispatcher.inner.locked().current(self.stream, self.order) {
             current.chunks = Some(sender);
         }
         receiver
@@ -468,7 +469,7 @@ impl Assignment<'_> {
 
 impl Drop for Assignment<'_> {
     fn drop(&mut self) {
-        let mut inner = self.dispatcher.lock();
+        let mut inner = self.dispatcher.inner.locked();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
         let Some(ActiveOrder { lane, .. }) = worker.active.remove(&self.order) else {
             return; // the scan has already finished
@@ -526,7 +527,7 @@ mod tests {
         let (dispatcher, tenant, (orders, _inbox)) = (Dispatcher::default(), Tenant::default(), mpsc::channel(1));
         let stream = dispatcher.register(with_kinds(&[v1::OrderKind::LookUpFiles, v1::OrderKind::Lanes]), None, orders);
         let (scan, scanned) = dispatcher.try_assign(&tenant, Need::Scan(&[])).unwrap();
-        dispatcher.lock().waiting.insert(Lane::Main, MAX_WAITING);
+        dispatcher.inner.locked().waiting.insert(Lane::Main, MAX_WAITING);
         let (first, looked_up) = dispatcher.acquire(&tenant, LOOK_UP, CONNECT_TIMEOUT).await.unwrap();
         let second = dispatcher.try_assign(&tenant, LOOK_UP).unwrap();
         assert!(dispatcher.try_assign(&tenant, LOOK_UP).is_none(), "the lane is full");
@@ -728,7 +729,7 @@ mod tests {
             (Dispatcher::new(true, minute), NoWorker::Starting),
             (Dispatcher::new(true, Duration::ZERO), NoWorker::NotStarted(Duration::ZERO)),
         ] {
-            dispatcher.lock().waiting.insert(Lane::Main, MAX_WAITING);
+            dispatcher.inner.locked().waiting.insert(Lane::Main, MAX_WAITING);
             assert_eq!(dispatcher.assign(&Tenant::default(), &[]).await.err(), Some(expected));
             assert_eq!(dispatcher.demand(None), 1);
         }

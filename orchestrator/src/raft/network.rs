@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     error::Error,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -30,6 +30,7 @@ use protocol::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
 use tonic::{Code, Status};
+use types::Lock as _;
 
 use super::{Snapshot, TypeConfig, Vote, codec, wire};
 
@@ -106,14 +107,14 @@ impl Default for ConnectionHealth {
 
 impl ConnectionHealth {
     fn record_response(&self, now: Instant) {
-        *self.last_response.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.last_response.locked() = now;
     }
 
     /// Records a request timeout. Marks the connection as stale only if no response has arrived for `STALE_AFTER`.
     ///
     /// After a brief stall, reusing the connection is faster than reconnecting, especially with TLS.
     fn record_timeout(&self, now: Instant) {
-        let last_response = *self.last_response.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_response = *self.last_response.locked();
         if now.saturating_duration_since(last_response) >= STALE_AFTER {
             self.stale.store(true, Ordering::Relaxed);
         }
@@ -341,15 +342,15 @@ struct InFlight(Mutex<VecDeque<Instant>>);
 
 impl InFlight {
     fn sent(&self, now: Instant) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(now);
+        self.0.locked().push_back(now);
     }
 
     fn acknowledge(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        self.0.locked().pop_front();
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).front().copied()
+        self.0.locked().front().copied()
     }
 
     /// Returns the time at which to check for a timeout.

@@ -7,7 +7,7 @@ mod order;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,7 +21,7 @@ use tokio::{
 };
 use tonic::Status;
 use tracing::{info, warn};
-use types::{CorpusId, ReadEstimate, RulesetId, RulesetKey, RulesetVersion, Tenant};
+use types::{CorpusId, Lock as _, ReadEstimate, RulesetId, RulesetKey, RulesetVersion, Tenant};
 
 pub(crate) use self::order::message;
 use crate::{
@@ -100,7 +100,7 @@ impl ReadBudgets {
             if !self.replica.raft.is_leader() {
                 jobs.clear();
                 busy.clear();
-                self.lock().clear();
+                self.estimates.locked().clear();
                 self.health.report(None);
                 continue;
             }
@@ -135,7 +135,7 @@ impl ReadBudgets {
 
     /// Adds the reason to each hunt that still waits for its estimate.
     pub(crate) fn explain(&self, hunts: &mut [v1::Hunt]) {
-        let estimates = self.lock();
+        let estimates = self.estimates.locked();
         for hunt in hunts {
             let number = hunt.version.as_ref().and_then(|it| it.version.as_ref()).map_or(0, |it| it.number);
             let key = (CorpusId(hunt.corpus_id), RulesetId(hunt.ruleset_id), RulesetVersion(number));
@@ -149,7 +149,7 @@ impl ReadBudgets {
     fn describe(&self, state: &State, key: &RulesetKey) -> Result<v1::EstimateReadsResponse, Status> {
         let ruleset = state.ruleset_id(key).and_then(|id| Some((id, state.ruleset(id)?.current().number)));
         let (id, version) = ruleset.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
-        let (mut estimates, mut corpora) = (self.lock(), Vec::new());
+        let (mut estimates, mut corpora) = (self.estimates.locked(), Vec::new());
         for (corpus_id, corpus, coverage) in state.hunted_corpora(id) {
             let (hunt, stored) = ((corpus_id, id, version), coverage.read_plan(version));
             // An approval that preceded the estimate leaves a plan without one.
@@ -183,7 +183,7 @@ impl ReadBudgets {
 
     /// Returns the hunts to estimate, first those that wait for the result. Forgets the estimates of other versions.
     fn due(&self, state: &State) -> Vec<(Tenant, Hunt)> {
-        let mut estimates = self.lock();
+        let mut estimates = self.estimates.locked();
         estimates.retain(|(corpus, id, version), _| {
             state.corpus(*corpus).is_some() && state.ruleset(*id).is_some_and(|it| it.current().number == *version)
         });
@@ -200,7 +200,7 @@ impl ReadBudgets {
                 Progress::Failed { error: status.message().to_owned(), retry_at: Instant::now() + RETRY_DELAY }
             }
         };
-        self.lock().insert(hunt, progress);
+        self.estimates.locked().insert(hunt, progress);
         self.finished.notify_waiters();
     }
 
@@ -224,7 +224,7 @@ impl ReadBudgets {
             return estimated;
         }
         let plan = estimated.inspect_err(|status| {
-            if !matches!(self.lock().get(&hunt), Some(Progress::Failed { error, .. }) if error == status.message()) {
+            if !matches!(self.estimates.locked().get(&hunt), Some(Progress::Failed { error, .. }) if error == status.message()) {
                 warn!(ruleset = %key, corpus = %name, error = status.message(), "read estimate failed");
             }
         })?;
@@ -280,7 +280,7 @@ impl ReadBudgets {
         state.estimates_due().into_iter().find_map(|hunt| {
             let corpus = &state.corpus(hunt.0)?.key;
             let has_worker = self.dispatcher.supports(&corpus.tenant, OrderKind::EstimateReads);
-            let estimates = self.lock();
+            let estimates = self.estimates.locked();
             let Progress::Failed { error, .. } = estimates.get(&hunt)? else { return None };
             has_worker.then(|| Failure::transient(format!("corpus {corpus}: {error}")))
         })
@@ -293,10 +293,5 @@ impl ReadBudgets {
             pass.check(self.proposer.propose(Command::Budget(command), None).await);
         }
         Ok(())
-    }
-
-    /// Ignores lock poisoning, because each change is a single assignment.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Hunt, Progress>> {
-        self.estimates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,12 +1,10 @@
 //! Probes the object storage periodically, so that the status reports a failure before jobs encounter it.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use store::Error;
 use tokio::time::timeout;
+use types::Lock as _;
 
 use super::Storage;
 use crate::jobs::{Failure, Pass};
@@ -24,11 +22,11 @@ pub(crate) struct StorageHealth(Mutex<Option<String>>);
 
 impl StorageHealth {
     pub(crate) fn last_error(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.locked().clone()
     }
 
     pub(crate) fn record(&self, error: String) {
-        let before = self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(error.clone());
+        let before = self.0.locked().replace(error.clone());
         match (before.unwrap_or_default().is_empty(), error.is_empty()) {
             (true, false) => tracing::error!(error, "object storage is unavailable"),
             (false, true) => tracing::info!("object storage is available again"),

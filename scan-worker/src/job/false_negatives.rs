@@ -10,7 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -23,7 +23,7 @@ use store::{CasResult, Store, keys};
 use tokio::{sync::OnceCell, time::Instant};
 use tonic::Code;
 use tracing::{error, info, warn};
-use types::{Digest, RulesetKey};
+use types::{Digest, Lock as _, RulesetKey};
 
 use crate::pool::AnalyzedRules;
 
@@ -169,11 +169,11 @@ impl Cache {
 
     /// Forgets all reads. Call this after changing the list.
     pub(super) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.locked().clear();
     }
 
     fn entry(&self, epoch: &[u8]) -> Arc<SharedRead> {
-        let (mut reads, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut reads, now) = (self.0.locked(), Instant::now());
         reads.retain(|_, read| now < read.expires_at);
         let new = || Arc::new(SharedRead { expires_at: now + CACHE_TTL, units: OnceCell::new() });
         Arc::clone(reads.entry(epoch.to_vec()).or_insert_with(new))

@@ -32,7 +32,7 @@ mod whole;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -179,7 +179,7 @@ impl Lister {
             Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
         // Clear the cached index of the whole corpus, because range jobs do not use it.
-        self.indexes().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
+        self.indexes.locked().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
         let job = Job { lease, corpus: &corpus, confirm_only, changes, session, cancel };
         let outcome = Box::pin(self.list_ranges(&job, ranges)).await;
         let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
@@ -206,7 +206,7 @@ impl Lister {
 
     /// Returns the corpora whose listings have stopped, for [`Lister::release_removed`].
     pub fn idle_corpora(&self) -> Vec<CorpusId> {
-        self.indexes().overdue(Instant::now())
+        self.indexes.locked().overdue(Instant::now())
     }
 
     /// Frees the cached state of corpora that the leader no longer has.
@@ -217,7 +217,7 @@ impl Lister {
             match self.leader.call(CORPUS_CHECK_TIMEOUT, exists).await {
                 Ok(_) => {}
                 Err(protocol::client::Error::Rejected(status)) if status.code() == tonic::Code::NotFound => {
-                    let Some(url) = self.indexes().remove(corpus) else { continue };
+                    let Some(url) = self.indexes.locked().remove(corpus) else { continue };
                     self.buckets.release(&url);
                     info!(%corpus, "released the memory of a removed corpus");
                     released = true;
@@ -238,10 +238,6 @@ impl Lister {
             origin.track_uploads(crate::leader::cluster_time());
         }
         Ok(origin.exclude(self.excluded_dirs.clone(), self.store.url()))
-    }
-
-    fn indexes(&self) -> MutexGuard<'_, IndexCache> {
-        self.indexes.locked()
     }
 }
 

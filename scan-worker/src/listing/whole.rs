@@ -17,7 +17,7 @@ use protocol::v1;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::info;
-use types::{Digest, SegmentDescriptor, SegmentOrdinal, Skipped};
+use types::{Digest, Lock as _, SegmentDescriptor, SegmentOrdinal, Skipped};
 
 use super::{
     Error, Job, Lister, Outcome,
@@ -43,14 +43,14 @@ impl Lister {
     /// Lists a whole corpus. If the corpus is too large for one job and `may_split` is set, instead asks the leader to
     /// split the corpus into key ranges.
     pub(super) async fn list_whole(&self, job: &Job<'_>, may_split: bool) -> Result<Outcome, Error> {
-        let (mut index, unused) = self.indexes().take(job.corpus.id, Instant::now());
+        let (mut index, unused) = self.indexes.locked().take(job.corpus.id, Instant::now());
         let outcome = self.list_or_split(job, may_split, &mut index).await;
         if matches!(outcome, Ok(Outcome::Split)) {
             info!(corpus = %job.corpus.key, limit = self.range_files, "splitting the corpus into key ranges");
             index = CorpusIndex::default();
             let _ = tokio::task::spawn_blocking(crate::heap::trim).await;
         }
-        self.indexes().put(job.corpus.id, job.corpus.url.clone(), index, unused, Instant::now());
+        self.indexes.locked().put(job.corpus.id, job.corpus.url.clone(), index, unused, Instant::now());
         outcome
     }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, atomic::AtomicBool},
 };
 
 use corpus::{Ctime, FileEntry, ListingSummary};
@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream::B
 use serde::{Deserialize, Serialize};
 use store::{Entry, Store, Version};
 use tokio::runtime::Handle;
-use types::{ContentEncoding, Exception, Skipped, Timestamp};
+use types::{ContentEncoding, Exception, Lock as _, Skipped, Timestamp};
 
 use super::OpenError;
 
@@ -172,7 +172,7 @@ impl Bucket {
     }
 
     pub(crate) fn record_reads(&self, entry: &FileEntry, more: ObjectReads) {
-        let mut all = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.reads.locked();
         let reads = all.entry(entry.key.clone()).or_default();
         reads.modified_at = more.modified_at.or(reads.modified_at);
         reads.version_ids.extend(more.version_ids);
@@ -182,7 +182,7 @@ impl Bucket {
     }
 
     pub(super) fn reads_of(&self, entry: &FileEntry) -> ObjectReads {
-        self.reads.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned().unwrap_or_default()
+        self.reads.locked().get(&entry.key).cloned().unwrap_or_default()
     }
 
     /// Returns an object's current version, or `None` if it no longer has the listed ETag.
@@ -205,7 +205,7 @@ impl Bucket {
     /// Records why the storage does not return the listed version of an object. If a scan finds such an object gone, it
     /// counts as unreadable instead.
     pub(crate) fn record_reason(&self, entry: &FileEntry, reason: String) {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.key.clone(), reason);
+        self.unreadable.locked().insert(entry.key.clone(), reason);
     }
 
     /// Returns those of `entries` that a new listing shows unchanged.
@@ -232,7 +232,7 @@ impl Bucket {
 
     /// Returns the storage's error message if an earlier fetch found the object unreadable.
     pub fn unreadable_reason(&self, entry: &FileEntry) -> Option<String> {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned()
+        self.unreadable.locked().get(&entry.key).cloned()
     }
 
     pub(super) fn path_of(&self, entry: &FileEntry) -> Vec<u8> {

@@ -10,7 +10,7 @@ use corpus::Source;
 use download::{Downloader, TempSpace};
 use store::{Store, profiles::Profile};
 use tokio::time::Instant;
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use super::{Bucket, Error, Origin};
 use crate::{job::Corpus, profiles::CurrentProfiles, stall};
@@ -54,7 +54,7 @@ impl Buckets {
 
     /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
     pub fn release(&self, url: &str) {
-        self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(url);
+        self.downloaders.locked().remove(url);
     }
 
     /// Like [`Self::open`], on a blocking thread. The current job's later accesses to directories count for this corpus.
@@ -81,7 +81,7 @@ impl Buckets {
             };
         }
         let profile = profiles.select(tenant, url)?;
-        let mut downloaders = self.downloaders.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut downloaders = self.downloaders.locked();
         let downloader = match downloaders.get_mut(url) {
             Some(open) if open.profile.as_ref() == profile => {
                 open.used_at = Instant::now();

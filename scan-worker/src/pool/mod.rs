@@ -51,7 +51,7 @@ pub use task::{
 };
 
 use std::{
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -62,7 +62,7 @@ use tokio::{
     sync::mpsc,
     time::{Instant, Interval, MissedTickBehavior, interval},
 };
-use types::LeaseId;
+use types::{LeaseId, Lock as _};
 
 use crate::metrics::Metrics;
 use spare::Role;
@@ -109,13 +109,13 @@ impl Pool {
         lanes: Option<Lanes>,
     ) -> Result<Self, Error> {
         let queue = Arc::new(Queue::new(buffer.clone()));
-        queue.lock().unhashed.lanes = lanes;
+        queue.state.locked().unhashed.lanes = lanes;
         let (exit_sender, exited) = mpsc::channel(1);
         let metrics = metrics.clone();
         let costs = Arc::clone(costs);
         let settings = Settings { queue: Arc::clone(&queue), launcher: launcher.clone(), limits, metrics, costs };
         let mut threads = Threads::new(settings, scanners, exit_sender);
-        queue.lock().unoccupied = scanners;
+        queue.state.locked().unoccupied = scanners;
         for role in std::iter::repeat_n(Role::Regular, scanners as usize).chain([Role::Spare, Role::ContainerSpare]) {
             threads.start(role).inspect_err(|_| queue.stop())?;
         }
@@ -161,27 +161,27 @@ impl Handle {
 
     /// Lets other workers steal from a task that waits for memory. No local scanner works on it until it is submitted.
     pub fn park(&self, task: Arc<Task>) {
-        self.queue.lock().parked.push(task);
+        self.queue.state.locked().parked.push(task);
     }
 
     /// Waits until there is room for a parked task's segment of this `scale`.
     pub async fn reserve_memory(&self, task: &Task, scale: usize) -> MemoryPermit {
-        let is_overtaking = self.queue.lock().is_overtaking(task);
+        let is_overtaking = self.queue.state.locked().is_overtaking(task);
         if is_overtaking { self.memory.reserve_overtaking(scale).await } else { self.memory.reserve(scale).await }
     }
 
     /// Returns the task that is running for a lease.
     pub fn task_of(&self, lease: LeaseId) -> Option<Arc<Task>> {
-        self.queue.lock().all_tasks().rfind(|task| task.owner.lease == Some(lease)).cloned()
+        self.queue.state.locked().all_tasks().rfind(|task| task.owner.lease == Some(lease)).cloned()
     }
 
     /// Appends a task to the queue, which holds at most one task per job in flight.
     pub fn submit(&self, task: Arc<Task>) {
-        if self.queue.lock().priorities.includes(&task) {
+        if self.queue.state.locked().priorities.includes(&task) {
             task.set_live();
         }
-        self.queue.lock().tasks.push(Arc::clone(&task));
-        self.queue.lock().parked.retain(|parked| !Arc::ptr_eq(parked, &task));
+        self.queue.state.locked().tasks.push(Arc::clone(&task));
+        self.queue.state.locked().parked.retain(|parked| !Arc::ptr_eq(parked, &task));
         task.start_downloads(&self.queue);
         self.queue.ready.notify_all();
     }
@@ -189,7 +189,7 @@ impl Handle {
     /// Reserves files for another worker to steal. Takes them from whichever job in `leases` would finish last. Returns
     /// `None` if too little work remains.
     pub fn offer_steal(&self, leases: &[LeaseId]) -> Option<StealOffer> {
-        let mut state = self.queue.lock();
+        let mut state = self.queue.state.locked();
         state.last_steal_id += 1;
         let tasks = || state.all_tasks().filter(|task| task.owner.lease.is_some_and(|lease| leases.contains(&lease)));
         let spare = tasks().map(|task| task.queued_weight()).fold(0, u64::saturating_add);
@@ -284,7 +284,7 @@ impl Queue {
     ///
     /// Hashing that is due goes before all batches but those of live scans. A thread gets it only with `wait`.
     fn next(self: &Arc<Self>, wait: bool, weight: u64) -> Next {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         loop {
             if state.stopping {
                 return Next::Stop;
@@ -327,7 +327,7 @@ impl Queue {
 
     /// Wakes the scanner threads.
     fn wake(&self) {
-        drop(self.lock()); // ensures that a thread that just found no work is already waiting
+        drop(self.state.locked()); // ensures that a thread that just found no work is already waiting
         self.ready.notify_all();
     }
 
@@ -338,7 +338,7 @@ impl Queue {
             return;
         }
         // The spare threads wait for downloads only while no other is free, and each takes only some files.
-        let are_spares_waiting = self.lock().unoccupied == 0;
+        let are_spares_waiting = self.state.locked().unoccupied == 0;
         if are_spares_waiting {
             self.ready.notify_all();
         } else {
@@ -349,7 +349,7 @@ impl Queue {
     /// Wakes the threads if files of a directory are queued, because its storage may answer again. Also wakes them if
     /// files wait for their hashes, which may have become overdue.
     fn wake_if_queued(&self) {
-        let state = self.lock();
+        let state = self.state.locked();
         let is_queued = state.tasks.iter().any(|task| task.directory_activity().is_some() && task.has_queued_files());
         if is_queued || !state.unhashed.is_empty() {
             self.ready.notify_all();
@@ -366,25 +366,21 @@ impl Queue {
     }
 
     fn remove_done(&self) {
-        self.lock().tasks.retain(|task| !task.is_done());
-        self.lock().parked.retain(|task| !task.is_done());
-        self.lock().unhashed.discard(Task::is_done);
+        self.state.locked().tasks.retain(|task| !task.is_done());
+        self.state.locked().parked.retain(|task| !task.is_done());
+        self.state.locked().unhashed.discard(Task::is_done);
         self.ready.notify_all(); // threads may be waiting for the downloads of a removed task
     }
 
     fn is_stopping(&self) -> bool {
-        self.lock().stopping
+        self.state.locked().stopping
     }
 
     fn stop(&self) {
-        self.lock().stopping = true;
-        self.lock().unhashed.discard(|_| true);
+        self.state.locked().stopping = true;
+        self.state.locked().unhashed.discard(|_| true);
         self.occupied.notify_all();
         self.ready.notify_all();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use types::LeaseId;
+use types::{LeaseId, Lock as _};
 
 use super::{Batch, Handle, Queue, QueueState, Task, next_batch};
 
@@ -26,19 +26,19 @@ pub struct Priority {
 impl Handle {
     /// Gives priority to the current and future tasks of the job under `lease`.
     pub fn prioritize(&self, lease: LeaseId) -> Priority {
-        self.queue.lock().priorities.leases.insert(lease);
+        self.queue.state.locked().priorities.leases.insert(lease);
         Priority { queue: Arc::clone(&self.queue), lease }
     }
 
     /// Returns whether the job under `lease` has priority.
     pub fn is_prioritized(&self, lease: LeaseId) -> bool {
-        self.queue.lock().priorities.leases.contains(&lease)
+        self.queue.state.locked().priorities.leases.contains(&lease)
     }
 }
 
 impl Drop for Priority {
     fn drop(&mut self) {
-        self.queue.lock().priorities.leases.remove(&self.lease);
+        self.queue.state.locked().priorities.leases.remove(&self.lease);
     }
 }
 

@@ -9,6 +9,8 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
+use types::Lock as _;
+
 use super::{Batch, Next, Queue, QueueState, Task, next_batch};
 
 /// The role of a scanner thread.
@@ -22,7 +24,7 @@ pub(super) enum Role {
 impl Queue {
     /// Records that a regular thread has started or finished a container.
     pub(super) fn occupancy_changed(&self, is_occupied: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.unoccupied = if is_occupied { state.unoccupied - 1 } else { state.unoccupied + 1 };
         self.ready.notify_all();
         self.occupied.notify_all();
@@ -30,7 +32,7 @@ impl Queue {
 
     /// Like [`Queue::next`], for a spare thread.
     pub(super) fn next_for_spare(self: &Arc<Self>, role: Role, wait: bool, weight: u64) -> Next {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         while !state.stopping {
             let is_needed = state.unoccupied == 0;
             // Regular threads hash only between their files, so containers would delay that for hours.

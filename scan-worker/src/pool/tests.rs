@@ -10,7 +10,7 @@ use object_store::{
 use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
 use store::Store;
 use tokio::sync::oneshot;
-use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, RulesetSource, Tenant, Unopened};
+use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, Lock as _, RulesetSource, Tenant, Unopened};
 
 use super::{
     plan::{Pass, PassTarget},
@@ -72,7 +72,7 @@ fn clean() -> FileOutcome {
 
 /// Takes one file and reports its result. Returns its job and ordinal.
 fn scan(pool: &Handle, is_idle: bool) -> Option<(u64, u32)> {
-    let Batch { task, pass, pass_targets, files, .. } = pool.queue.lock().take_batch(is_idle, ONE_FILE)?;
+    let Batch { task, pass, pass_targets, files, .. } = pool.queue.state.locked().take_batch(is_idle, ONE_FILE)?;
     let [file] = files[..] else { panic!("{files:?}") };
     task.record_results(pass, vec![FileResult { file, pass_targets, outcome: clean() }]);
     Some((task.owner.lease?.index, file.0))
@@ -179,7 +179,7 @@ fn steal_takes_an_eighth_of_remaining_work_from_newest_job() {
 fn task_that_hashes_members_ends_early_with_a_bounded_result() {
     let pool = pool();
     let mut scanned = submit(&pool, 1, 10);
-    let in_flight = [(); 3].map(|()| next_batch(&pool.queue.lock().tasks, false, ONE_FILE).unwrap());
+    let in_flight = [(); 3].map(|()| next_batch(&pool.queue.state.locked().tasks, false, ONE_FILE).unwrap());
     for (batch, members) in in_flight.into_iter().zip([MAX_MEMBER_HASHES - 1, 2, 1]) {
         let archive = ScannedArchive { member_hashes: vec![Digest::of(b"x"); members], ..ScannedArchive::default() };
         let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(Box::new(archive)));
@@ -206,7 +206,7 @@ fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() 
         let pool = pool();
         let parts = vec![TargetRules { delta: Arc::clone(&delta), full: None, is_query: false }; 2];
         let mut scanned = submit_with_targets(&pool, 1, 1, parts);
-        let take_batch = || next_batch(&pool.queue.lock().tasks, false, ONE_FILE);
+        let take_batch = || next_batch(&pool.queue.state.locked().tasks, false, ONE_FILE);
         while let Some(Batch { task, pass, pass_targets, files, .. }) = take_batch() {
             let mut archive = Box::<ScannedArchive>::default();
             archive.report.add(Unopened { problem, member: Vec::new(), detail: String::new() });
@@ -407,9 +407,9 @@ fn second_spare_scanner_takes_one_container_of_each_corpus_that_has_none_running
     for job in 1..=4 {
         pool.submit(container(job));
     }
-    let running = pool.queue.lock().take_batch(true, ONE_FILE).unwrap();
+    let running = pool.queue.state.locked().take_batch(true, ONE_FILE).unwrap();
     assert_eq!(running.task.owner.job, Some(lease(1)));
-    let next = || Some(pool.queue.lock().take_container_batch(ONE_FILE)?.task.owner.job?.index);
+    let next = || Some(pool.queue.state.locked().take_container_batch(ONE_FILE)?.task.owner.job?.index);
     assert_eq!([next(), next()], [Some(3), None]);
 }
 
@@ -438,6 +438,6 @@ fn spare_scanner_serves_other_corpora_and_leaves_containers() {
     let _results = [3, 4, 5].map(|job| submit(&pool, job, 1));
     let _jobs = [1, 2, 3, 4, 5].map(|job| pool.register(lease(job), types::CorpusId(u32::from(job == 4)), false));
     let _live = [2, 5].map(|job| pool.prioritize(lease(job)));
-    let next = || Some(pool.queue.lock().take_spare_batch(true, ONE_FILE)?.task.owner.job?.index);
+    let next = || Some(pool.queue.state.locked().take_spare_batch(true, ONE_FILE)?.task.owner.job?.index);
     assert_eq!([(); 3].map(|()| next()), [Some(5), Some(4), None]);
 }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use types::{CorpusId, LeaseId};
+use types::{CorpusId, LeaseId, Lock as _};
 
 use super::{Handle, Meter, Queue, Task};
 
@@ -54,18 +54,18 @@ pub struct Registration {
 impl Handle {
     /// Records the corpus and the kind of slot of the scan job under `lease`.
     pub fn register(&self, lease: LeaseId, corpus: CorpusId, in_live_slot: bool) -> Registration {
-        self.queue.lock().turns.jobs.insert(lease, Job { corpus, in_live_slot });
+        self.queue.state.locked().turns.jobs.insert(lease, Job { corpus, in_live_slot });
         Registration { queue: Arc::clone(&self.queue), lease }
     }
 
     pub fn is_in_live_slot(&self, lease: LeaseId) -> bool {
-        self.queue.lock().turns.jobs.get(&lease).is_some_and(|job| job.in_live_slot)
+        self.queue.state.locked().turns.jobs.get(&lease).is_some_and(|job| job.in_live_slot)
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.queue.lock().turns.jobs.remove(&self.lease);
+        self.queue.state.locked().turns.jobs.remove(&self.lease);
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use auth::tls::ServerCertFiles;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
+use types::Lock as _;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const PROTOCOLS: &[&[u8]] = &[b"http/1.1"];
@@ -38,7 +39,7 @@ impl Tls {
     /// Returns a TLS acceptor with the current certificate. If the certificate files have changed but are invalid, the
     /// previous certificate stays in use.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.locked();
         if loaded.checked_at.elapsed() >= RELOAD_INTERVAL {
             loaded.checked_at = Instant::now();
             if let Err(error) = loaded.reload(&self.dir) {

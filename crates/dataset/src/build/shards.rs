@@ -10,6 +10,7 @@ use std::{
 };
 
 use shard::{Layout, WriteOptions, Writer};
+use types::Lock as _;
 
 use super::{
     Build, BuildProgress, Error, MIN_MEMORY, OnDuplicate, ProgressFn,
@@ -71,7 +72,7 @@ pub(super) fn write(
             if written.is_err() {
                 next.store(end, Ordering::Relaxed); // stop other threads from starting new shards
             }
-            results.lock().unwrap_or_else(PoisonError::into_inner).push(written);
+            results.locked().push(written);
         }
     };
     thread::scope(|scope| {
@@ -221,12 +222,12 @@ fn hash_files(shards: &mut [ShardEntry], dir: &Path, threads: usize, on_progress
     let hashed = Mutex::new(Vec::new());
     let work = || {
         loop {
-            let file = next.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let file = next.locked().next();
             let Some((index, path, bytes)) = file else { return };
             let entry = hash_file(path).map_err(unreadable(path));
             let done = done.fetch_add(*bytes, Ordering::Relaxed) + bytes;
             on_progress(BuildProgress::Hash { done, total });
-            hashed.lock().unwrap_or_else(PoisonError::into_inner).push((*index, entry));
+            hashed.locked().push((*index, entry));
         }
     };
     thread::scope(|scope| {

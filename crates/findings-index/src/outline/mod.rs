@@ -2,15 +2,12 @@
 
 mod format;
 
-use std::{
-    fs,
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-};
+use std::{fs, path::PathBuf, sync::Mutex};
 
 use client::findings::Outlines;
 use findings::Finding;
 use protocol::v1;
+use types::Lock as _;
 
 use crate::{Result, cache_file, directory::create_private, object::ObjectKey};
 
@@ -43,7 +40,7 @@ impl OutlineCache {
     /// Only the first call evicts files, until an eighth of the cache is free. Otherwise a query over more objects than
     /// fit would evict each outline before its next use.
     fn reserve(&self, length: u64) -> bool {
-        let mut guard = self.free_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.free_bytes.locked();
         let free = guard.get_or_insert_with(|| {
             cache_file::prune(&self.dir, self.max_bytes / 8 * 7).map_or(0, |used| self.max_bytes - used)
         });

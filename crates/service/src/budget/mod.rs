@@ -15,7 +15,7 @@ mod transfer;
 use std::{
     fmt,
     sync::{
-        Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, LazyLock, Mutex, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -25,6 +25,7 @@ use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
+use types::Lock as _;
 
 use self::ledger::Ledger;
 #[cfg(feature = "server")]
@@ -63,7 +64,7 @@ tokio::task_local! {
 pub fn start(capacity: usize) {
     heap::configure();
     heap::start_trimming();
-    PROCESS.lock().set_capacity(capacity);
+    PROCESS.0.locked().set_capacity(capacity);
 }
 
 /// Returns the process's budget. It is unlimited until [`start`] is called.
@@ -126,12 +127,8 @@ impl Budget {
     }
 
     pub fn usage(&self) -> Usage {
-        let usage = self.lock().usage();
+        let usage = self.0.locked().usage();
         Usage { capacity: if usage.capacity == UNLIMITED { 0 } else { usage.capacity }, ..usage }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -205,13 +202,13 @@ impl Account {
     /// Charges `bytes` only if the budget has plenty of room. Use it for optional buffers.
     pub fn charge_if_idle(&self, bytes: usize) -> Option<Charge> {
         let bytes = bytes.min(MAX_CHARGE_BYTES);
-        let is_granted = self.budget.lock().add_if_idle(&self.holder, bytes);
+        let is_granted = self.budget.0.locked().add_if_idle(&self.holder, bytes);
         is_granted.then(|| Charge { account: self.clone(), bytes })
     }
 
     async fn wait_for(&self, bytes: usize) -> Result<(), Busy> {
         let (grant, mut granted) = oneshot::channel();
-        let queued = self.budget.lock().enqueue(&self.holder, bytes, grant, self.max_wait.is_some())?;
+        let queued = self.budget.0.locked().enqueue(&self.holder, bytes, grant, self.max_wait.is_some())?;
         let mut ticket = Ticket { account: self, number: queued.number, bytes, is_redeemed: false };
         if granted.try_recv().is_err() {
             let max_wait = self.max_wait.map(|wait| if queued.is_further { wait.max(MAX_FURTHER_WAIT) } else { wait });
@@ -223,7 +220,7 @@ impl Account {
                     break;
                 }
                 if max_wait.is_some_and(|wait| started.elapsed() >= wait) {
-                    return Err(self.budget.lock().refuse());
+                    return Err(self.budget.0.locked().refuse());
                 }
             }
         }
@@ -233,9 +230,9 @@ impl Account {
 
     fn cut_slow_clients(&self, waiter: u64) {
         // Cutting releases charges, so the ledger must not be locked meanwhile.
-        let rivals = self.budget.lock().rivals_of(waiter);
+        let rivals = self.budget.0.locked().rivals_of(waiter);
         for rival in rivals {
-            let peer = rival.peer.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
+            let peer = rival.peer.locked().as_ref().and_then(Weak::upgrade);
             if let Some(peer) = peer {
                 peer.cut_if_slow();
             }
@@ -256,7 +253,7 @@ impl Drop for Ticket<'_> {
         if self.is_redeemed {
             return;
         }
-        let mut ledger = self.account.budget.lock();
+        let mut ledger = self.account.budget.0.locked();
         if !ledger.cancel(self.number) {
             ledger.release(&self.account.holder, self.bytes);
         }
@@ -290,9 +287,9 @@ impl Charge {
     pub fn set(&mut self, bytes: usize) {
         let (Account { budget, holder, .. }, bytes) = (&self.account, bytes.min(MAX_CHARGE_BYTES));
         if bytes > self.bytes {
-            budget.lock().add(holder, bytes - self.bytes);
+            budget.0.locked().add(holder, bytes - self.bytes);
         } else if bytes < self.bytes {
-            budget.lock().release(holder, self.bytes - bytes);
+            budget.0.locked().release(holder, self.bytes - bytes);
             heap::note_freed(self.bytes - bytes);
         }
         self.bytes = bytes;

@@ -6,7 +6,7 @@ use std::{
     error::Error,
     fmt,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use std::{
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::{Account, CURRENT, Charge, KIB, Peer, UNMETERED_BYTES};
 
@@ -85,7 +86,7 @@ fn register(account: &Account, body: Body, sending: Option<Sending>, credit: Dur
     let pace = Pace { credit, waiting_since: sending.is_some().then(Instant::now) };
     let shared = Arc::new(Shared(Mutex::new(Some(Transfer { body, sending, pace, waker: None }))));
     let peer: Weak<Shared> = Arc::downgrade(&shared);
-    *account.holder.peer.lock().unwrap_or_else(PoisonError::into_inner) = Some(peer);
+    *account.holder.peer.locked() = Some(peer);
     Body::new(PacedBody(shared))
 }
 
@@ -193,30 +194,24 @@ impl Peer for Shared {
 
 struct PacedBody(Arc<Shared>);
 
-impl PacedBody {
-    fn lock(&self) -> MutexGuard<'_, Option<Transfer>> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl HttpBody for PacedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
-        match self.lock().as_mut() {
+        match self.0.0.locked().as_mut() {
             Some(transfer) => transfer.poll_frame(context),
             None => Poll::Ready(Some(Err(axum::Error::new(TooSlow)))),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.lock().as_ref().is_some_and(|transfer| transfer.unsent_bytes() == 0 && transfer.body.is_end_stream())
+        self.0.0.locked().as_ref().is_some_and(|transfer| transfer.unsent_bytes() == 0 && transfer.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        let exact =
-            self.lock().as_ref().and_then(|sending| Some(sending.body.size_hint().exact()? + sending.unsent_bytes()));
+        let transfer = self.0.0.locked();
+        let exact = transfer.as_ref().and_then(|sending| Some(sending.body.size_hint().exact()? + sending.unsent_bytes()));
         exact.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

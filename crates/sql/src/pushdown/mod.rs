@@ -7,12 +7,13 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use client::findings::Interest;
 use findings::{Finding, Presence};
 use protocol::v1;
 use rusqlite::{Connection, config::DbConfig, params_from_iter, types::Value};
+use types::Lock as _;
 
 use self::terms::{Term, Terms};
 use crate::{
@@ -82,7 +83,7 @@ impl Pushdown {
 
     /// Returns whether any row satisfies a probe. A row that causes an error does, so that the query reports the error.
     fn selects_any(&self, probe: &Probe, mut rows: impl Iterator<Item = Vec<Value>>) -> bool {
-        let connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = self.connection.locked();
         let Ok(mut statement) = connection.prepare(&probe.sql) else { return true };
         rows.any(|row| statement.exists(params_from_iter(row)).unwrap_or(true))
     }

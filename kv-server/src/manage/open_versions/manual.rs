@@ -7,6 +7,7 @@ use dataset::VersionId;
 use kv_admin::ManualOverride;
 use service::clock::unix_millis;
 use tracing::info;
+use types::Lock as _;
 
 use super::{Inner, OpenVersions, VersionError};
 
@@ -68,7 +69,7 @@ impl OpenVersions {
     }
 
     fn lock_standalone(&self) -> Result<MutexGuard<'_, Inner>, VersionError> {
-        Some(self.lock()).filter(|state| !state.owned).ok_or(VersionError::Owned)
+        Some(self.state.locked()).filter(|state| !state.owned).ok_or(VersionError::Owned)
     }
 }
 

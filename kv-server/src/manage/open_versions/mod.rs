@@ -16,7 +16,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use telemetry::chain;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
+use types::Lock as _;
 
 pub use self::error::VersionError;
 use super::{
@@ -161,12 +162,12 @@ impl OpenVersions {
 
     pub fn observed(&self) -> Observed {
         self.reap();
-        self.lock().observed()
+        self.state.locked().observed()
     }
 
     pub fn status(&self) -> Status {
         self.reap(); // a sidecar manager calls only `status`, never `observed`
-        let state = self.lock();
+        let state = self.state.locked();
         let served = state.serving.and_then(|version| state.opened.get(&version));
         Status {
             name: self.name.clone(),
@@ -188,7 +189,7 @@ impl OpenVersions {
 
     /// Stores the manager's latest report.
     pub fn report(&self, report: Report) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         // Clear the manual override if the announcement was recreated. A recreated announcement restarts at epoch 1, so
         // an expired override could take effect again.
         if report.announcement.is_recreated(&state.report.announcement) && state.persisted.order.take().is_some() {
@@ -216,7 +217,7 @@ impl OpenVersions {
         // If this dataset serves nothing, its clients are waiting, so warm without a rate limit. Other datasets are
         // protected by the low priority.
         let warm = match warm {
-            WarmUp::AtRate(_) if self.lock().serving.is_none() => WarmUp::Unthrottled(true),
+            WarmUp::AtRate(_) if self.state.locked().serving.is_none() => WarmUp::Unthrottled(true),
             warm => warm,
         };
         let is_idle = self.catalog.serving().datasets().iter().all(|dataset| dataset.current.is_none());
@@ -226,11 +227,11 @@ impl OpenVersions {
         let _waiting = abandoned.clone().drop_guard();
         let opening = throttle.run("kv-open", move || {
             let _guard = versions.opening.blocking_lock();
-            if versions.lock().opened.contains_key(&version) {
+            if versions.state.locked().opened.contains_key(&version) {
                 return Ok(());
             }
             let opened = versions.open_blocking(version, warm, &abandoned)?;
-            let mut state = versions.lock();
+            let mut state = versions.state.locked();
             state.opened.insert(version, Arc::new(opened));
             Ok(())
         });
@@ -266,7 +267,7 @@ impl OpenVersions {
     /// Starts serving `version`, which must be open. If an owner such as the operator controls the server, the owner
     /// must have selected `version`.
     pub fn switch(&self, version: VersionId) -> Result<(), VersionError> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.check_desired(version)?;
         if !state.opened.contains_key(&version) {
             return Err(VersionError::NotOpen { version });
@@ -294,7 +295,7 @@ impl OpenVersions {
 
     /// Closes `version`, unless it is being served.
     pub fn close(&self, version: VersionId) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if state.serving != Some(version)
             && let Some(closed) = state.opened.remove(&version)
         {
@@ -306,10 +307,10 @@ impl OpenVersions {
 
     /// Frees closed versions that have no readers. Unmapping files is slow, so it happens on a separate thread.
     fn reap(&self) {
-        let (unused, in_use) = std::mem::take(&mut self.lock().closing)
+        let (unused, in_use) = std::mem::take(&mut self.state.locked().closing)
             .into_iter()
             .partition::<Vec<_>, _>(|(_, version)| Arc::strong_count(version) == 1);
-        self.lock().closing.extend(in_use);
+        self.state.locked().closing.extend(in_use);
         if !unused.is_empty() {
             std::thread::spawn(move || drop(unused));
         }
@@ -321,11 +322,6 @@ impl OpenVersions {
         if let Err(error) = write_json(&self.dataset_dir.path().join(STATE_FILE), persisted) {
             error!(dataset = %self.name, error = chain(&error), "failed to save the serving state; a restart may serve a different version");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Poisoning is harmless, because every update completes before anything can panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

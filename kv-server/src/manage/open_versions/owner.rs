@@ -8,6 +8,7 @@ use dataset::VersionId;
 use kv_admin::{Desired, Selection};
 use service::clock::unix_millis;
 use tracing::info;
+use types::Lock as _;
 
 use super::{Inner, OpenVersions, VersionError};
 
@@ -18,7 +19,7 @@ impl OpenVersions {
     /// Resending the current state has no effect. Any other state from the same owner is rejected as stale unless its
     /// generation is higher.
     pub fn set_desired(&self, desired: Desired) -> Result<(), VersionError> {
-        let state = self.lock();
+        let state = self.state.locked();
         if !state.owned {
             return Err(VersionError::NotOwned);
         }
@@ -40,7 +41,7 @@ impl OpenVersions {
     /// The file is outdated if it has a lower generation than the saved state, or still names a former owner. It wins a
     /// tie in generation, because the saved state may come from an earlier server that used the same disk.
     pub(crate) fn set_desired_from_file(&self, desired: Desired) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
         let applies = state.persisted.desired.as_ref().is_none_or(|current| match current.owner == desired.owner {
             true => desired.generation >= current.generation && desired != *current,

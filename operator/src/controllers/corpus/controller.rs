@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use kube::{ResourceExt as _, runtime::reflector::ObjectRef};
 use protocol::v1;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
+use types::Lock as _;
 
 use super::{
     dependencies,
@@ -60,7 +61,7 @@ pub(crate) async fn run(
         Arc::new(move |deleted: &runtime::Key| {
             clients.withdraw_corpus(&deleted.0, &deleted.1);
             site_users.remove(deleted);
-            sent.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
+            sent.locked().remove(deleted);
         })
     };
     let reconcile = move |corpus: Arc<Corpus>, ctx: Arc<Context>| {
@@ -210,7 +211,7 @@ async fn sync(
 ) -> Result<Option<v1::Corpus>, Failure> {
     let failed = |error: tenant_watch::Error| Failure::new(client, &error);
     let wanted = specs::corpus::patch(&corpus.spec).map_err(Failure::Rejected)?;
-    let was_sent = sent.lock().unwrap_or_else(PoisonError::into_inner).get(key) == Some(&wanted);
+    let was_sent = sent.locked().get(key) == Some(&wanted);
     let cached = client.cached_status().and_then(|cached| cached.corpora.get(&key.1).cloned());
     // Another URL can lead to a deletion, which must not rely on the cache.
     let mut existing = match cached.filter(|cached| cached.url == corpus.spec.url) {
@@ -234,7 +235,7 @@ async fn sync(
     let stored = request.stored(&response).map_err(|error| Failure::Rejected(error.to_string()))?;
     check_supported(&wanted, &stored)
         .map_err(|message| Failure::Retryable { reason: reason::ORCHESTRATOR_TOO_OLD, message })?;
-    sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);
+    sent.locked().insert(key.clone(), wanted);
     if response.created {
         ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;
     } else if is_changed {

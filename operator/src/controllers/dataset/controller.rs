@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ use kv_admin::{Assignment, DesiredFile};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
+use types::Lock as _;
 
 use super::{
     admin::{self, AdminClient, Tokens},
@@ -83,15 +84,15 @@ struct DatasetState {
 
 impl ControllerState {
     fn get(&self, key: &(String, String)) -> DatasetState {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned().unwrap_or_default()
+        self.entries.locked().get(key).cloned().unwrap_or_default()
     }
 
     fn insert(&self, key: &(String, String), cached: DatasetState) {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), cached);
+        self.entries.locked().insert(key.clone(), cached);
     }
 
     fn remove(&self, key: &(String, String)) {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.entries.locked().remove(key);
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use crd::{Backup, BackupStatus};
@@ -17,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use protocol::dialer::Dialer;
 use tokio::task::JoinSet;
+use types::Lock as _;
 
 use super::{
     member_client::{MemberClient, StoredBackup},
@@ -75,7 +76,7 @@ impl BackupState {
 
 impl RunningBackups {
     pub(crate) fn remove(&self, key: &(String, String)) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.locked().remove(key);
     }
 
     /// Starts a backup if one is due. Returns the backup status and whether a backup is running.
@@ -86,7 +87,7 @@ impl RunningBackups {
         key: &(String, String),
         observed: &Observed,
     ) -> (Option<BackupStatus>, bool) {
-        let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.0.locked();
         let orchestrator = &observed.resource;
         let Some(spec) = &orchestrator.spec.backup else {
             running.remove(key);

@@ -27,7 +27,7 @@ mod upgrade_limit;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -45,6 +45,7 @@ use crate::{
     runtime::{self, Context, Error, Outcome, affinity, orchestrators::member_address, pods, volumes},
 };
 use plan::{SetPlan, Step};
+use types::Lock as _;
 use upgrade_limit::UpgradeLimiter;
 
 pub(crate) use member_client::MemberClient;
@@ -78,10 +79,10 @@ struct ControllerState {
 
 impl ControllerState {
     fn remove(&self, key: &runtime::Key) {
-        self.backlogs.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.backlogs.locked().remove(key);
         self.backups.remove(key);
-        self.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.no_quorum_since.locked().remove(key);
+        self.missing.locked().remove(key);
     }
 }
 
@@ -211,7 +212,7 @@ fn track_missing_pods(state: &ControllerState, key: &(String, String), observed:
     let wanted = observed.set.as_ref().filter(|set| !set.terminating).map_or(0, |set| set.replicas);
     let missing = (0..wanted).find(|ordinal| !observed.pods.contains_key(ordinal));
     let missing = missing.map(|ordinal| objects::pod_name(&observed.resource, ordinal));
-    let mut state = state.missing.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut state = state.missing.locked();
     let problem = state.entry(key.clone()).or_default().startup_problem(missing, observed.now);
     let problem = problem.map(|problem| format!("{problem}{}", pods::remedy(&problem, None, &[])));
     observed.problem = observed.problem.take().or(problem);
@@ -219,7 +220,7 @@ fn track_missing_pods(state: &ControllerState, key: &(String, String), observed:
 
 /// Records when the cluster first appeared to have lost its quorum. Clears the record when the quorum returns.
 fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
-    let mut no_quorum = state.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut no_quorum = state.no_quorum_since.locked();
     if observed.shows_quorum() || !observed.is_bootstrapped() {
         no_quorum.remove(key);
     } else {
@@ -236,7 +237,7 @@ async fn add_backlog(
     observed: &mut observed::Observed,
 ) {
     let Some((leader_ordinal, _)) = observed.leader() else { return };
-    let cached = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+    let cached = state.backlogs.locked().get(key).cloned();
     let fresh = cached.filter(|(at, _)| observed.now.duration_since(*at) < BACKLOG_CACHE_TTL).map(|(_, full)| full);
     let full = match fresh {
         Some(full) => full,
@@ -246,7 +247,7 @@ async fn add_backlog(
             let Ok(response) = peer.status(&member_address(&key.0, &key.1, leader_ordinal), false).await else {
                 return;
             };
-            let mut backlogs = state.backlogs.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut backlogs = state.backlogs.locked();
             backlogs.insert(key.clone(), (observed.now, response.clone()));
             response
         }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use tokio::{
     sync::{Mutex as AsyncMutex, OwnedMutexGuard},
     time::{Instant, timeout},
 };
+use types::Lock as _;
 
 #[derive(Debug)]
 pub(super) struct CompileQueue {
@@ -43,7 +44,7 @@ impl CompileQueue {
     /// Gives up immediately if the current holder has already had the lock for that long.
     pub(super) async fn acquire(&self, namespace: &str) -> Option<NamespaceGuard> {
         let entry = self.entry(namespace);
-        let acquired_at = || entry.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let acquired_at = || entry.acquired_at.locked();
         let time_limit = if acquired_at().elapsed() < self.max_wait { self.max_wait } else { Duration::ZERO };
         let guard = timeout(time_limit, Arc::clone(&entry.lock).lock_owned()).await.ok()?;
         *acquired_at() = Instant::now();
@@ -52,7 +53,7 @@ impl CompileQueue {
 
     fn entry(&self, namespace: &str) -> Arc<NamespaceLock> {
         let new = || NamespaceLock { lock: Arc::default(), acquired_at: Mutex::new(Instant::now()) };
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.locked();
         // Holders and waiters keep a reference to their entry.
         locks.retain(|_, entry| Arc::strong_count(entry) > 1 || Arc::strong_count(&entry.lock) > 1);
         Arc::clone(locks.entry(namespace.to_owned()).or_insert_with(|| Arc::new(new())))

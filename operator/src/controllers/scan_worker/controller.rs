@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
+use types::Lock as _;
 
 use super::{
     dark_reads::{self, Candidate},
@@ -80,8 +81,8 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     let on_delete = {
         let state = Arc::clone(&state);
         Arc::new(move |deleted: &Key| {
-            state.histories.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
-            state.scalers.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
+            state.histories.locked().remove(deleted);
+            state.scalers.locked().remove(deleted);
         })
     };
     let reconcile = move |worker: Arc<ScanWorker>, ctx: Arc<Context>| {
@@ -146,14 +147,14 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
     }
     let now = state.started_at.elapsed();
     {
-        let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut histories = state.histories.locked();
         // Restore the manual scaling state from the status even if the leader did not respond. This reconcile
         // overwrites the condition that records it.
         history_of(&mut histories, &key, worker.uid()).restore_manual(is_manually_scaled(&worker), now);
     }
     let recommendation = match (&worker.spec.autoscaling, &pool_load) {
         (Some(autoscaling), Some(pool_load)) if !worker.spec.paused => {
-            let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut histories = state.histories.locked();
             let history = history_of(&mut histories, &key, worker.uid());
             let load = share(work(pool_load.backlog, pool_load.demand), capacity(&worker.spec), others);
             Some(recommend(autoscaling, worker.spec.cores, load, worker.spec.replicas, now, history))
@@ -177,7 +178,7 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
         match scale(ctx, &worker, replicas, cause).await {
             Ok(()) => worker.spec.replicas = replicas,
             Err(error) => {
-                let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut histories = state.histories.locked();
                 history_of(&mut histories, &key, worker.uid()).record_failed_write(worker.spec.replicas);
                 failed = Some(error);
             }
@@ -201,7 +202,7 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
         outdated = is_outdated(ctx, &worker, &dependencies);
     }
     let should_announce = failed.is_none() && {
-        let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut histories = state.histories.locked();
         history_of(&mut histories, &key, worker.uid()).should_announce(recommendation, now)
     };
     if should_announce && let Some(orchestrator) = &orchestrator {
@@ -458,7 +459,7 @@ fn is_manually_scaled(worker: &ScanWorker) -> bool {
 /// Returns the field manager that set `spec.replicas`, if known. It is fetched once per generation.
 async fn scaler(ctx: &Context, state: &ControllerState, key: &Key, worker: &ScanWorker) -> Option<String> {
     let generation = worker.metadata.generation;
-    let cached = state.scalers.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned();
+    let cached = state.scalers.locked().get(key).cloned();
     if let Some(cached) = cached.filter(|cached| cached.generation == generation) {
         return cached.name;
     }
@@ -467,7 +468,7 @@ async fn scaler(ctx: &Context, state: &ControllerState, key: &Key, worker: &Scan
     let metadata = api.get_metadata(&key.1).await.ok()?;
     let name = replicas_manager(metadata.managed_fields());
     let found = Scaler { generation, name: name.clone() };
-    state.scalers.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), found);
+    state.scalers.locked().insert(key.clone(), found);
     name
 }
 

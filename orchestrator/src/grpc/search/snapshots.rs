@@ -6,13 +6,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use scheduling::Corpus;
 use tokio::time::Instant;
-use types::{CorpusId, Digest};
+use types::{CorpusId, Digest, Lock as _};
 
 /// Maximum number of snapshots. Each shares its segments with the state until they change.
 const MAX_SNAPSHOTS: usize = 64;
@@ -31,7 +31,7 @@ impl Snapshots {
     /// A snapshot is used only for the same set of corpora, so a cursor cannot reach those of another tenant.
     pub(super) fn get_or_insert(&self, index: u64, current: Corpora) -> Arc<Corpora> {
         let key = Digest::of(format!("{index} {:?}", current.keys()).as_bytes());
-        let mut snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshots = self.0.locked();
         snapshots.retain(|_, (used, _)| used.elapsed() < IDLE_TIMEOUT);
         if snapshots.len() >= MAX_SNAPSHOTS
             && !snapshots.contains_key(&key)

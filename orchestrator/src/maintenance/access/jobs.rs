@@ -4,6 +4,7 @@ use std::{mem, time::Duration};
 
 use scheduling::{AccessCommand, Ledger};
 use tokio::time::Instant;
+use types::Lock as _;
 
 use super::{LedgerKeeper, is_import_due, roles};
 use crate::{
@@ -17,7 +18,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 impl LedgerKeeper {
     /// Records the roles that were seen in client certificates.
     pub(crate) async fn record_roles(&self) -> Result<(), Failure> {
-        let seen = mem::take(&mut *self.seen_roles());
+        let seen = mem::take(&mut *self.seen_roles.locked());
         let known = self.replica.view.read(|state| roles::of_known_users(state, seen));
         let mut facts = known.clone();
         let record = async {

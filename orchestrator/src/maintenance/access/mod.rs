@@ -7,7 +7,7 @@ pub(crate) mod roles;
 mod stored_copy;
 pub(crate) mod wire;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use auth::certificate::CertificateInfo;
 use protocol::v1;
@@ -124,14 +124,10 @@ impl LedgerKeeper {
     ///
     /// A full queue drops the role, which is queued again while its certificate is in use.
     fn queue_role(&self, role: Fact) {
-        let mut queue = self.seen_roles();
+        let mut queue = self.seen_roles.locked();
         if queue.len() < MAX_BATCH {
             queue.push(role);
         }
-    }
-
-    fn seen_roles(&self) -> MutexGuard<'_, Vec<Fact>> {
-        self.seen_roles.locked()
     }
 }
 

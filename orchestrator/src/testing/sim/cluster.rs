@@ -14,11 +14,10 @@ use scheduling::{Command, State};
 use tempfile::TempDir;
 use testkit::Rng;
 use tokio_util::sync::CancellationToken;
-use types::{LeaseId, Timestamp};
+use types::{LeaseId, Lock as _, Timestamp};
 
 use super::{
     disk::{Disk, Flaw},
-    lock,
     monitor::{Clocks, Peers},
     network::{Connector, Network},
     reference::{Observer, Reference},
@@ -94,29 +93,29 @@ impl Cluster {
 
     /// Passes every committed command to `observer`, once and in order.
     pub(super) fn observe(&self, observer: Observer) {
-        lock(&self.reference).observer = Some(observer);
+        self.reference.locked().observer = Some(observer);
     }
 
     /// Returns the running members.
     pub(super) fn members(&self) -> Vec<u64> {
-        lock(&self.processes).keys().copied().collect()
+        self.processes.locked().keys().copied().collect()
     }
 
     pub(super) fn processes(&self) -> BTreeMap<u64, Process> {
-        lock(&self.processes).clone()
+        self.processes.locked().clone()
     }
 
     pub(super) fn process(&self, member: u64) -> Option<Process> {
-        lock(&self.processes).get(&member).cloned()
+        self.processes.locked().get(&member).cloned()
     }
 
     /// Returns the number of committed scan results.
     pub(super) fn scans(&self) -> usize {
-        lock(&self.reference).scans
+        self.reference.locked().scans
     }
 
     pub(super) fn handle(&self, member: u64) -> Option<leader::Handle> {
-        lock(&self.processes).get(&member).map(|process| process.handle.clone())
+        self.processes.locked().get(&member).map(|process| process.handle.clone())
     }
 
     /// Proposes `command` to one member after another until it is committed. Tries each member at most once.
@@ -131,30 +130,30 @@ impl Cluster {
 
     /// Reads the latest state that any member has applied.
     pub(super) fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        read(&lock(&self.reference).state)
+        read(&self.reference.locked().state)
     }
 
     pub(super) fn is_settled(&self, lease: LeaseId) -> bool {
-        lock(&self.reference).is_settled(lease)
+        self.reference.locked().is_settled(lease)
     }
 
     /// Returns whether all members are running and have applied the same entries.
     pub(super) fn members_agree(&self) -> bool {
-        let indexes: Vec<_> = lock(&self.processes).values().map(|process| process.view.last_applied()).collect();
+        let indexes: Vec<_> = self.processes.locked().values().map(|process| process.view.last_applied()).collect();
         indexes.len() == self.hosts.len() && indexes.iter().all(|index| index.is_some() && *index == indexes[0])
     }
 
     /// Compares a member's state with the reference state built by replaying the log. Runs after every step of any
     /// task, with the task's owner. Only a member's own tasks change its state.
     pub(super) fn inspect(&self, owner: u64) {
-        if let Some(process) = lock(&self.processes).get(&owner) {
-            lock(&self.reference).check(owner, &self.hosts[&owner].disk, &process.view);
+        if let Some(process) = self.processes.locked().get(&owner) {
+            self.reference.locked().check(owner, &self.hosts[&owner].disk, &process.view);
         }
     }
 
     /// Returns the trace hash, which is the same for the same seed.
     pub(super) fn trace(&self) -> u64 {
-        lock(&self.reference).trace
+        self.reference.locked().trace
     }
 
     /// Starts a member. `on_start` runs in the new simulated process, so a crash of the member also ends any tasks
@@ -165,12 +164,12 @@ impl Cluster {
 
     pub(super) fn crash(&self, member: u64) {
         self.network.leave(member);
-        let process = lock(&self.processes).remove(&member);
+        let process = self.processes.locked().remove(&member);
         drop(process);
         abort_tasks(member);
         self.hosts[&member].disk.crash();
         self.hosts[&member].snapshots.crash();
-        lock(&self.reference).restarted(member);
+        self.reference.locked().restarted(member);
     }
 
     pub(super) fn snapshot(&self, member: u64) {
@@ -221,7 +220,7 @@ impl Cluster {
         spawn_for(id, Monitor::new(id, raft.clone(), view.clone(), Arc::clone(&observations), peers, None).run());
         let process = Process { handle, view, raft: raft.clone(), format, observations, metrics };
         on_start(&process);
-        lock(&self.processes).insert(id, process);
+        self.processes.locked().insert(id, process);
         // Raft may already have stopped on a full disk.
         if raft.is_initialized().await.is_ok_and(|is_initialized| !is_initialized) {
             let members: BTreeMap<_, _> = self.hosts.keys().map(|member| (*member, BasicNode::default())).collect();

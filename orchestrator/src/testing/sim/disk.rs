@@ -9,7 +9,7 @@ use std::{
     fmt::Debug,
     io, mem,
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -22,6 +22,7 @@ use openraft::{
 };
 use testkit::Rng;
 use tokio::sync::{mpsc, oneshot};
+use types::Lock as _;
 
 use super::runtime::Runtime;
 use crate::raft::{Entry, LogId, Term, TypeConfig, Vote};
@@ -104,13 +105,9 @@ impl Disk {
         Self(Arc::new(Mutex::new(Inner { visible, flushed, pending: Vec::new(), is_full: false, flaw, rng })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Simulates a crash, keeping a random prefix of the unflushed writes.
     pub(super) fn crash(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         let pending = mem::take(&mut inner.pending);
         let kept = usize::try_from(inner.rng.below(pending.len() as u64 + 1)).unwrap_or(0);
         pending.into_iter().take(kept).for_each(|write| inner.flushed.apply(write));
@@ -122,7 +119,7 @@ impl Disk {
 
     /// Returns the index of the first entry that a crash may lose.
     pub(super) fn first_unflushed(&self) -> Option<u64> {
-        self.lock().pending.iter().find_map(|write| match write {
+        self.0.locked().pending.iter().find_map(|write| match write {
             Write::Entry(entry) => Some(entry.log_id.index),
             Write::Vote(_) | Write::Committed(_) | Write::Truncate { .. } | Write::Purge(_) => None,
         })
@@ -130,7 +127,7 @@ impl Disk {
 
     /// Sets whether the disk is full.
     pub(super) fn set_full(&self, is_full: bool) {
-        self.lock().is_full = is_full;
+        self.0.locked().is_full = is_full;
     }
 
     /// Opens the log for a new simulated process. Spawns a task that flushes the log until the process ends.
@@ -144,7 +141,7 @@ impl Disk {
                     group.push(next);
                 }
                 let (count, time, flaw) = {
-                    let mut inner = disk.lock();
+                    let mut inner = disk.0.locked();
                     (inner.pending.len(), flush_time(&mut inner.rng), inner.flaw)
                 };
                 if flaw == Flaw::EarlyAck {
@@ -152,7 +149,7 @@ impl Disk {
                 }
                 Runtime::sleep(time).await;
                 {
-                    let mut inner = disk.lock();
+                    let mut inner = disk.0.locked();
                     let written: Vec<_> = inner.pending.drain(..count).collect();
                     written.into_iter().for_each(|write| inner.flushed.apply(write));
                 }
@@ -164,11 +161,11 @@ impl Disk {
 
     /// Returns an entry as the process sees it, flushed or not.
     pub(super) fn entry(&self, index: u64) -> Option<Entry> {
-        self.lock().visible.entries.get(&index).cloned()
+        self.0.locked().visible.entries.get(&index).cloned()
     }
 
     pub(super) fn last_term(&self) -> Option<Term> {
-        self.lock().visible.vote.map(|vote| vote.leader_id.to_committed())
+        self.0.locked().visible.vote.map(|vote| vote.leader_id.to_committed())
     }
 }
 
@@ -185,7 +182,7 @@ pub(super) struct Log {
 
 impl Log {
     fn write(&self, write: Write) -> io::Result<()> {
-        let mut inner = self.disk.lock();
+        let mut inner = self.disk.0.locked();
         if inner.is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -211,7 +208,7 @@ impl RaftLogReader<TypeConfig> for Log {
             (Bound::Included(first), Bound::Excluded(end)) => first >= end,
             _ => false,
         };
-        let inner = self.disk.lock();
+        let inner = self.disk.0.locked();
         Ok(if is_empty {
             Vec::new()
         } else {
@@ -220,7 +217,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.disk.lock().visible.vote)
+        Ok(self.disk.0.locked().visible.vote)
     }
 }
 
@@ -228,7 +225,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let inner = self.disk.lock();
+        let inner = self.disk.0.locked();
         let last = inner.visible.entries.values().next_back().map(|entry| entry.log_id());
         Ok(LogState { last_purged_log_id: inner.visible.purged, last_log_id: last.or(inner.visible.purged) })
     }
@@ -247,7 +244,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.disk.lock().visible.committed)
+        Ok(self.disk.0.locked().visible.committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>

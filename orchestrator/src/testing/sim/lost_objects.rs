@@ -9,7 +9,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
@@ -18,7 +18,7 @@ use scheduling::{Command, Corpus, Priority, RulesetState, State};
 use store::keys;
 use testkit::Rng;
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, RulesetKey,
+    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, Lock as _, RulesetKey,
     RulesetVersion, SegmentOrdinal,
 };
 
@@ -71,7 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
     loop {
         Runtime::sleep(rng.millis(500, 2_500)).await;
         let commands = shared.cluster.with_state(|state| {
-            let mut contents = shared.storage.lock();
+            let mut contents = shared.storage.0.locked();
             let mut commands = maintain_hunt(state, &shared);
             if Instant::now() < end {
                 contents.change(&mut rng);
@@ -126,10 +126,6 @@ fn maintain_hunt(state: &State, shared: &Shared) -> Vec<Command> {
 }
 
 impl Storage {
-    fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Simulates a job and returns the messages that the worker would send. Returns `None` if the job is not for this
     /// corpus.
     pub(super) fn work(
@@ -148,7 +144,7 @@ impl Storage {
         let wire_lease = Some(lease.into());
         match job {
             Job::Scan(scan) if is_ours(&scan.corpus) => {
-                let (segment, mut contents) = (scan.segment.as_ref().unwrap(), self.lock());
+                let (segment, mut contents) = (scan.segment.as_ref().unwrap(), self.0.locked());
                 let results = scan.targets.iter().map(|target| {
                     let (ruleset_id, to) = (target.ruleset_id, target.to.as_ref().unwrap().number);
                     let verdict = Some(contents.scan(corpus, segment, target, lease));
@@ -165,7 +161,7 @@ impl Storage {
             }
             Job::List(list) if is_ours(&list.corpus) => {
                 let append =
-                    v1::AppendSegments { request: request(), lease: wire_lease, ..self.lock().list(corpus, lease) };
+                    v1::AppendSegments { request: request(), lease: wire_lease, ..self.0.locked().list(corpus, lease) };
                 let mut settle =
                     v1::SettleListing { request: request(), lease: wire_lease, ask: 1, ..Default::default() };
                 settle.result.replace(v1::settle_listing::Result::Done(v1::Skipped::default()));
@@ -182,14 +178,14 @@ impl Storage {
             && corpus.key.as_ref().is_some_and(|key| key.tenant == TENANT)
         {
             let key = keys::identities(&corpus_key().tenant, &segment.manifest().unwrap());
-            self.lock().objects.insert(key, Vec::new());
+            self.0.locked().objects.insert(key, Vec::new());
         }
     }
 
     /// Returns whether all losses have been repaired. Every needed object must exist. A file must have a current
     /// finding if and only if the file still exists.
     pub(super) fn is_repaired(&self, state: &State) -> bool {
-        let contents = self.lock();
+        let contents = self.0.locked();
         let Some((id, corpus)) = find_corpus(state) else { return false };
         if !contents.damaged(state).is_empty() {
             return false;

@@ -40,11 +40,7 @@ mod work_stealing;
 mod worker;
 mod world;
 
-use std::{
-    panic,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{panic, sync::Arc, time::Duration};
 
 use disk::Flaw;
 pub use runtime::Runtime;
@@ -66,10 +62,6 @@ fn simulate_until(seed: u64, duration: Duration, flaw: Flaw, is_done: impl Fn() 
     let (cluster, inspected) = (Arc::clone(&world.cluster), Arc::clone(&world.cluster));
     runtime::run(seed, runtime::until(is_done, world.run(duration)), move |owner| inspected.inspect(owner));
     cluster.trace()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn run_part(part: u64) {

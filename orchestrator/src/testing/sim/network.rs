@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -19,6 +19,7 @@ use openraft::{
     },
 };
 use testkit::Rng;
+use types::Lock as _;
 
 use super::runtime::Runtime;
 use crate::raft::{Raft, Snapshot, TypeConfig, Vote};
@@ -45,42 +46,38 @@ impl Network {
         Self(Arc::new(Mutex::new(Inner { running, cut, loss_permille: 0, max_latency_ms: 2, rng })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn join(&self, member: u64, raft: Raft) {
-        self.lock().running.insert(member, raft);
+        self.0.locked().running.insert(member, raft);
     }
 
     pub(super) fn leave(&self, member: u64) {
-        let raft = self.lock().running.remove(&member);
+        let raft = self.0.locked().running.remove(&member);
         drop(raft);
     }
 
     pub(super) fn cut(&self, from: u64, to: u64) {
-        self.lock().cut.insert((from, to));
+        self.0.locked().cut.insert((from, to));
     }
 
     pub(super) fn is_connected(&self, one: u64, other: u64) -> bool {
-        let inner = self.lock();
+        let inner = self.0.locked();
         !inner.cut.contains(&(one, other)) && !inner.cut.contains(&(other, one))
     }
 
     pub(super) fn degrade(&self, loss_permille: u64, max_latency_ms: u64) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         (inner.loss_permille, inner.max_latency_ms) = (loss_permille, max_latency_ms);
     }
 
     pub(super) fn heal(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         inner.cut.clear();
         (inner.loss_permille, inner.max_latency_ms) = (0, 2);
     }
 
     /// Returns the latency of one message, or `None` if it is lost.
     pub(super) fn delay(&self, from: u64, to: u64) -> Option<Duration> {
-        let mut inner = self.lock();
+        let mut inner = self.0.locked();
         let (loss_permille, max_latency_ms) = (inner.loss_permille, inner.max_latency_ms);
         let is_lost = inner.rng.below(1_000) < loss_permille || inner.cut.contains(&(from, to));
         (!is_lost).then(|| inner.rng.millis(0, max_latency_ms))
@@ -95,7 +92,7 @@ impl Network {
     }
 
     fn raft(&self, member: u64) -> Option<Raft> {
-        self.lock().running.get(&member).cloned()
+        self.0.locked().running.get(&member).cloned()
     }
 }
 

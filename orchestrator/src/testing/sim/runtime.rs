@@ -11,7 +11,7 @@ use std::{
     mem,
     ops::{Add, AddAssign, Sub, SubAssign},
     pin::{Pin, pin},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
@@ -19,6 +19,7 @@ use std::{
 use openraft::{async_runtime::AsyncRuntime, impls::TokioRuntime, rt::deterministic_rng::DeterministicRng};
 use testkit::Rng;
 use tokio::sync::oneshot;
+use types::Lock as _;
 
 /// The simulated runtime. openraft's random numbers also come from the seed.
 pub type Runtime = DeterministicRng<VirtualRuntime>;
@@ -133,7 +134,7 @@ struct TaskWaker {
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner).insert(self.task);
+        self.ready.locked().insert(self.task);
     }
 }
 
@@ -141,7 +142,7 @@ impl Wake for TaskWaker {
 fn step<F: Future>(main: Pin<&mut F>, done: &mut Option<F::Output>) {
     let ready = with(|executor| Arc::clone(&executor.ready));
     let next = {
-        let mut ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ready = ready.locked();
         let position = with(|executor| executor.rng.below(ready.len().max(1) as u64));
         let next = usize::try_from(position).ok().and_then(|position| ready.iter().nth(position).copied());
         next.inspect(|task| {

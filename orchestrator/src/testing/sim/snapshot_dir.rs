@@ -7,8 +7,10 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
+
+use types::Lock as _;
 
 use super::tally;
 use crate::raft::snapshot::{Faults, SnapshotDir};
@@ -55,26 +57,22 @@ impl FaultyDir {
 
     /// Makes every snapshot fail with `fault` until the next crash. Raft stops at the first failure.
     pub(super) fn fail(&self, fault: Fault) {
-        self.lock().fault = Some(fault);
+        self.inner.locked().fault = Some(fault);
     }
 
     pub(super) fn crash(&self) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.locked();
         inner.fault = None;
         if let Some((path, bytes)) = inner.torn.take() {
             fs::write(path, bytes).unwrap();
             tally::count(TORN);
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Faults for FaultyDir {
     fn before_rename(&self, temporary: &Path) -> io::Result<()> {
-        let fault = self.lock().fault;
+        let fault = self.inner.locked().fault;
         match fault {
             Some(Fault::Full) => {
                 tally::count(FULL);
@@ -83,7 +81,7 @@ impl Faults for FaultyDir {
             Some(Fault::Torn { percent }) => {
                 let mut bytes = fs::read(temporary)?;
                 bytes.truncate(bytes.len() * percent / 100);
-                self.lock().torn = Some((temporary.to_owned(), bytes));
+                self.inner.locked().torn = Some((temporary.to_owned(), bytes));
                 Err(io::Error::other("the process dies"))
             }
             Some(Fault::Renamed) | None => Ok(()),
@@ -91,7 +89,7 @@ impl Faults for FaultyDir {
     }
 
     fn after_rename(&self) -> io::Result<()> {
-        if self.lock().fault != Some(Fault::Renamed) {
+        if self.inner.locked().fault != Some(Fault::Renamed) {
             return Ok(());
         }
         tally::count(RENAMED);

@@ -8,13 +8,13 @@ use std::{
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use scheduling::{Command, HuntState, Priority};
 use testkit::Rng;
-use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, Tenant};
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Lock as _, Name, RulesetKey, Tenant};
 
 use super::{
     cluster::{Cluster, Host},
     disk::Flaw,
     incremental::{self, Bucket},
-    lock, lost_objects, maintenance,
+    lost_objects, maintenance,
     mounts::Mounts,
     network::Network,
     runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw},
@@ -48,7 +48,7 @@ impl Shared {
     }
 
     pub(super) fn mounts(&self) -> MutexGuard<'_, Mounts> {
-        lock(&self.mounts)
+        self.mounts.locked()
     }
 }
 

@@ -21,7 +21,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, thread, time::Duration
 use download::Buffer;
 use hashing::{LANES, Lanes};
 use tracing::warn;
-use types::CorpusId;
+use types::{CorpusId, Lock as _};
 
 use super::{Queue, QueueState, Task};
 use crate::stall::Call;
@@ -136,7 +136,7 @@ impl QueueState {
 impl Queue {
     /// Returns whether the pool uses lanes, and a file of `task` could share them with another.
     pub(super) fn has_lanes_for(&self, task: &Task) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         let group = state.turns.group_of(task);
         let corpus_tasks = state.tasks.iter().filter(|other| state.turns.group_of(other) == group).count();
         state.unhashed.lanes.is_some() && (task.files.manifest.files.len() > 1 || corpus_tasks > 1)
@@ -147,7 +147,7 @@ impl Queue {
         if files.is_empty() {
             return;
         }
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         // Under this lock, a file cannot become unready while a batch is being taken.
         files.iter_mut().for_each(Unhashed::hold_back_copies);
         state.unhashed.files.extend(files);

@@ -18,7 +18,7 @@ use scanner::{
 };
 use tempfile::TempDir;
 use testkit::{Rng, eventually};
-use types::{ContentHashes, CorpusId, Digest, FileOrdinal, LeaseId, Tenant};
+use types::{ContentHashes, CorpusId, Digest, FileOrdinal, LeaseId, Lock as _, Tenant};
 
 use super::{Changed, Due, TURN_BYTES, Turn, Unhashed};
 use crate::{
@@ -54,7 +54,7 @@ struct Job {
 impl Scene {
     fn new() -> Self {
         let queue = Arc::new(Queue::new(Buffer::new(1 << 20)));
-        queue.lock().unhashed.lanes = Some(Lanes::forced().with_break_even(2));
+        queue.state.locked().unhashed.lanes = Some(Lanes::forced().with_break_even(2));
         let seat = Seat::new(Role::Regular, Arc::clone(&queue));
         let pool = Handle { queue, prefilter: true, memory: SegmentMemory::new(1) };
         Self { pool, seat, dir: tempfile::tempdir().unwrap() }
@@ -132,12 +132,12 @@ impl Scene {
     }
 
     fn due(&self) -> Option<Due> {
-        self.pool.queue.lock().due_hashes(&self.pool.queue.buffer)
+        self.pool.queue.state.locked().due_hashes(&self.pool.queue.buffer)
     }
 
     /// Returns the number of bytes that each file in the backlog has yet to hash.
     fn backlog(&self) -> Vec<usize> {
-        let state = self.pool.queue.lock();
+        let state = self.pool.queue.state.locked();
         state.unhashed.files.iter().map(|file| usize::try_from(file.remaining_bytes()).unwrap()).collect()
     }
 

@@ -18,7 +18,7 @@ use futures::FutureExt as _;
 use store::OutageRetries;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use types::{Exception, FileOrdinal};
+use types::{Exception, FileOrdinal, Lock as _};
 
 use super::{
     State, Task, Work,
@@ -170,7 +170,7 @@ impl Task {
             (_, Some(access)) => &access.runtime,
             (_, None) => return,
         };
-        let State { queue, downloads, .. } = &mut *self.lock();
+        let State { queue, downloads, .. } = &mut *self.state.locked();
         let Downloads { slots, space_retries, outage_retries, share, started_prefix, .. } = downloads;
         if slots.is_empty() {
             return;
@@ -223,7 +223,7 @@ impl Task {
         if let Some(all_space) = all_space {
             claim.hold(all_space);
         }
-        self.lock().downloads.finish(file, Arrival { downloaded, claim, at: Instant::now() });
+        self.state.locked().downloads.finish(file, Arrival { downloaded, claim, at: Instant::now() });
         if let Some(pool) = pool.upgrade() {
             pool.download_ended(&self);
         }
@@ -249,7 +249,7 @@ impl Task {
         if let Some(all_space) = all_space {
             return bucket.download_container_into(entry, all_space).await;
         }
-        let is_overtaking = pool.upgrade().is_some_and(|pool| pool.lock().is_overtaking(self));
+        let is_overtaking = pool.upgrade().is_some_and(|pool| pool.state.locked().is_overtaking(self));
         let (file, allocation) =
             bucket.download_container(entry, self.files.scans_large_files(), is_overtaking).await?;
         claim.hold(allocation);

@@ -1,6 +1,6 @@
 //! Holds back the files of a directory that has hung, and repeats the scans that the hang has spoilt.
 
-use types::FileOrdinal;
+use types::{FileOrdinal, Lock as _};
 
 use super::Task;
 use crate::{origin::Origin, stall::Activity};
@@ -24,7 +24,7 @@ impl Task {
 
     /// Requeues a file whose scan failed after a wait for the storage. Returns `false` if it has had too many retries.
     pub(in crate::pool) fn retry_after_hang(&self, pass: usize, file: FileOrdinal) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let retries = state.hang_retries.entry(file).or_default();
         if *retries == MAX_HANG_RETRIES {
             return false;

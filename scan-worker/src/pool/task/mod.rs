@@ -16,12 +16,12 @@ pub use temp_space::TempAccess;
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use scanner::wire::{CompileFailure, MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 use tokio::sync::oneshot;
-use types::{FileOrdinal, LeaseId, Tenant};
+use types::{FileOrdinal, LeaseId, Lock as _, Tenant};
 
 use super::{
     files::SegmentFiles,
@@ -218,7 +218,7 @@ impl Task {
             state: Mutex::new(state),
         });
         task.store_reused(reused);
-        task.finish_if_done(&mut task.lock());
+        task.finish_if_done(&mut task.state.locked());
         (task, result)
     }
 
@@ -228,7 +228,7 @@ impl Task {
         if !self.may_start() {
             return None;
         }
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let State { queue, downloads, .. } = &mut *state;
         let index = queue.iter().position(|work| self.is_ready(work, downloads))?;
         // With several entries, a file may be queued again, and must then be downloaded again.
@@ -247,7 +247,7 @@ impl Task {
 
     /// Returns whether any files are neither in flight nor stolen.
     pub(super) fn has_queued_files(&self) -> bool {
-        !self.lock().queue.is_empty()
+        !self.state.locked().queue.is_empty()
     }
 
     /// Returns whether [`Self::take_batch`] would return a batch.
@@ -255,13 +255,13 @@ impl Task {
         if !self.may_start() {
             return false;
         }
-        let state = self.lock();
+        let state = self.state.locked();
         state.queue.iter().any(|work| self.is_ready(work, &state.downloads))
     }
 
     /// Returns whether queued files may be waiting for a download or for temporary space.
     pub(super) fn awaits_downloads(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         !state.queue.is_empty() && state.downloads.is_used()
     }
 
@@ -270,7 +270,7 @@ impl Task {
     }
 
     pub(super) fn has_files_in_flight(&self) -> bool {
-        self.lock().in_flight > 0
+        self.state.locked().in_flight > 0
     }
 
     fn dispatch(self: &Arc<Self>, state: &mut State, pass: usize, files: Vec<FileOrdinal>, isolated: bool) -> Batch {
@@ -313,14 +313,14 @@ impl Task {
 
     /// Requeues files that were not started, or whose results were lost when a scanner died.
     pub(super) fn requeue(&self, pass: usize, files: Vec<FileOrdinal>) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.in_flight -= files.len();
         state.push_front(Work::Files { pass, files: files.into() });
         self.finish_if_done(&mut state);
     }
 
     pub(super) fn retry_isolated(&self, pass: usize, file: FileOrdinal) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.in_flight -= 1;
         state.push_front(Work::Isolated { pass, file });
         self.finish_if_done(&mut state);
@@ -331,7 +331,7 @@ impl Task {
     /// If a scan with several rulesets timed out, crashed or produced too many findings in archive members, the file is
     /// retried with each ruleset separately. One ruleset's bad rule then does not affect the others.
     pub(super) fn record_results(&self, pass: usize, results: Vec<FileResult>) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.in_flight -= results.len();
         for result in results {
             if result.outcome.may_be_caused_by_rules() && result.pass_targets.len() > 1 {
@@ -346,7 +346,7 @@ impl Task {
     /// Marks the rulesets that do not compile as failed, and continues scanning with the other rulesets.
     pub(super) fn rules_failed(&self, batch: Batch, failures: &[CompileFailure]) {
         let Batch { task: _, pass, pass_targets, program, files, isolated: _, downloads: _, space: _ } = batch;
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.in_flight -= files.len();
         if failures.len() >= pass_targets.len() && pass_targets.len() > 1 {
             // The rulesets may fail to compile only in combination, so try each separately.
@@ -367,7 +367,7 @@ impl Task {
     /// Handles a scanner that crashed or hung while compiling this batch's program.
     pub(super) fn load_crashed(&self, batch: Batch, reason: &str) {
         let Batch { task: _, pass, pass_targets, program: _, files, isolated: _, downloads: _, space: _ } = batch;
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.in_flight -= files.len();
         state.passes[pass].load_crashes += 1;
         if state.passes[pass].load_crashes < MAX_LOAD_CRASHES {
@@ -385,7 +385,7 @@ impl Task {
 
     /// Ends the task with a transient failure.
     pub(super) fn fail_transient(&self, reason: String) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.clear_queue();
         state.steals.clear();
         state.result.transient_failure.get_or_insert(reason);
@@ -394,7 +394,7 @@ impl Task {
 
     /// Stops handing out files and discards the result.
     pub(super) fn cancel(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.clear_queue();
         state.steals.clear();
         state.done = None;
@@ -406,7 +406,7 @@ impl Task {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.lock().done.is_none()
+        self.state.locked().done.is_none()
     }
 
     fn finish_if_done(&self, state: &mut State) {
@@ -417,11 +417,6 @@ impl Task {
         {
             let _ = done.send(std::mem::take(&mut state.result));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic in a pool thread ends the process. Until then, the other threads can continue.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

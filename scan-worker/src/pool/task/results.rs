@@ -7,7 +7,9 @@ use std::{
 
 use content_index::Signature;
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, RuleFailure};
-use types::{ArchiveProblem, ContentHashes, Decision, Digest, Exception, FileOrdinal, FileVerdict, ScanFacts};
+use types::{
+    ArchiveProblem, ContentHashes, Decision, Digest, Exception, FileOrdinal, FileVerdict, Lock as _, ScanFacts,
+};
 
 use super::{PassTarget, State, Task};
 use crate::{
@@ -143,7 +145,7 @@ impl Task {
     /// was not requested.
     pub(in crate::pool) fn record_signature(&self, file: FileOrdinal, encoded: &[u8]) {
         if let Some(signature) = self.decode_signature(file, encoded) {
-            self.lock().result.signatures.insert(file, signature);
+            self.state.locked().result.signatures.insert(file, signature);
         }
     }
 
@@ -159,7 +161,7 @@ impl Task {
     /// Records that a file reuses a result, and returns its outcome.
     pub(in crate::pool) fn reuse(&self, ReusedFile { file, result }: ReusedFile) -> FileOutcome {
         self.record_signature(file, &result.signature);
-        self.lock().result.reused.insert(file);
+        self.state.locked().result.reused.insert(file);
         result.outcome(self.files.size(file))
     }
 
@@ -169,27 +171,27 @@ impl Task {
         for reused in files {
             let (file, pass_targets) = (reused.file, Arc::clone(&reuse.pass_targets));
             let outcome = self.reuse(reused);
-            self.lock().store_result(FileResult { file, pass_targets, outcome }, self);
+            self.state.locked().store_result(FileResult { file, pass_targets, outcome }, self);
         }
     }
 
     pub(in crate::pool) fn record_touched(&self, file: FileOrdinal) {
-        self.lock().result.touched.insert(file);
+        self.state.locked().result.touched.insert(file);
     }
 
     pub(in crate::pool) fn record_copy(&self, file: FileOrdinal, sha256: Digest, copied: Copied) {
-        self.lock().result.copies.insert((file, sha256), copied);
+        self.state.locked().result.copies.insert((file, sha256), copied);
     }
 
     /// Requeues a file that changed while it was scanned. The next attempt scans a private copy.
     pub(in crate::pool) fn retry_with_copy(&self, pass: usize, file: FileOrdinal) {
-        self.lock().result.unstable.insert(file);
+        self.state.locked().result.unstable.insert(file);
         self.requeue(pass, vec![file]);
     }
 
     /// Splits `files` into those that must be copied and those that can be opened in place.
     pub(in crate::pool) fn split_unstable(&self, files: &[FileOrdinal]) -> (Vec<FileOrdinal>, Vec<FileOrdinal>) {
-        let state = self.lock();
+        let state = self.state.locked();
         files.iter().partition(|file| state.result.unstable.contains(file))
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use corpus::MemberIdentity;
 use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
-use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal};
+use types::{ArchiveReport, BASE_SEGMENT_BYTES, ContentHashes, FileOrdinal, Lock as _};
 
 use super::{Batch, Downloads, FileOutcome, FileResult, PassState, PassTarget, Program, State, Task, Work};
 use crate::{
@@ -76,7 +76,7 @@ impl Task {
     /// Returns the number of bytes to scan in the queued files. Excludes files that are being scanned or have been
     /// stolen, and downloads that are not worth repeating.
     pub(in crate::pool) fn queued_weight(&self) -> u64 {
-        let state = self.lock();
+        let state = self.state.locked();
         let files = state.queue.iter().filter_map(|queued| match queued {
             Work::Files { files, .. } => Some(files),
             Work::Isolated { .. } => None,
@@ -96,7 +96,7 @@ impl Task {
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let with_signatures = |percent: u8| STOLEN_SIGNATURE_BYTES * 100 / u64::from(percent);
         let weight = weight.min(self.files.index_percent.map_or(BASE_SEGMENT_BYTES, with_signatures));
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let State { queue, downloads, .. } = &mut *state;
         let Work::Files { pass, files: queued } = queue.back_mut()? else { return None };
         let (pass, mut files, mut taken) = (*pass, VecDeque::new(), 0_u64);
@@ -123,7 +123,7 @@ impl Task {
     /// Records the results from a worker that stole files. Ignores a result if a local scanner has already reclaimed
     /// the file, or if it lacks a signature that the task needs. Returns the number of results recorded.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };
         let mut steal = state.steals.remove(index);
         let mut pending: BTreeSet<_> = steal.files.iter().copied().collect();
@@ -163,11 +163,11 @@ impl Task {
     /// Takes stolen files back for a local scanner. Prefers files that another worker returned without a result.
     /// Otherwise takes the files that were stolen first, because their worker is the most likely to have failed.
     pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
-        let has_steals = !self.lock().steals.is_empty();
+        let has_steals = !self.state.locked().steals.is_empty();
         if !has_steals || !self.may_start() {
             return None;
         }
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);
         if state.downloads.is_used() && index < state.steals.len() {
             // Objects must pass through the queue to be downloaded.

@@ -136,7 +136,7 @@ impl Task {
     pub(in crate::pool) fn retry_with_space(&self, pass: usize, file: FileOrdinal, retry: SpaceRetry) {
         // An oversized download takes a share itself, and waiting for a second one could deadlock.
         let retry = if self.is_oversized_object(file) { SpaceRetry::Alone } else { retry };
-        self.lock().downloads.require_space(file, retry, self.files.manifest.files.len());
+        self.state.locked().downloads.require_space(file, retry, self.files.manifest.files.len());
         self.requeue(pass, vec![file]);
     }
 

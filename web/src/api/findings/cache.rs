@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use tokio::{
     task::{JoinSet, spawn_blocking},
     time::Instant,
 };
-use types::Tenant;
+use types::{Lock as _, Tenant};
 
 use super::{
     export_queue::ExportQueue, history::History, indexer::Indexer, scan_cache::ScanCache, version_cache::VersionCache,
@@ -66,7 +66,7 @@ impl Indexes {
     }
 
     pub(super) fn tenant(&self, tenant: &Tenant) -> Arc<TenantCache> {
-        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.tenants.locked();
         if tenants.len() >= MAX_OPEN_TENANTS && !tenants.contains_key(tenant) {
             let unused = tenants.iter().filter(|(_, (_, cache))| Arc::strong_count(cache) == 1);
             if let Some(oldest) = unused.min_by_key(|(_, (used, _))| *used).map(|(tenant, _)| tenant.clone()) {

@@ -7,7 +7,7 @@
 use std::{
     collections::HashMap,
     convert::Infallible,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use axum::response::{
 use futures::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use types::Name;
+use types::{Lock as _, Name};
 
 use super::{
     types::{HuntEvent, HuntState},
@@ -44,7 +44,7 @@ pub(super) struct Streams(Mutex<HashMap<Name, Arc<()>>>);
 
 impl Streams {
     fn open(&self, user: &Name) -> Result<Arc<()>, ApiError> {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.0.locked();
         users.retain(|_, streams| Arc::strong_count(streams) > 1);
         let streams = users.entry(user.clone()).or_default();
         if Arc::strong_count(streams) > MAX_STREAMS_PER_USER {

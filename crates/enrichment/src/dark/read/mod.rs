@@ -8,7 +8,7 @@ mod batch_size;
 
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -17,7 +17,7 @@ use std::{
 use futures::future::join;
 use tokio::time::Instant;
 use tracing::{info, warn};
-use types::Name;
+use types::{Lock as _, Name};
 
 use self::batch_size::BatchSize;
 use super::{
@@ -81,11 +81,11 @@ impl DarkRead {
 
     /// Returns the percentages in effect.
     pub fn percentages(&self) -> Percentages {
-        *self.percentages.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.percentages.locked()
     }
 
     pub(super) fn set_percentages(&self, new: Percentages) {
-        let old = std::mem::replace(&mut *self.percentages.lock().unwrap_or_else(PoisonError::into_inner), new);
+        let old = std::mem::replace(&mut *self.percentages.locked(), new);
         self.series.compare_percent.set(new.compare);
         self.series.live_percent.set(new.live);
         if old != new {
@@ -208,7 +208,7 @@ impl DarkRead {
     }
 
     fn may_log(&self, outcome: Outcome) -> bool {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner).allow(outcome, Instant::now())
+        self.samples.locked().allow(outcome, Instant::now())
     }
 
     fn count(&self, outcome: Outcome, keys: usize) {

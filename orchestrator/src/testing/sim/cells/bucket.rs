@@ -21,9 +21,9 @@ use object_store::{
 use openraft::async_runtime::AsyncRuntime as _;
 use store::{Store, keys};
 use testkit::Rng;
-use types::Timestamp;
+use types::{Lock as _, Timestamp};
 
-use crate::testing::sim::{cluster::wall_clock, lock, runtime::Runtime};
+use crate::testing::sim::{cluster::wall_clock, runtime::Runtime};
 
 #[derive(Clone, Debug)]
 pub(super) struct Bucket(Arc<Mutex<Contents>>);
@@ -68,20 +68,20 @@ impl Bucket {
     }
 
     pub(super) fn write(&self, key: &str, bytes: Bytes) {
-        let mut contents = lock(&self.0);
+        let mut contents = self.0.locked();
         contents.writes += 1;
         let object = Object { bytes, written_at: wall_clock(), etag: contents.writes.to_string() };
         contents.objects.insert(key.to_owned(), object);
     }
 
     fn object(&self, key: &str) -> Option<Object> {
-        lock(&self.0).objects.get(key).cloned()
+        self.0.locked().objects.get(key).cloned()
     }
 
     /// Simulates the latency of one request or response.
     async fn delay(&self) {
         let time = {
-            let rng = &mut lock(&self.0).rng;
+            let rng = &mut self.0.locked().rng;
             if rng.one_in(200) { rng.millis(20, 300) } else { rng.millis(0, 3) }
         };
         Runtime::sleep(time).await;
@@ -151,7 +151,7 @@ impl ObjectStore for Bucket {
             let bucket = bucket.clone();
             async move {
                 bucket.delay().await;
-                lock(&bucket.0).objects.remove(location.as_ref());
+                bucket.0.locked().objects.remove(location.as_ref());
                 Ok(location)
             }
         };
@@ -162,7 +162,7 @@ impl ObjectStore for Bucket {
         let (bucket, prefix) = (self.clone(), prefix.map(|prefix| format!("{prefix}/")).unwrap_or_default());
         let listing = async move {
             bucket.delay().await;
-            let contents = lock(&bucket.0);
+            let contents = bucket.0.locked();
             let objects = contents.objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
             stream::iter(objects.map(|(key, object)| Ok(object.meta(key))).collect::<Vec<_>>())
         };

@@ -13,7 +13,7 @@ use store::Store;
 use testkit::Rng;
 use tokio::sync::oneshot;
 use tonic::Status;
-use types::Name;
+use types::{Lock as _, Name};
 
 use super::bucket::Bucket;
 use crate::{
@@ -30,7 +30,6 @@ use crate::{
     testing::sim::{
         cluster::{Cluster, Process, wall_clock},
         disk::Flaw,
-        lock,
         network::Network,
         runtime::{Runtime, spawn_for},
         tally,
@@ -82,14 +81,14 @@ impl Cell {
         self.cluster.start(member, move |process| {
             let store = cell.bucket.open(cell.name.as_str());
             let services = Arc::new(cell.create_services(member, process, store.clone()));
-            lock(&cell.services).insert(member, Arc::clone(&services));
+            cell.services.locked().insert(member, Arc::clone(&services));
             spawn_for(member, import_revocations(Arc::clone(&services)));
             spawn_for(member, collect_garbage(services, store));
         });
     }
 
     pub(super) fn crash(&self, member: u64) {
-        lock(&self.services).remove(&member);
+        self.services.locked().remove(&member);
         self.cluster.crash(member);
     }
 
@@ -112,9 +111,9 @@ impl Cell {
 
     /// Returns a member that considers itself the leader. That member may already have been deposed.
     pub(super) fn leader(&self) -> Option<u64> {
-        let services = lock(&self.services);
+        let services = self.services.locked();
         let leaders = services.iter().filter(|(_, services)| services.replica.raft.is_leader());
-        lock(&self.rng).try_pick(&leaders.map(|(member, _)| *member).collect::<Vec<_>>())
+        self.rng.locked().try_pick(&leaders.map(|(member, _)| *member).collect::<Vec<_>>())
     }
 
     /// Simulates an RPC by running `serve` in a leader's process. `extra_delay` is added to the request's network
@@ -138,7 +137,7 @@ impl Cell {
             let network = cell.cluster.network.clone();
             network.transmit(caller, member).await;
             Runtime::sleep(extra_delay).await;
-            let Some(services) = lock(&cell.services).get(&member).cloned() else { return };
+            let Some(services) = cell.services.locked().get(&member).cloned() else { return };
             spawn_for(member, async move {
                 let result = serve(services).await;
                 network.transmit(member, caller).await;

@@ -7,10 +7,11 @@ use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use site::Reply;
 use testkit::Rng;
 use tonic::Status;
+use types::Lock as _;
 
 use crate::{
     raft::Instant,
-    testing::sim::{cluster::wall_clock, lock, runtime::Runtime},
+    testing::sim::{cluster::wall_clock, runtime::Runtime},
 };
 
 pub(super) struct Clock;
@@ -42,14 +43,14 @@ impl SiteStore {
     }
 
     async fn transmit(&self) -> Result<(), Status> {
-        let time = lock(&self.rng).millis(0, 10);
+        let time = self.rng.locked().millis(0, 10);
         Runtime::sleep(time).await;
-        if lock(&self.rng).one_in(200) { Err(Status::unavailable("the connection was reset")) } else { Ok(()) }
+        if self.rng.locked().one_in(200) { Err(Status::unavailable("the connection was reset")) } else { Ok(()) }
     }
 
     async fn request<T>(&self, serve: impl FnOnce(&mut BTreeMap<String, Vec<u8>>) -> T) -> Result<T, Status> {
         self.transmit().await?;
-        let response = serve(&mut lock(&self.objects));
+        let response = serve(&mut self.objects.locked());
         self.transmit().await?;
         Ok(response)
     }

@@ -10,13 +10,14 @@ use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Me
 use scheduling::FindingsObject;
 use store::keys;
 use types::{
-    CorpusId, CorpusKey, Digest, Exception, FileOrdinal, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant,
+    CorpusId, CorpusKey, Digest, Exception, FileOrdinal, LeaseId, Lock as _, RulesetKey, RulesetVersion,
+    SegmentOrdinal, Tenant,
 };
 
 use super::objects::Objects;
 use crate::testing::sim::{
     cluster::Cluster,
-    identities, lock,
+    identities,
     verdicts::{Files, is_match, is_too_large},
     worker::{JobContext, Workload},
 };
@@ -69,7 +70,7 @@ impl Workload for Jobs {
             Job::List(job) => self.list(&job, context, &mut output),
             job => panic!("a worker without capabilities got {job:?}"),
         };
-        lock(&self.outputs).insert(context.lease, output);
+        self.outputs.locked().insert(context.lease, output);
         let rng = &mut context.rng;
         let duration = if rng.one_in(30) { rng.millis(4_000, 8_000) } else { rng.millis(5, 600) };
         (if is_slowed { SLOW_SCAN } else { duration }, identities::report(messages, level))
@@ -80,8 +81,8 @@ impl Workload for Jobs {
     }
 
     fn finish(&self, lease: LeaseId) {
-        let output = lock(&self.outputs).remove(&lease).unwrap();
-        lock(&self.objects).write(self.cell, lease, output);
+        let output = self.outputs.locked().remove(&lease).unwrap();
+        self.objects.locked().write(self.cell, lease, output);
     }
 }
 
@@ -93,13 +94,13 @@ impl Jobs {
     /// Slows down a tenant's future scans. When the tenant moves to another cell, these scans will outlast the drain
     /// phase.
     pub(super) fn slow_down(&self, tenant: Option<Tenant>) {
-        *lock(&self.slow_tenant) = tenant;
+        *self.slow_tenant.locked() = tenant;
     }
 
     fn is_slowed(&self, job: &Job) -> bool {
         let Job::Scan(scan) = job else { return false };
         let corpus = CorpusKey::try_from(scan.corpus.clone().unwrap().key.unwrap()).unwrap();
-        *lock(&self.slow_tenant) == Some(corpus.tenant)
+        *self.slow_tenant.locked() == Some(corpus.tenant)
     }
 
     fn list(&self, job: &v1::ListJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {
@@ -151,7 +152,7 @@ impl Jobs {
         // hashes only if it can read more files than before, and so has a different result.
         let hashes = keys::hashes(&segment.manifest().unwrap());
         let has_findings = output.iter().any(|key| key.ends_with(".parquet"));
-        if has_findings || !lock(&self.objects).is_committed(&hashes) {
+        if has_findings || !self.objects.locked().is_committed(&hashes) {
             output.push(hashes);
         }
         if has_findings || job.identity_level == 0 {

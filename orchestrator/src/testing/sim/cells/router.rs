@@ -12,12 +12,12 @@ use scheduling::{Command, Event, Priority};
 use site::Site;
 use testkit::Rng;
 use tonic::Status;
-use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, RulesetVersion, Tenant};
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Lock as _, Name, RulesetKey, RulesetVersion, Tenant};
 
 use super::cell::{Cell, Services};
 use crate::{
     proposer::rejection_status,
-    testing::sim::{lock, runtime::Runtime, tally},
+    testing::sim::{runtime::Runtime, tally},
 };
 
 const REDIRECTED: &str = "a stale router was redirected";
@@ -87,7 +87,7 @@ impl Router {
         };
         for event in self.write(&key.tenant, command).await.unwrap_or_default() {
             if let Event::RulesetPut { version, .. } = event {
-                let mut acknowledged = lock(&self.acknowledged);
+                let mut acknowledged = self.acknowledged.locked();
                 let newest = acknowledged.entry(key.clone()).or_insert(version);
                 *newest = version.max(*newest);
             }
@@ -97,7 +97,7 @@ impl Router {
     /// Reads a ruleset and checks that the result is not stale. The version must be at least as new as every version
     /// acknowledged before the read.
     async fn read(&mut self, key: RulesetKey) {
-        let Some(expected) = lock(&self.acknowledged).get(&key).copied() else { return };
+        let Some(expected) = self.acknowledged.locked().get(&key).copied() else { return };
         let wanted = key.clone();
         let serve = move |member: Arc<Services>| async move {
             member.replica.ensure_leader().await?;

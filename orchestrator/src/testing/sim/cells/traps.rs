@@ -5,8 +5,7 @@ use std::{fmt, sync::Mutex, time::Duration};
 use protocol::v1::MoveStep;
 use testkit::Rng;
 use tokio::sync::oneshot;
-
-use crate::testing::sim::lock;
+use types::Lock as _;
 
 pub(super) const TRAPS_PER_SEED: usize = 4;
 const FAULTS: [Fault; 4] =
@@ -85,14 +84,14 @@ impl Traps {
     /// Sets a trap for `call`. The returned channel receives the ID of the next controller that makes this call.
     pub(super) fn arm(&self, call: Call) -> oneshot::Receiver<u64> {
         let (sender, receiver) = oneshot::channel();
-        lock(&self.0).armed = Some((call, sender));
+        self.0.locked().armed = Some((call, sender));
         receiver
     }
 
     /// Triggers the pending fault if it targets `call`. Returns a delay to add to the request. The delay can far exceed
     /// the caller's timeout.
     pub(super) fn on_call(&self, call: Call, controller: u64) -> Duration {
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.locked();
         if let Some((_, sprung)) = inner.armed.take_if(|(armed, _)| *armed == call) {
             let _ = sprung.send(controller); // the receiver may have stopped waiting
             return Duration::ZERO;
@@ -101,7 +100,7 @@ impl Traps {
     }
 
     pub(super) fn heal(&self) {
-        lock(&self.0).delays_calls = false;
+        self.0.locked().delays_calls = false;
     }
 }
 

@@ -13,7 +13,7 @@ use scheduling::{CellCommand, Command, HuntState, Phase, State};
 use site::{Controller, Placement, Settings, Site, SiteFile};
 use tempfile::TempDir;
 use testkit::Rng;
-use types::{CorpusKey, Tenant};
+use types::{CorpusKey, Lock as _, Tenant};
 
 use super::{
     cell::Cell,
@@ -30,7 +30,6 @@ use crate::{
     testing::{
         fixtures::put_destination,
         sim::{
-            lock,
             network::Network,
             runtime::{Runtime, abort_tasks, spawn_for},
             tally,
@@ -97,8 +96,8 @@ impl World {
         for (index, cell) in cells.iter().enumerate() {
             let (history, objects, gated) = (Arc::clone(&history), Arc::clone(&objects), gated.clone());
             cell.cluster.observe(Box::new(move |step| {
-                lock(&history).check(index, step);
-                lock(&objects).observe(index, step);
+                history.locked().check(index, step);
+                objects.locked().observe(index, step);
                 gated.iter().for_each(|gated| gated.check(step));
             }));
             let skew_ms = -i64::from(rng.below_u32(5_000));
@@ -124,7 +123,7 @@ impl World {
         self.cells[0].cluster.network.heal();
         self.traps.heal();
         // Taking over at once is a fault too. Each takeover restarts the copy, so a throttled move may never end.
-        let faulty: Vec<u64> = CONTROLLERS.into_iter().filter(|id| lock(&self.takes_over_at_once)[id]).collect();
+        let faulty: Vec<u64> = CONTROLLERS.into_iter().filter(|id| self.takes_over_at_once.locked()[id]).collect();
         faulty.into_iter().for_each(|id| self.spawn_controller(id, false, rng.fork()));
         let is_idle = |placement: &Placement| placement.tenants.values().all(|placed| placed.open_move.is_none());
         let has_closed_moves = self.wait_for(CONVERGENCE_TIMEOUT, is_idle).await.is_some();
@@ -182,7 +181,7 @@ impl World {
 
     fn spawn_controller(&self, id: u64, takes_over_at_once: bool, mut rng: Rng) {
         abort_tasks(id);
-        lock(&self.takes_over_at_once).insert(id, takes_over_at_once);
+        self.takes_over_at_once.locked().insert(id, takes_over_at_once);
         let mut settings = Settings { revoke_after: Duration::from_millis(1_500), ..Settings::default() };
         if takes_over_at_once {
             settings.takeover_after = Duration::ZERO;
@@ -241,7 +240,7 @@ impl World {
         let (site, end) = (self.site(ADMINISTRATOR), Instant::now() + timeout);
         while Instant::now() < end {
             for (index, cell) in self.cells.iter().enumerate() {
-                cell.cluster.with_state(|state| lock(&self.objects).check(index, state));
+                cell.cluster.with_state(|state| self.objects.locked().check(index, state));
             }
             if let Some(placement) = site.placement().await.ok().flatten().filter(&condition) {
                 return Some(placement);

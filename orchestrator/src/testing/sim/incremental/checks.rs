@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use scheduling::{Corpus, Event, FindingsObject, State, Work, invariants::Step};
-use types::{CorpusId, FileOrdinal, SegmentOrdinal};
+use types::{CorpusId, FileOrdinal, Lock as _, SegmentOrdinal};
 
 use super::{Bucket, Contents, File, find_corpus, is_match};
-use crate::testing::sim::{lock, tally};
+use crate::testing::sim::tally;
 
 const MERGED: &str = "segments were merged";
 const OMITTED: &str = "a merge omitted expired files";
@@ -42,7 +42,7 @@ impl Bucket {
     /// If an invariant does not hold.
     pub(in crate::testing::sim) fn check(&self, step: &Step<'_>) {
         let Some((id, corpus)) = find_corpus(step.after) else { return };
-        let mut contents = lock(&self.0);
+        let mut contents = self.0.locked();
         for event in step.events {
             match *event {
                 Event::SegmentsAppended { corpus: of, .. } | Event::SegmentsMerged { corpus: of, .. } if of == id => {
@@ -60,7 +60,7 @@ impl Bucket {
     /// Returns whether the corpus has converged. The state must list exactly the files that exist, and no compaction or
     /// index job may remain.
     pub(in crate::testing::sim) fn has_converged(&self, state: &State) -> bool {
-        let contents = lock(&self.0);
+        let contents = self.0.locked();
         let Some((id, corpus)) = find_corpus(state) else { return false };
         let present = contents.present(corpus);
         let objects = state.coverage_of(id).flat_map(|(_, coverage)| coverage.findings());

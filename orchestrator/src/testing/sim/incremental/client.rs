@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use scheduling::{Command, CompactionCommand, Priority, RulesetState, State};
 use testkit::Rng;
-use types::{CorpusSelection, CorpusSpec, Digest, EventSource, IndexSpec, RulesetKey, Timestamp};
+use types::{CorpusSelection, CorpusSpec, Digest, EventSource, IndexSpec, Lock as _, RulesetKey, Timestamp};
 
 use super::{Bucket, Contents, TENANT, corpus_key, find_corpus};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     raft::Instant,
     testing::{
         fixtures::put_destination,
-        sim::{cluster::Cluster, lock, runtime::Runtime, tally},
+        sim::{cluster::Cluster, runtime::Runtime, tally},
     },
 };
 
@@ -37,13 +37,13 @@ pub(in crate::testing::sim) async fn run(
     end: Instant,
 ) {
     for _ in 0..rng.below(KEYS) {
-        lock(&bucket.0).change(&mut rng);
+        bucket.0.locked().change(&mut rng);
     }
     loop {
         Runtime::sleep(rng.millis(100, 1_200)).await;
         let is_changing = Instant::now() < end;
         for _ in 0..if is_changing { rng.below(3) } else { 0 } {
-            let key = lock(&bucket.0).change(&mut rng);
+            let key = bucket.0.locked().change(&mut rng);
             for _ in 0..rng.pick(&[0, 1, 1, 1, 2]) {
                 let delay = if rng.one_in(5) { rng.millis(0, 10_000) } else { rng.millis(0, 100) };
                 drop(Runtime::spawn(notify(Arc::clone(&cluster), Arc::clone(&bucket), key.clone(), delay))); // ends by itself
@@ -77,7 +77,7 @@ impl Contents {
 
 /// Sends a change event after `delay`. Retries on failure, as a real webhook sender would.
 async fn notify(cluster: Arc<Cluster>, bucket: Arc<Bucket>, key: Vec<u8>, delay: Duration) {
-    let current = || lock(&bucket.0).files.get(&key).copied();
+    let current = || bucket.0.locked().files.get(&key).copied();
     let original = current();
     Runtime::sleep(delay).await;
     let version = current();
@@ -92,7 +92,7 @@ async fn notify(cluster: Arc<Cluster>, bucket: Arc<Bucket>, key: Vec<u8>, delay:
                 async { handle.notify(corpus, Notice::Changed { changes, token_expires_at: None }).await?.await };
             if matches!(Runtime::timeout(NOTIFY_TIMEOUT, answer).await, Ok(Ok(Ok(())))) {
                 tally::count(ACKNOWLEDGED);
-                return cluster.with_state(|state| lock(&bucket.0).check_acknowledged(state, &key, version));
+                return cluster.with_state(|state| bucket.0.locked().check_acknowledged(state, &key, version));
             }
         }
         Runtime::sleep(Duration::from_secs(1)).await;

@@ -3,10 +3,10 @@
 
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, settle_job::Result as Outcome, worker_message::Message};
 use scheduling::State;
-use types::{CorpusKey, Digest, Exception, FileOrdinal, LeaseId, SegmentOrdinal};
+use types::{CorpusKey, Digest, Exception, FileOrdinal, LeaseId, Lock as _, SegmentOrdinal};
 
 use super::{Bucket, Contents, File, find_corpus, is_match};
-use crate::testing::sim::{identities, lock, verdicts::is_too_large, worker::JobContext};
+use crate::testing::sim::{identities, verdicts::is_too_large, worker::JobContext};
 
 impl Bucket {
     /// Simulates a job and returns the messages that the worker would send. Returns `None` if the job belongs to
@@ -20,7 +20,7 @@ impl Bucket {
         let (_, corpus) = find_corpus(state).filter(|(_, corpus)| corpus.key == corpus_of(job))?;
         let is_plain = matches!(job, Job::Scan(_) | Job::List(_));
         assert!(is_plain || context.capabilities.incremental, "a worker of an earlier release got {job:?}");
-        let mut contents = lock(&self.0);
+        let mut contents = self.0.locked();
         let messages = match job {
             Job::Scan(job) => vec![contents.scan(job, context)],
             Job::List(job) => contents.list(corpus, job, context),

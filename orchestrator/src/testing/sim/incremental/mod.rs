@@ -22,12 +22,9 @@ use std::{
 };
 
 use scheduling::{Corpus, FindingsObject, State};
-use types::{CorpusId, CorpusKey, Digest, LeaseId, SegmentOrdinal};
+use types::{CorpusId, CorpusKey, Digest, LeaseId, Lock as _, SegmentOrdinal};
 
-use super::{
-    lock,
-    verdicts::{self, is_match},
-};
+use super::verdicts::{self, is_match};
 pub(super) use client::run;
 
 const TENANT: &str = "busy";
@@ -86,11 +83,11 @@ fn find_corpus(state: &State) -> Option<(CorpusId, &Corpus)> {
 
 impl verdicts::Files for Bucket {
     fn versions(&self, manifest: Digest) -> Vec<u64> {
-        lock(&self.0).manifests[&manifest].iter().map(|file| file.version).collect()
+        self.0.locked().manifests[&manifest].iter().map(|file| file.version).collect()
     }
 
     fn is_found(&self, segment: SegmentOrdinal, object: &FindingsObject, version: u64) -> bool {
-        lock(&self.0).findings[&(segment, object.lease)].contains(&version)
+        self.0.locked().findings[&(segment, object.lease)].contains(&version)
     }
 }
 

@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use openraft::async_runtime::AsyncRuntime as _;
 use scheduling::{AlertCommand, Command, Corpus, Gate, HandledVerdicts, State, VerdictCommand};
 use testkit::Rng;
-use types::{AlertFormat, CorpusId, DestinationSpec, Sealed, SegmentOrdinal};
+use types::{AlertFormat, CorpusId, DestinationSpec, Lock as _, Sealed, SegmentOrdinal};
 
 use super::{GatedCorpus, is_released, is_too_large, sha256};
-use crate::testing::sim::{cluster::Cluster, lock, runtime::Runtime};
+use crate::testing::sim::{cluster::Cluster, runtime::Runtime};
 
 /// The memory that lets a step skip unchanged segments.
 #[derive(Default)]
@@ -71,7 +71,7 @@ impl GatedCorpus {
             let (sequence, delivered) = (queued.sequence, queued.files.clone());
             for (file, version) in self.files_of(corpus, segment) {
                 if delivered.contains(file.0) {
-                    lock(&self.history).receive(version, sequence, corpus.verdicts_of(segment).of(file));
+                    self.history.locked().receive(version, sequence, corpus.verdicts_of(segment).of(file));
                 }
             }
             handled.push(HandledVerdicts { segment, sequence, delivered, ..HandledVerdicts::default() });
@@ -81,7 +81,7 @@ impl GatedCorpus {
 
     /// Sometimes releases a file or withdraws its release. A few of the files are not incomplete.
     fn curate(&self, corpus: &Corpus, rng: &mut Rng) -> Option<VerdictCommand> {
-        let mut history = lock(&self.history);
+        let mut history = self.history.locked();
         if history.is_curator_done || rng.one_in(2) {
             return None;
         }

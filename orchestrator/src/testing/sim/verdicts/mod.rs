@@ -15,9 +15,9 @@ use std::{
 };
 
 use scheduling::{Command, Corpus, Event, Evidence, FindingsObject, Gate, SegmentVerdicts, State, invariants::Step};
-use types::{Cause, CorpusKey, DestinationKey, Digest, FileOrdinal, FileVerdict, SegmentOrdinal};
+use types::{Cause, CorpusKey, DestinationKey, Digest, FileOrdinal, FileVerdict, Lock as _, SegmentOrdinal};
 
-use super::{lock, tally};
+use super::tally;
 
 const MATCHED: &str = "a match was delivered";
 const RELEASED: &str = "a released file was delivered as clean";
@@ -85,14 +85,14 @@ impl GatedCorpus {
     }
 
     pub(super) fn stop_curator(&self) {
-        lock(&self.history).is_curator_done = true;
+        self.history.locked().is_curator_done = true;
     }
 
     /// Checks invariant 1 after a committed command.
     pub(super) fn check(&self, step: &Step<'_>) {
         let may_record = matches!(step.command, Command::Verdicts { .. } | Command::Compaction(_) | Command::Cell(_));
         let Some(id) = step.after.corpus_id(&self.key).filter(|_| may_record) else { return };
-        let (corpus, history) = (step.after.corpus(id).unwrap(), lock(&self.history));
+        let (corpus, history) = (step.after.corpus(id).unwrap(), self.history.locked());
         for (segment, _) in corpus.segments() {
             let recorded = corpus.verdicts_of(segment);
             for (file, version) in self.files_of(corpus, segment) {
@@ -119,7 +119,7 @@ impl GatedCorpus {
     }
 
     fn is_settled(&self, gate: &Gate, segment: SegmentOrdinal) -> bool {
-        let (corpus, hunt, history) = (&gate.corpus, &gate.hunts[0], lock(&self.history));
+        let (corpus, hunt, history) = (&gate.corpus, &gate.hunts[0], self.history.locked());
         let is_abandoned = hunt.unscanned(segment).any(|(_, cause)| cause == Cause::Failed);
         let has_result = hunt.obstacle.is_none() && hunt.has_scanned(segment) && !is_abandoned;
         let is_right = |(file, version): (FileOrdinal, u64)| {

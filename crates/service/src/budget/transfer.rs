@@ -211,7 +211,8 @@ impl HttpBody for PacedBody {
 
     fn size_hint(&self) -> SizeHint {
         let transfer = self.0.0.locked();
-        let exact = transfer.as_ref().and_then(|sending| Some(sending.body.size_hint().exact()? + sending.unsent_bytes()));
+        let exact =
+            transfer.as_ref().and_then(|sending| Some(sending.body.size_hint().exact()? + sending.unsent_bytes()));
         exact.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

@@ -11,8 +11,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, binary_dir};
+use crate::cluster::Cluster;
 use crate::measure::timed;
+use crate::programs::binary_dir;
 use crate::report::{Better, Report, Row, median};
 use crate::{generate, machine};
 

@@ -53,6 +53,7 @@ mod memory;
 mod on_demand;
 mod operator;
 mod peer;
+mod programs;
 mod query;
 mod report;
 mod scale;

@@ -13,8 +13,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 use types::Digest;
 
-use crate::cluster::{Cluster, binary_dir};
+use crate::cluster::Cluster;
 use crate::measure::timed;
+use crate::programs::binary_dir;
 use crate::report::{Better, Report, Row, median};
 use crate::{machine, peer};
 

@@ -17,9 +17,9 @@ use tempfile::TempDir;
 use tokio::{runtime::Runtime, time::Instant};
 
 use crate::{
-    cluster::{ChildProcess, binary_dir, dragnet},
     machine,
     measure::timed,
+    programs::{ChildProcess, binary_dir, dragnet},
     report::{Better, Report, Row, median},
     scheduler::{control, members::Members},
 };

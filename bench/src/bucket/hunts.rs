@@ -11,9 +11,10 @@ use super::DELAYS_MS;
 use super::results::Results;
 use super::setup::{Load, RULESET, Setup, first_hunt};
 use super::workloads::{BUCKET, Workload};
-use crate::cluster::{Cluster, Corpora, binary_dir};
+use crate::cluster::{Cluster, Corpora};
 use crate::machine;
 use crate::measure::timed;
+use crate::programs::binary_dir;
 use crate::report::Row;
 
 const TARGET_EXTRA_REQUESTS_PERCENT: f64 = 5.0;

@@ -19,7 +19,7 @@ use testkit::free_address;
 use tokio::{runtime::Runtime, task::spawn_blocking, time::sleep};
 
 use crate::{
-    cluster::{ChildProcess, binary_dir, dragnet},
+    programs::{ChildProcess, binary_dir, dragnet},
     scheduler::{control, members::Members},
 };
 

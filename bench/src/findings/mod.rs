@@ -20,9 +20,10 @@ use serde_json::json;
 use self::queries::Query;
 use self::server::Server;
 use self::sqlite::Database;
-use crate::cluster::{Cluster, binary_dir};
+use crate::cluster::Cluster;
 use crate::machine;
 use crate::measure::{percentile, timed};
+use crate::programs::binary_dir;
 use crate::report::{Better, Report, Row, median};
 
 const TARGET_MS: f64 = 200.0;

@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use testkit::free_address;
 
-use crate::cluster::{ChildProcess, binary_dir};
 use crate::measure::peak_memory;
+use crate::programs::{ChildProcess, binary_dir};
 
 const TENANT: &str = "/tenants/default";
 const FINDINGS: &str = "/tenants/default/findings";

@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::LIST_HASHES;
-use crate::cluster::binary_dir;
 use crate::measure::{peak_memory, timed};
+use crate::programs::binary_dir;
 use crate::report::Row;
 use crate::synthetic::{self, Files};
 

@@ -15,7 +15,7 @@ use testkit::free_address;
 use tokio::runtime::Runtime;
 use types::Tenant;
 
-use crate::cluster::{ChildProcess, binary_dir, dragnet, has_worker};
+use crate::programs::{ChildProcess, binary_dir, dragnet, has_worker};
 
 const MEMBERS: usize = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(120);

@@ -3,8 +3,8 @@
 use anyhow::Result;
 
 use super::Measure;
-use crate::cluster::{binary_dir, dragnet};
 use crate::measure::timed;
+use crate::programs::{binary_dir, dragnet};
 use crate::report::{Row, median};
 use crate::scheduler::{control, members::Members};
 

@@ -14,10 +14,10 @@ use super::command_inputs::{copy, scaled};
 use super::many::Options;
 use super::samples::shuffled;
 use super::{as_f64, concatenate};
-use crate::cluster::{self, ChildProcess};
 use crate::machine;
 use crate::measure::{percentile, timed};
 use crate::peer::rule_files;
+use crate::programs::{self, ChildProcess};
 use crate::report::{Better, Row, median};
 
 const SAMPLE_BYTES: u64 = 100_000_000;
@@ -96,7 +96,7 @@ impl Server {
         let [socket, config, log] = ["sock", "conf", "log"].map(|extension| dir.join(name).with_extension(extension));
         let settings = format!("LocalSocket {}\nDatabaseDirectory {}\n", socket.display(), rules.display());
         fs::write(&config, format!("{settings}MaxThreads {}\nDisableCache yes\nForeground yes\n", options.cores))?;
-        let mut command = Command::new(if is_ours { cluster::binary_dir()?.join(name) } else { name.into() });
+        let mut command = Command::new(if is_ours { programs::binary_dir()?.join(name) } else { name.into() });
         if is_ours {
             command.args(["clamd", "--no-cache", "--threads", &options.cores.to_string()]);
             command.arg("--rules").arg(rules).arg("--socket").arg(&socket);

@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::many::GENERATED;
 use super::mixture;
 use super::peers::{Peer, WITH_VARIABLES};
-use crate::cluster;
 use crate::peer::{EXTERNALS, rule_files};
+use crate::programs;
 
 pub(crate) struct Ruleset {
     /// The directory that is pushed to Dragnet.
@@ -25,7 +25,7 @@ pub(crate) struct Ruleset {
 impl Ruleset {
     /// Copies the rules at `source`, omitting files that any program fails to compile.
     pub(super) fn prepare(source: &Path, dir: PathBuf, peers: &[Peer]) -> Result<Self> {
-        Self::prepare_for(&cluster::binary_dir()?.join("dragnet"), source, dir, peers)
+        Self::prepare_for(&programs::binary_dir()?.join("dragnet"), source, dir, peers)
     }
 
     /// Like [`Self::prepare`], with the given `dragnet` executable.

@@ -17,7 +17,7 @@ use super::many::{GENERATED, Options, TIME_BUDGET_SECONDS, format_cores};
 use super::peers::Peer;
 use super::{concatenate, mixture};
 use crate::measure::{Cpu, exited_children, timed};
-use crate::{cluster, machine};
+use crate::{machine, programs};
 
 /// Control rules that match many ordinary files. Malware rules match no ordinary files, so without the control rules
 /// there would be no findings to compare.
@@ -92,7 +92,7 @@ impl Side {
 impl WholeCommand {
     /// Creates commands that use the source file `rules` and no control rules. Their caches are under `dir`.
     pub(super) fn new(options: &Options, dir: &Path, rules: PathBuf) -> Result<Self> {
-        Ok(Self::with_program(cluster::binary_dir()?.join("dragnet"), options, dir, rules))
+        Ok(Self::with_program(programs::binary_dir()?.join("dragnet"), options, dir, rules))
     }
 
     /// Like [`Self::new`], with the given `dragnet` executable.

@@ -16,8 +16,8 @@ use tokio::runtime::Runtime;
 
 use super::control;
 use crate::{
-    cluster::{ChildProcess, binary_dir},
     measure::{Cpu, peak_memory, process_tree},
+    programs::{ChildProcess, binary_dir},
 };
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);

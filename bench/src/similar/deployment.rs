@@ -14,8 +14,9 @@ use testkit::{Wait, free_address};
 
 use super::Setting;
 use super::answer::Answer;
-use crate::cluster::{ChildProcess, SWEEP_TIMEOUT, has_worker, run_client};
+use crate::cluster::SWEEP_TIMEOUT;
 use crate::machine;
+use crate::programs::{ChildProcess, has_worker, run_client};
 
 pub(super) const SAMPLES: &str = "samples";
 pub(super) const KNOWN_GOOD: &str = "known-good";

@@ -19,9 +19,9 @@ use self::answer::Answer;
 use self::deployment::{Deployment, KNOWN_GOOD, SAMPLES};
 use self::families::{Entry, Families, Hashes, Query};
 use self::score::Score;
-use crate::cluster::binary_dir;
 use crate::machine;
 use crate::measure::timed;
+use crate::programs::binary_dir;
 use crate::report::{Report, Row};
 
 #[derive(Debug, clap::Args)]

@@ -14,7 +14,8 @@ use testcluster::{Deadline, eventually};
 use testkit::free_address;
 use tokio::runtime::Runtime;
 
-use crate::cluster::{ChildProcess, Environments, has_worker, run_client};
+use crate::cluster::Environments;
+use crate::programs::{ChildProcess, has_worker, run_client};
 use crate::scheduler::control;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);

@@ -8,7 +8,7 @@ use testcluster::Checkout;
 use testkit::free_address;
 
 use super::deployment::wait;
-use crate::cluster::ChildProcess;
+use crate::programs::ChildProcess;
 
 /// The access key and the secret key.
 const KEY: &str = "benchmark";

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::cluster::binary_dir;
 use crate::machine;
+use crate::programs::binary_dir;
 use crate::report::Report;
 
 #[derive(Debug, clap::Args)]

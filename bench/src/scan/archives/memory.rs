@@ -12,9 +12,9 @@ use flate2::{Compression, write::GzEncoder};
 use serde_json::Value;
 use testkit::Rng;
 
-use crate::cluster;
 use crate::generate::{self, TAR_BLOCK_BYTES, tar_header};
 use crate::measure::{anonymous_memory, process_tree};
+use crate::programs;
 use crate::report::{Better, Row};
 use crate::scan::SEED;
 
@@ -43,7 +43,7 @@ fn peak_memory(dir: &Path, members: usize) -> Result<f64> {
     fs::write(&rules, RULE).with_context(|| format!("failed to write {}", rules.display()))?;
     write_archive(&archive, members).with_context(|| format!("failed to write {}", archive.display()))?;
 
-    let mut command = Command::new(cluster::binary_dir()?.join("dragnet"));
+    let mut command = Command::new(programs::binary_dir()?.join("dragnet"));
     command.args(["scan", "--json", "--threads", "1", "--timeout", "10m", "--max-archive-members", "1000000"]);
     command.arg("--rules").arg(rules).arg(archive).env("XDG_CACHE_HOME", dir.join("memory-cache"));
     // The pipe need not be read while the command runs: the only output is the receipt, which fits in the pipe buffer.

@@ -15,8 +15,9 @@ use super::Variant;
 use super::files::{Corpus, PREFIX, relative};
 use super::report::Cost;
 use crate::bucket::workloads::BUCKET;
-use crate::cluster::{ChildProcess, Corpora, Receipt, SWEEP_TIMEOUT, has_worker, run_client};
+use crate::cluster::{Corpora, Receipt, SWEEP_TIMEOUT};
 use crate::measure::{Cpu, exited_children, process_tree, timed};
+use crate::programs::{ChildProcess, has_worker, run_client};
 use crate::scan::whole_command::Findings;
 
 /// The default number of orchestrators, which listen on consecutive ports.

@@ -52,6 +52,11 @@ impl Package {
         self.targets.iter().find(|target| target.kind == ["lib"])
     }
 
+    /// Returns whether the package depends on `name` outside its tests.
+    pub(crate) fn depends_on(&self, name: &str) -> bool {
+        self.dependencies.iter().any(|dependency| dependency.name == name && dependency.kind.as_deref() != Some("dev"))
+    }
+
     /// Returns whether the package has a library without `doctest = false`.
     pub(crate) fn has_doc_tests(&self) -> bool {
         self.library().is_some_and(|library| library.doctest)
@@ -88,6 +93,13 @@ impl Workspace {
         files.retain(|file| self.workspace_root.join(file).is_file()); // deleted but not yet committed
         files.sort();
         files.dedup();
+        Ok(files)
+    }
+
+    /// Returns the Rust sources among [`files`](Self::files).
+    pub(crate) fn rust_files(&self) -> Result<Vec<PathBuf>> {
+        let mut files = self.files()?;
+        files.retain(|file| file.extension().is_some_and(|extension| extension == "rs"));
         Ok(files)
     }
 

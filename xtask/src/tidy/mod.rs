@@ -4,10 +4,12 @@ mod architecture;
 mod checkout_path;
 mod code;
 mod crate_table;
+mod debug_assertions;
 mod doc_tests;
 mod features;
 mod layers;
 mod lints;
+mod locks;
 mod log_fields;
 mod orphans;
 mod outside_inputs;
@@ -32,6 +34,8 @@ const CHECKS: &[(&str, Check)] = &[
     ("the demo and the tests use the same dependency features", features::check),
     ("every crate inherits the workspace's lints", lints::check),
     ("every example in the documentation is run", doc_tests::check),
+    ("every debug assertion is run", debug_assertions::check),
+    ("mutexes are locked with `locked`", locks::check),
     ("ARCHITECTURE.md lists every crate", architecture::check),
     ("no log field has a reserved name", log_fields::check),
     ("no program or test contains the checkout's path", checkout_path::check),

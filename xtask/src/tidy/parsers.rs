@@ -67,7 +67,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for member in workspace.members().filter(|member| member.name != BENCHMARKS) {
         problems.extend(dependency_problems(member));
-        if member.name == SANDBOXED || !depends_on(member, "engine") {
+        if member.name == SANDBOXED || !member.depends_on("engine") {
             continue;
         }
         let sources = workspace.dir(member).join("src");
@@ -85,22 +85,17 @@ fn dependency_problems(package: &Package) -> Vec<String> {
     let mut problems = Vec::new();
     for (parsers, users) in PARSERS {
         for parser in *parsers {
-            if depends_on(package, parser) && !users.contains(&name) {
+            if package.depends_on(parser) && !users.contains(&name) {
                 problems.push(format!("{name} must not depend on {parser}, which runs only in the sandbox"));
             }
         }
     }
     // Cargo recompiles a library even for a dependency that only the package's executable uses.
     let has_library = package.targets.iter().any(|target| target.kind == ["lib"]);
-    if has_library && depends_on(package, SANDBOXED) {
+    if has_library && package.depends_on(SANDBOXED) {
         problems.push(format!("{name} has a library, so it must not depend on {SANDBOXED}; use scanner"));
     }
     problems
-}
-
-/// Returns whether `package` depends on `name` outside its tests.
-fn depends_on(package: &Package, name: &str) -> bool {
-    package.dependencies.iter().any(|dependency| dependency.name == name && dependency.kind.as_deref() != Some("dev"))
 }
 
 /// Checks one file, whose path is relative to the repository's root.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol::{ConvertError, v1};
 use serde::Serialize;
 use types::{ArchiveTotals, Digest, OutcomeCounts, Skipped};
+use utoipa::ToSchema;
 
 use crate::{Result, RuleFailures};
 
@@ -83,8 +84,10 @@ pub struct HeldRules<'a> {
     pub requests: u64,
 }
 
-/// The state of the rescan that follows an upgrade to a release that opens more file formats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+/// The state of the rescan that follows an upgrade to a release that opens more file formats. It is `waiting` until all
+/// orchestrators and workers are upgraded, the corpus can be listed, and the hunt is active. While it is `running`,
+/// files with older results count as pending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FormatsRescan {
     /// Some results may predate the newest formats, and the rescan cannot start yet.

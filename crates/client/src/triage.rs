@@ -14,6 +14,7 @@ use types::{
     Timestamp,
     lifecycle::{Chain, Link},
 };
+use utoipa::ToSchema;
 
 use crate::{Cluster, Error, ErrorKind, Result, next_message};
 
@@ -26,10 +27,10 @@ pub const MAX_NOTE_CHARS: usize = 2_000;
 /// Maximum number of triaged findings per tenant.
 pub const MAX_TRIAGED_FINDINGS: usize = 1_000_000;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// The triage state of a finding. A finding that was never triaged is `new`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TriageState {
-    /// The initial state. A finding that was never triaged has this state too.
     #[default]
     New,
     InProgress,

@@ -86,6 +86,11 @@ impl Definition {
     pub(crate) fn hunted(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| entry.indicator.is_hunted())
     }
+
+    /// Returns whether any hit can be graded as possible.
+    pub(crate) fn has_possible_hits(&self) -> bool {
+        self.hunted().any(|entry| entry.indicator.possible || entry.possible_rule.is_some())
+    }
 }
 
 fn encode(text: &mut String, prefix: &str, items: &[impl Serialize]) {

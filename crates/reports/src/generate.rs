@@ -13,11 +13,12 @@ use types::{
 use crate::{
     Error, ReportIndicator, block_list,
     definition::{Definition, Entry},
-    grade::POSSIBLE_PREFIX,
     indicator::one_line,
     token::{self, Sides},
 };
 
+/// The prefix of every rule whose hits are only possible, so that one suppression keeps them all from alerting.
+pub(crate) const POSSIBLE_PREFIX: &str = "possible_hit_";
 /// The source of the rules that search the contents of files.
 const TEXT_NAMESPACE: &str = "text";
 /// Maximum length of a text in a rule's metadata.

@@ -20,7 +20,6 @@ mod evidence;
 mod exclusions;
 mod export;
 mod generate;
-mod grade;
 mod hosts;
 mod indicator;
 mod label;
@@ -41,7 +40,6 @@ pub use context::{HitContext, HitContextRequest, context};
 pub use draft::{LIMITS, ReportDraft};
 pub use error::Error;
 pub use export::ReportExportFormat;
-pub use grade::{GradeSchema, HitKindSchema};
 pub use indicator::{MAX_INDICATORS, NewReport, ReportIndicator};
 pub use prepare::{Prepared, prepare};
 pub use schema::{

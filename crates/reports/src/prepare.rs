@@ -9,8 +9,7 @@ use types::{Digest, Name, RulesetArtifact, UnitSource};
 use crate::{
     Error, NewReport, ReportIndicator,
     definition::{Definition, Entry},
-    generate,
-    grade::POSSIBLE_PREFIX,
+    generate::{self, POSSIBLE_PREFIX},
     token, yara,
 };
 

@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 use types::{Digest, Name, RulesetKey, Timestamp, lifecycle::EndReason};
 use utoipa::ToSchema;
 
-use crate::{Grade, GradeSchema, HitKind, HitKindSchema, ReportIndicator, indicator::display_name};
+use crate::{Grade, HitKind, ReportIndicator, indicator::display_name};
 
 /// A stored report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -37,7 +37,7 @@ pub struct ReportSummary {
     #[schema(required)]
     pub verdict: Option<Verdict>,
     /// The grade of the best hit. Null unless `verdict` is `seen`.
-    #[schema(value_type = Option<GradeSchema>, required)]
+    #[schema(required)]
     pub grade: Option<Grade>,
     /// Number of hosts with a strong hit. Null if `verdict` is.
     #[schema(required)]
@@ -69,7 +69,7 @@ pub struct ReportAnswer {
     /// `seen` if any indicator is, and `not_seen` only if all are.
     pub verdict: Verdict,
     /// The grade of the best hit. Null unless the verdict is `seen`.
-    #[schema(value_type = Option<GradeSchema>, required)]
+    #[schema(required)]
     pub grade: Option<Grade>,
     pub counts: ReportCounts,
     /// The earliest time at which a file with a hit of that grade was first seen.
@@ -118,7 +118,6 @@ pub struct ReportCounts {
 pub struct ReportHost {
     pub name: String,
     /// The grade of the host's best hit.
-    #[schema(value_type = GradeSchema)]
     pub grade: Grade,
     /// Up to 4 indicators with a hit of that grade: their values, or the names of YARA rules.
     pub values: Vec<String>,
@@ -161,7 +160,7 @@ pub struct IndicatorResult {
     pub directories: Vec<String>,
     pub verdict: Verdict,
     /// The grade of the best hit. Null unless the verdict is `seen`.
-    #[schema(value_type = Option<GradeSchema>, required)]
+    #[schema(required)]
     pub grade: Option<Grade>,
     /// Whether the whole indicator is dismissed.
     pub dismissed: bool,
@@ -204,9 +203,7 @@ pub struct ReportPlace {
     /// Size of the file or member in bytes.
     pub size: u64,
     pub matched: ReportMatch,
-    #[schema(value_type = HitKindSchema)]
     pub evidence: HitKind,
-    #[schema(value_type = GradeSchema)]
     pub grade: Grade,
     /// Whether this hit or its stored archive is dismissed. A dismissal of the whole indicator changes only `grade`.
     pub dismissed: bool,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use types::{Digest, Timestamp};
 use utoipa::ToSchema;
 
-use crate::{Error, Grade, GradeSchema, HitKind, HitKindSchema};
+use crate::{Error, Grade, HitKind};
 
 /// Number of hits that are listed by default.
 pub const MAX_SIGHTINGS: usize = 200;
@@ -43,9 +43,7 @@ pub struct Sighting {
     /// The indicator's value, or the name of a YARA rule.
     pub indicator: String,
     pub label: String,
-    #[schema(value_type = GradeSchema)]
     pub grade: Grade,
-    #[schema(value_type = HitKindSchema)]
     pub evidence: HitKind,
     /// The host that the stored file's path names. Null if there is none.
     #[schema(required)]

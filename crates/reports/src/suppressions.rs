@@ -11,7 +11,7 @@ use serde::Deserialize;
 use types::{MAX_REASON_CHARS, Name, SuppressionId, SuppressionTarget, report::StoredIndicator};
 use utoipa::ToSchema;
 
-use crate::{Error, Grade, ReportPlace, definition::Definition, grade::POSSIBLE_PREFIX, indicator::one_line};
+use crate::{Error, Grade, ReportPlace, definition::Definition, generate::POSSIBLE_PREFIX, indicator::one_line};
 
 /// A request to dismiss an indicator or one of its hits.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]

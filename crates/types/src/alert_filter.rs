@@ -3,15 +3,17 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::Name;
 
 /// Maximum length of a rule name or tag in YARA.
 pub(crate) const MAX_IDENTIFIER_BYTES: usize = 128;
 
-/// The severity of a finding, from its rule's metadata or tags.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+/// The severity of a rule and its findings, on the scale that filters, facets, alerts and exports share.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[schema(as = SeverityLevel)]
 pub enum Severity {
     Informational,
     Low,

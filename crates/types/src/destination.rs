@@ -3,14 +3,16 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{
     AlertFilter, Name, Sealed, check_header_name,
     endpoint::{check_ca_pem, check_url},
 };
 
-/// The protocol and payload format of a destination's alerts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+/// The protocol and payload format of a destination's alerts. `json`, `ocsf` and `ecs` are webhooks, signed as Standard
+/// Webhooks specifies.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlertFormat {
     /// A signed webhook with Dragnet's JSON.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{
     Conventions, CorpusSelection, Engine, Name, ReadBudget, Sealed, TOKEN_PLACEHOLDER, check_header_name,
@@ -78,9 +79,9 @@ pub struct FeedSpec {
 }
 
 /// The origin of a ruleset version that came from a feed.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize, ToSchema)]
 pub struct FeedRevision {
-    /// The [`FeedSource`], formatted for display.
+    /// The feed's URL, reference and path as one line of text.
     pub source: String,
     /// The commit ID, or the SHA-256 of the download.
     pub revision: String,

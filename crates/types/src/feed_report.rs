@@ -1,11 +1,12 @@
 //! The record of what a feed read from a revision, and of what it skipped.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 const LAST_VALID: &str = "last valid form";
 
 /// The contents of a feed's revision.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct FeedReport {
     /// Number of rule files and lists that were loaded, without the files that they include.
     pub files: u32,
@@ -13,8 +14,9 @@ pub struct FeedReport {
     pub hashes: u32,
     /// Number of rules in the rule files.
     pub rules: u32,
-    /// One message for each list with skipped parts, and for each skipped rule or file. They may quote the source.
-    /// The first may be the [`Self::last_valid`] message.
+    /// Up to 20 messages: one for each list with skipped parts, and for each skipped rule or file. They may quote the
+    /// source, so viewers get only a summary.
+    // The first may be the message of `Self::last_valid`.
     pub skipped: Vec<String>,
     /// Number of further messages.
     pub skipped_omitted: u32,

@@ -2,6 +2,7 @@
 //! these decisions.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{Digest, FileHash, HashKind, MEMBER_SEPARATOR, Name, SuppressionId, SuppressionTarget};
 
@@ -15,7 +16,7 @@ pub const FRAGMENT_PREFIX: &str = "$part";
 const PREFETCH_VOLUMES: u32 = 16;
 
 /// The way in which a file has an indicator, from the most to the least conclusive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HitKind {
     /// The file has the hash.
@@ -33,7 +34,7 @@ pub enum HitKind {
 }
 
 /// The strength of a hit, best first. Only `strong` means that a host is affected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Grade {
     Strong,

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use types::{Conventions, Engine};
 use utoipa::ToSchema;
 
 use crate::ApiError;
@@ -91,70 +92,14 @@ impl From<UserRole> for auth::identity::Role {
     }
 }
 
-/// The YARA implementation that runs a ruleset. A few rules compile in both but match different files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Engine {
-    Libyara,
-    YaraX,
+/// Parses the `engine` field of a response from the cluster.
+pub(crate) fn parse_engine(name: &str) -> Result<Engine, ApiError> {
+    protocol::engine(name).map_err(|error| ApiError::internal(&error))
 }
 
-impl Engine {
-    /// Parses the `engine` field of a response from the cluster.
-    pub(crate) fn from_wire(name: &str) -> Result<Self, ApiError> {
-        protocol::engine(name).map(Self::from).map_err(|error| ApiError::internal(&error))
-    }
-}
-
-/// The scanner whose definitions of `filepath`, `filename`, `extension`, `filetype` and `owner` a ruleset follows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Conventions {
-    Dragnet,
-    Thor,
-}
-
-impl Conventions {
-    /// Parses the `conventions` field of a response from the cluster.
-    pub(crate) fn from_wire(name: &str) -> Result<Self, ApiError> {
-        protocol::conventions(name).map(Self::from).map_err(|error| ApiError::internal(&error))
-    }
-}
-
-impl From<types::Conventions> for Conventions {
-    fn from(conventions: types::Conventions) -> Self {
-        match conventions {
-            types::Conventions::Dragnet => Self::Dragnet,
-            types::Conventions::Thor => Self::Thor,
-        }
-    }
-}
-
-impl From<Conventions> for types::Conventions {
-    fn from(conventions: Conventions) -> Self {
-        match conventions {
-            Conventions::Dragnet => Self::Dragnet,
-            Conventions::Thor => Self::Thor,
-        }
-    }
-}
-
-impl From<types::Engine> for Engine {
-    fn from(engine: types::Engine) -> Self {
-        match engine {
-            types::Engine::Libyara => Self::Libyara,
-            types::Engine::YaraX => Self::YaraX,
-        }
-    }
-}
-
-impl From<Engine> for types::Engine {
-    fn from(engine: Engine) -> Self {
-        match engine {
-            Engine::Libyara => Self::Libyara,
-            Engine::YaraX => Self::YaraX,
-        }
-    }
+/// Parses the `conventions` field of a response from the cluster.
+pub(crate) fn parse_conventions(name: &str) -> Result<Conventions, ApiError> {
+    protocol::conventions(name).map_err(|error| ApiError::internal(&error))
 }
 
 /// Converts a Protobuf string field to an `Option`. An empty string becomes `None`.

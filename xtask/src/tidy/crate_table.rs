@@ -8,7 +8,7 @@ use crate::workspace::{Dependency, Package, Workspace};
 /// Allowed `[dependencies]` of the pure core crates, which do no I/O. They may use data types and formats, but nothing
 /// that uses a clock, disk or socket.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("types", &["aws-lc-rs", "hex", "serde", "thiserror"]),
+    ("types", &["aws-lc-rs", "hex", "serde", "thiserror", "utoipa"]),
     ("scheduling", &["rmp-serde", "roaring", "serde", "thiserror", "types"]),
     ("supervision", &["types"]),
 ];

@@ -5,6 +5,7 @@ use std::fmt;
 use protocol::{ConvertError, v1};
 use serde::Serialize;
 use types::{AlertFilter, AlertFormat, DestinationKey, Name, Tenant, Timestamp};
+use utoipa::ToSchema;
 
 use crate::outbound::Approval;
 
@@ -53,12 +54,16 @@ pub struct Destination {
 
 /// Counts of a destination's alerts, by outcome. Every alert is counted:
 /// `due = delivered + pending + held_back + failed`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub struct DestinationReceipt {
+    /// Alerts that passed the filter.
     pub due: u64,
     pub delivered: u64,
     pub pending: u64,
+    /// Alerts that were deliberately not sent: false positives, findings over the hourly limit per rule, and
+    /// retroactive findings that a summary replaced.
     pub held_back: u64,
+    /// Alerts that the receiver rejected permanently, or that were lost.
     pub failed: u64,
     /// Number of scan results that the leader has not read yet. The alerts for those results are not included in `due`
     /// and `pending`.
@@ -84,8 +89,8 @@ pub struct DeliveryStatus {
     pub gone_at: Option<Timestamp>,
 }
 
-/// A summary of a destination's status. It is displayed as readable text and serialized in snake case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// A summary of a destination's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
     AwaitingApproval,

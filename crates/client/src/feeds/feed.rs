@@ -5,6 +5,7 @@ use std::{fmt, time::Duration};
 use protocol::{ConvertError, v1};
 use serde::Serialize;
 use types::{Conventions, Engine, FeedReport, FeedSource, Name, RulesetKey, Severity, Tenant, Timestamp};
+use utoipa::ToSchema;
 
 use super::HeldReview;
 use crate::outbound::Approval;
@@ -102,8 +103,8 @@ pub struct FeedStatus {
     pub is_polling: bool,
 }
 
-/// A summary of a feed's status. It is displayed as readable text and serialized in snake case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// A summary of a feed's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FeedState {
     AwaitingApproval,

@@ -13,6 +13,7 @@ use protocol::{
 };
 use serde::Serialize;
 use types::{Engine, Name, ReadBudget};
+use utoipa::ToSchema;
 
 pub use feed::{AppliedRevision, BlockedRevision, Feed, FeedSettings, FeedState, FeedStatus};
 pub use held::{HeldUpdate, SourceChange, Without};
@@ -62,7 +63,7 @@ pub struct SavedFeed {
 }
 
 /// The outcome of a poll that reached the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PollOutcome {
     /// The source has no new rules.

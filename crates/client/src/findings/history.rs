@@ -8,6 +8,7 @@ use protocol::v1;
 use serde::Serialize;
 use service::task::blocking;
 use types::{Digest, Name, RuleRef, RulesetArtifact};
+use utoipa::ToSchema;
 
 use super::is_lost_object;
 use crate::{Cluster, Result, next_message};
@@ -16,7 +17,7 @@ use crate::{Cluster, Result, next_message};
 const CONCURRENT_READS: usize = 8;
 
 /// The state of a finding's rule in the current version of its ruleset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RuleStatus {
     Current,

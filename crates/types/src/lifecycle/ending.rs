@@ -1,6 +1,7 @@
 //! Records why a file's entry in a segment ended.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{Digest, FileOrdinal, SegmentOrdinal};
 
@@ -9,9 +10,10 @@ pub fn key_hash(key: &[u8]) -> u64 {
     u64::from_be_bytes(*Digest::of(key).as_bytes().first_chunk().expect("a digest has 32 bytes"))
 }
 
-/// The reason why an entry no longer describes a current file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// The reason why a version of a file ended. A touched file kept its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[schema(as = GoneReason)]
 pub enum EndReason {
     /// A scan of the next entry found the same content.
     Touched = 1,

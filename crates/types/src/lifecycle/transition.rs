@@ -1,12 +1,14 @@
 //! Decides whether a finding continues or reopens the item of its predecessor.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::Change;
 
-/// The effect of a finding on its item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The relation of a finding to the previous one at its place: there was none, it was open, or it was closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[schema(as = FindingTransition)]
 pub enum Transition {
     Opened,
     Continued,

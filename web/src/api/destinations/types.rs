@@ -2,34 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use client::alerts::{DeliveryState, DestinationReceipt};
 use serde::{Deserialize, Serialize};
-use types::Name;
-use utoipa::ToSchema;
+use types::{AlertFormat, Name, Severity};
+use utoipa::{
+    PartialSchema, ToSchema,
+    openapi::{RefOr, Schema},
+};
 
 use crate::{Time, api::common::Approval};
 
-/// The protocol and payload. `json`, `ocsf` and `ecs` are webhooks, signed as Standard Webhooks specifies.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum AlertFormat {
-    Json,
-    Ocsf,
-    Ecs,
-    SplunkHec,
-    Slack,
-    /// Verdicts as tags. The URL is the S3 endpoint, and the secret is `ACCESS_KEY_ID:SECRET_ACCESS_KEY`.
-    S3Tags,
+/// A second name for the schema of [`Severity`]. Clients that were generated from a released document have this type.
+struct AlertSeverity;
+
+impl PartialSchema for AlertSeverity {
+    fn schema() -> RefOr<Schema> {
+        Severity::schema()
+    }
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum AlertSeverity {
-    Informational,
-    Low,
-    Medium,
-    High,
-    Critical,
-}
+impl ToSchema for AlertSeverity {}
 
 /// Selects the findings to send alerts for. In each non-empty list, at least one item must match the finding.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -49,7 +41,8 @@ pub(super) struct AlertFilter {
     #[schema(max_items = 100)]
     pub(super) tags: Vec<String>,
     /// The minimum severity. Findings with a lower severity or without a severity are excluded.
-    pub(super) min_severity: Option<AlertSeverity>,
+    #[schema(value_type = Option<AlertSeverity>)]
+    pub(super) min_severity: Option<Severity>,
 }
 
 /// A receiver of alerts, without its secrets.
@@ -90,22 +83,6 @@ pub(super) struct Destination {
     pub(super) status: DeliveryStatus,
 }
 
-/// Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct DestinationReceipt {
-    /// Alerts that passed the filter.
-    pub(super) due: u64,
-    pub(super) delivered: u64,
-    pub(super) pending: u64,
-    /// Alerts that were deliberately not sent: false positives, findings over the hourly limit per rule, and
-    /// retroactive findings that a summary replaced.
-    pub(super) held_back: u64,
-    /// Alerts that the receiver rejected permanently, or that were lost.
-    pub(super) failed: u64,
-    /// Scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
-    pub(super) uncounted_results: u64,
-}
-
 /// The progress of delivery since the current leader was elected.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct DeliveryStatus {
@@ -132,16 +109,6 @@ pub(super) struct DeliveryStatus {
     /// or changed.
     #[schema(required)]
     pub(super) gone_at: Option<Time>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum DeliveryState {
-    AwaitingApproval,
-    Paused,
-    CaughtUp,
-    Delivering,
-    Retrying,
 }
 
 /// The settings of a destination. Omitted settings get their defaults, except for `url`, `secret` and `headers`.

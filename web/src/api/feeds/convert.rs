@@ -8,10 +8,7 @@ use client::{
 };
 use types::{FeedSource, Name};
 
-use super::types::{
-    AppliedRevision, BlockedRevision, Feed, FeedKind, FeedReport, FeedState, FeedStatus, HeldUpdate, PollOutcome,
-    PutFeed,
-};
+use super::types::{AppliedRevision, BlockedRevision, Feed, FeedKind, FeedStatus, HeldUpdate, PutFeed};
 use crate::{
     ApiError, Time,
     api::{common::non_empty, rules::RuleSource},
@@ -32,10 +29,10 @@ impl TryFrom<PutFeed> for feeds::PutFeed {
             selective_first: request.selective_first,
             hold_losses: request.hold_losses,
             hash_lists: request.hash_lists,
-            conventions: request.conventions.map(Into::into),
+            conventions: request.conventions,
             skip_invalid: request.skip_invalid,
             definitions: request.definitions,
-            engine: request.engine.map(Into::into).unwrap_or_default(),
+            engine: request.engine.unwrap_or_default(),
         };
         Ok(Self {
             settings,
@@ -109,9 +106,9 @@ impl From<feeds::Feed> for Feed {
             selective_first: settings.selective_first.unwrap_or_default(),
             hold_losses: settings.hold_losses.unwrap_or_default(),
             hash_lists: settings.hash_lists.unwrap_or_default(),
-            conventions: settings.conventions.unwrap_or_default().into(),
-            default_severity: feed.default_severity.map(Into::into),
-            engine: settings.engine.into(),
+            conventions: settings.conventions.unwrap_or_default(),
+            default_severity: feed.default_severity,
+            engine: settings.engine,
             skip_invalid: settings.skip_invalid,
             definitions: settings.definitions,
             approval: feed.approval.map(Into::into),
@@ -124,13 +121,7 @@ impl From<feeds::Feed> for Feed {
 
 impl From<feeds::AppliedRevision> for AppliedRevision {
     fn from(feeds::AppliedRevision { revision, version, at, report }: feeds::AppliedRevision) -> Self {
-        Self { revision, version, at: at.into(), report: report.map(Into::into) }
-    }
-}
-
-impl From<types::FeedReport> for FeedReport {
-    fn from(types::FeedReport { files, hashes, rules, skipped, skipped_omitted }: types::FeedReport) -> Self {
-        Self { files, hashes, rules, skipped, skipped_omitted }
+        Self { revision, version, at: at.into(), report }
     }
 }
 
@@ -153,32 +144,13 @@ impl From<feeds::HeldUpdate> for HeldUpdate {
 
 impl From<feeds::FeedStatus> for FeedStatus {
     fn from(status: feeds::FeedStatus) -> Self {
-        let state = match status.state {
-            feeds::FeedState::AwaitingApproval => FeedState::AwaitingApproval,
-            feeds::FeedState::Pending => FeedState::Pending,
-            feeds::FeedState::Current => FeedState::Current,
-            feeds::FeedState::Held => FeedState::Held,
-            feeds::FeedState::Rejected => FeedState::Rejected,
-            feeds::FeedState::Failing => FeedState::Failing,
-        };
         Self {
-            state,
+            state: status.state,
             error: status.error,
             last_polled_at: status.last_polled_at.map(Time::from),
             last_success_at: status.last_success_at.map(Time::from),
             next_poll_at: status.next_poll_at.map(Time::from),
             polling: status.is_polling,
-        }
-    }
-}
-
-impl From<feeds::PollOutcome> for PollOutcome {
-    fn from(outcome: feeds::PollOutcome) -> Self {
-        match outcome {
-            feeds::PollOutcome::Unchanged => Self::Unchanged,
-            feeds::PollOutcome::Updated => Self::Updated,
-            feeds::PollOutcome::Held => Self::Held,
-            feeds::PollOutcome::Rejected => Self::Rejected,
         }
     }
 }

@@ -4,7 +4,7 @@ mod convert;
 mod public;
 mod types;
 
-use ::types::{MAX_OVERRIDE_CHANGES, Name, RuleRef};
+use ::types::{Engine, MAX_OVERRIDE_CHANGES, Name, RuleRef};
 use axum::http::StatusCode;
 use client::{Cluster, feeds::Without, names};
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use self::types::{AcceptRevision, ApproveFeed, Feed, FeedPoll, HeldUpdate, PutFeed, RuleReference};
-use crate::{ApiError, AppState, Json, Page, Path, Scope, api::common::Engine};
+use crate::{ApiError, AppState, Json, Page, Path, Scope, api::common::parse_engine};
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
@@ -82,11 +82,11 @@ async fn put(
 /// Returns the engine of the ruleset's feed, or else of the ruleset, if either exists.
 async fn current_engine(cluster: &Cluster, name: &Name) -> Result<Option<Engine>, ApiError> {
     if let Some(feed) = cluster.feeds().await?.into_iter().find(|feed| feed.ruleset == *name) {
-        return Ok(Some(feed.settings.engine.into()));
+        return Ok(Some(feed.settings.engine));
     }
     let mut rulesets = cluster.rulesets().await?.into_iter();
     let ruleset = rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
-    ruleset.map(|ruleset| Engine::from_wire(&ruleset.engine)).transpose()
+    ruleset.map(|ruleset| parse_engine(&ruleset.engine)).transpose()
 }
 
 /// Remove a feed
@@ -187,10 +187,10 @@ async fn accept(
     let accept = scope.cluster().accept_feed_without(&path.ruleset, &revision, Without::Rules(&rules), &reason);
     let (outcome, feed, disabled) = Box::pin(accept).await?;
     let disabled = disabled.into_iter().map(|it| RuleReference { rule: it.rule, namespace: it.namespace }).collect();
-    Ok(Json(FeedPoll { outcome: outcome.into(), feed: feed.into(), disabled }))
+    Ok(Json(FeedPoll { outcome, feed: feed.into(), disabled }))
 }
 
 async fn poll_now(scope: &Scope, ruleset: &Name, accept: Option<&str>) -> Result<Json<FeedPoll>, ApiError> {
     let (outcome, feed) = scope.cluster().poll_feed(ruleset, accept).await?;
-    Ok(Json(FeedPoll { outcome: outcome.into(), feed: feed.into(), disabled: Vec::new() }))
+    Ok(Json(FeedPoll { outcome, feed: feed.into(), disabled: Vec::new() }))
 }

@@ -1,13 +1,10 @@
 //! Lists the public feeds that Dragnet offers.
 
 use serde::Serialize;
+use types::{Conventions, Severity};
 use utoipa::ToSchema;
 
-use crate::{
-    Json, Page,
-    api::{common::Conventions, findings::types::SeverityLevel},
-    login::Authenticated,
-};
+use crate::{Json, Page, login::Authenticated};
 
 /// A well-known git repository of rules. `put_feed` takes `url` and the fields that follow it.
 #[derive(Debug, Serialize, ToSchema)]
@@ -25,7 +22,7 @@ pub(super) struct PublicFeed {
     conventions: Conventions,
     hash_lists: bool,
     skip_invalid: bool,
-    default_severity: SeverityLevel,
+    default_severity: Severity,
 }
 
 impl From<&::feeds::PublicFeed> for PublicFeed {
@@ -38,10 +35,10 @@ impl From<&::feeds::PublicFeed> for PublicFeed {
             licence_url: feed.licence_url(),
             url: feed.clone_url(),
             path: (!feed.path.is_empty()).then(|| feed.path.to_owned()),
-            conventions: feed.conventions.into(),
+            conventions: feed.conventions,
             hash_lists: feed.hash_lists,
             skip_invalid: feed.skip_invalid,
-            default_severity: feed.default_severity.into(),
+            default_severity: feed.default_severity,
         }
     }
 }

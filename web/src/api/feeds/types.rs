@@ -1,15 +1,14 @@
 //! Request and response types for feeds. Types that hold a secret do not implement `Debug`.
 
-use client::feeds::HeldReview;
+use client::feeds::{FeedState, HeldReview, PollOutcome};
 use serde::{Deserialize, Serialize};
-use types::Name;
+use types::{Conventions, Engine, FeedReport, Name, Severity};
 use utoipa::ToSchema;
 
 use crate::{
     Time,
     api::{
-        common::{Approval, Conventions, Engine},
-        findings::types::SeverityLevel,
+        common::Approval,
         rules::{RuleSource, settings::SeveritySetting},
     },
 };
@@ -54,7 +53,7 @@ pub(super) struct Feed {
     pub(super) conventions: Conventions,
     /// The severity of the ruleset's rules that state none.
     #[schema(required)]
-    pub(super) default_severity: Option<SeverityLevel>,
+    pub(super) default_severity: Option<Severity>,
     pub(super) engine: Engine,
     pub(super) skip_invalid: bool,
     pub(super) definitions: Vec<String>,
@@ -79,21 +78,6 @@ pub(super) struct AppliedRevision {
     /// Null if an older release applied the revision.
     #[schema(required)]
     pub(super) report: Option<FeedReport>,
-}
-
-/// The contents of a revision.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct FeedReport {
-    /// Number of rule files and lists that were loaded.
-    pub(super) files: u32,
-    /// Number of hashes in the lists.
-    pub(super) hashes: u32,
-    /// Number of rules in the rule files.
-    pub(super) rules: u32,
-    /// Up to 20 messages about skipped parts of lists, rules and files. Viewers get only a summary.
-    pub(super) skipped: Vec<String>,
-    /// Number of further messages.
-    pub(super) skipped_omitted: u32,
 }
 
 /// A newer revision that a feed did not apply.
@@ -138,17 +122,6 @@ pub(super) struct FeedStatus {
     pub(super) next_poll_at: Option<Time>,
     /// True while a poll is running.
     pub(super) polling: bool,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum FeedState {
-    AwaitingApproval,
-    Pending,
-    Current,
-    Held,
-    Rejected,
-    Failing,
 }
 
 /// The settings of a feed. Omitted settings get their defaults, except where noted.
@@ -262,13 +235,4 @@ pub(super) struct FeedPoll {
     pub(super) feed: Feed,
     /// The rules that `without` disabled. A rule keeps its namespace only if its name is ambiguous.
     pub(super) disabled: Vec<RuleReference>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum PollOutcome {
-    Unchanged,
-    Updated,
-    Held,
-    Rejected,
 }

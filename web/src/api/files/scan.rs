@@ -121,7 +121,7 @@ fn finding(finding: Finding) -> ScanFinding {
     let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
     ScanFinding {
         severity: ::findings::severity(&finding).map(|severity| severity.to_lowercase()),
-        severity_level: ::findings::severity_level(&finding).map(Into::into),
+        severity_level: ::findings::severity_level(&finding),
         indicator: ::findings::indicator(&finding).map(|(value, _)| value),
         author: finding.author(),
         ruleset: finding.ruleset,

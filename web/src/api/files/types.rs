@@ -5,9 +5,10 @@
 use authoring::file::{FileLocation, FileMember};
 use client::look_up::HashResult;
 use serde::{Deserialize, Serialize};
+use types::Severity;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::findings::types::{FindingDatasetValue, FindingSummary, FindingsCoverage, SeverityLevel};
+use crate::api::findings::types::{FindingDatasetValue, FindingSummary, FindingsCoverage};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -207,7 +208,7 @@ pub(crate) struct ScanFinding {
     pub(crate) severity: Option<String>,
     /// The level of an override, or else of `severity`, or else of a tag such as `critical`.
     #[schema(required = true)]
-    pub(crate) severity_level: Option<SeverityLevel>,
+    pub(crate) severity_level: Option<Severity>,
     /// The author that the rule's metadata states.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) author: Option<String>,

@@ -1,21 +1,17 @@
 //! Converts findings and triage decisions to the API's types.
 
-use client::{findings::RuleStatus as Status, text::escape_bytes, triage};
+use client::{findings::RuleStatus, text::escape_bytes, triage};
 use corpus::display_key;
 use findings::{Enrichment, Finding, LookupResult, Match, Presence, Suppressed};
 use findings_index::{Entry, Hit, Rule, StateCounts, Triage};
 use serde_json::Value;
-use types::{
-    Member, Severity,
-    lifecycle::{EndReason, Transition},
-};
+use types::Member;
 
 use super::{
     detail::Loaded,
     types::{
         FindingDatasetValue, FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary,
-        FindingSuppression, FindingTransition, FindingTriage, GoneReason, RuleStatus, SeverityLevel, TriageCounts,
-        TriageState,
+        FindingSuppression, FindingTriage, TriageCounts,
     },
     view::View,
 };
@@ -42,7 +38,7 @@ impl View {
             indicator: entry.rule.indicator.clone(),
             indicator_label: entry.rule.indicator_label.clone(),
             severity: entry.rule.severity(),
-            severity_level: verdict.severities.level(entry.rule.severity_level).map(Into::into),
+            severity_level: verdict.severities.level(entry.rule.severity_level),
             tags: entry.rule.tags.clone(),
             corpus: entry.corpus().to_owned(),
             host: self.triage.host(entry),
@@ -58,8 +54,8 @@ impl View {
             item_id: lifecycle.item_id.to_string(),
             alert_id: lifecycle.alert_id.to_string(),
             latest_id: lifecycle.latest_id.to_string(),
-            transition: lifecycle.transition.into(),
-            gone_reason: entry.gone_reason.map(Into::into),
+            transition: lifecycle.transition,
+            gone_reason: entry.gone_reason,
         }
     }
 }
@@ -72,7 +68,7 @@ impl FindingSummary {
         Self {
             id: finding.id().to_string(),
             severity: rule.severity(),
-            severity_level: verdict.severities.level(rule.severity_level).map(Into::into),
+            severity_level: verdict.severities.level(rule.severity_level),
             ruleset: rule.ruleset,
             namespace: rule.namespace,
             rule: rule.name,
@@ -93,7 +89,7 @@ impl FindingSummary {
             item_id: lifecycle.item_id.to_string(),
             alert_id: lifecycle.alert_id.to_string(),
             latest_id: lifecycle.latest_id.to_string(),
-            transition: lifecycle.transition.into(),
+            transition: lifecycle.transition,
             gone_reason: None,
         }
     }
@@ -107,7 +103,7 @@ impl From<&Member> for FindingMember {
 }
 
 impl FindingDetail {
-    pub(super) fn new(loaded: Loaded, status: Option<Status>) -> Self {
+    pub(super) fn new(loaded: Loaded, status: Option<RuleStatus>) -> Self {
         let Loaded { finding, summary, is_superseded } = loaded;
         let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
         let metadata = metadata.into_iter().map(|(name, value)| match value {
@@ -118,7 +114,7 @@ impl FindingDetail {
             summary,
             version: finding.version,
             found_in: finding.found_in,
-            rule_status: status.map(Into::into),
+            rule_status: status,
             superseded: is_superseded,
             explanation: status.and_then(|status| status.explain(&finding, is_superseded)),
             engine: finding.engine.clone(),
@@ -178,7 +174,7 @@ impl From<&Enrichment> for FindingDatasetValue {
 impl From<&triage::Decision> for FindingTriage {
     fn from(triage::Decision { state, note, user, at, assignee, .. }: &triage::Decision) -> Self {
         Self {
-            state: (*state).into(),
+            state: *state,
             note: note.clone(),
             assignee: non_empty(assignee.clone()),
             user: Some(user.clone()),
@@ -200,83 +196,6 @@ impl From<StateCounts> for TriageCounts {
             in_progress: counts.get(triage::TriageState::InProgress),
             resolved: counts.get(triage::TriageState::Resolved),
             false_positive: counts.get(triage::TriageState::FalsePositive),
-        }
-    }
-}
-
-impl From<triage::TriageState> for TriageState {
-    fn from(state: triage::TriageState) -> Self {
-        match state {
-            triage::TriageState::New => Self::New,
-            triage::TriageState::InProgress => Self::InProgress,
-            triage::TriageState::Resolved => Self::Resolved,
-            triage::TriageState::FalsePositive => Self::FalsePositive,
-        }
-    }
-}
-
-impl From<TriageState> for triage::TriageState {
-    fn from(state: TriageState) -> Self {
-        match state {
-            TriageState::New => Self::New,
-            TriageState::InProgress => Self::InProgress,
-            TriageState::Resolved => Self::Resolved,
-            TriageState::FalsePositive => Self::FalsePositive,
-        }
-    }
-}
-
-impl From<Transition> for FindingTransition {
-    fn from(value: Transition) -> Self {
-        match value {
-            Transition::Opened => Self::Opened,
-            Transition::Continued => Self::Continued,
-            Transition::Reopened => Self::Reopened,
-        }
-    }
-}
-
-impl From<EndReason> for GoneReason {
-    fn from(value: EndReason) -> Self {
-        match value {
-            EndReason::Touched => Self::Touched,
-            EndReason::Replaced => Self::Replaced,
-            EndReason::Deleted => Self::Deleted,
-            EndReason::Excluded => Self::Excluded,
-        }
-    }
-}
-
-impl From<Status> for RuleStatus {
-    fn from(status: Status) -> Self {
-        match status {
-            Status::Current => Self::Current,
-            Status::Changed => Self::Changed,
-            Status::Removed => Self::Removed,
-        }
-    }
-}
-
-impl From<Severity> for SeverityLevel {
-    fn from(level: Severity) -> Self {
-        match level {
-            Severity::Informational => Self::Informational,
-            Severity::Low => Self::Low,
-            Severity::Medium => Self::Medium,
-            Severity::High => Self::High,
-            Severity::Critical => Self::Critical,
-        }
-    }
-}
-
-impl From<SeverityLevel> for Severity {
-    fn from(level: SeverityLevel) -> Self {
-        match level {
-            SeverityLevel::Informational => Self::Informational,
-            SeverityLevel::Low => Self::Low,
-            SeverityLevel::Medium => Self::Medium,
-            SeverityLevel::High => Self::High,
-            SeverityLevel::Critical => Self::Critical,
         }
     }
 }

@@ -166,7 +166,7 @@ pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Res
                 latest: view.summarize_hit(&group.latest)?,
                 count: group.states.total(),
                 states: group.states.into(),
-                severity_level: group.severity.map(Into::into),
+                severity_level: group.severity,
                 rules: group.rules.clone(),
                 has_more_rules: group.has_more_rules,
                 hosts: group.hosts,

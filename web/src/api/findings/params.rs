@@ -3,7 +3,6 @@
 //! A misspelled filter would select more findings than intended, so unknown parameters are rejected.
 
 use axum::{extract::FromRequestParts, http::request::Parts};
-use client::triage::TriageState;
 use findings_index::{Cursor, Filter, SortBy};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -85,10 +84,10 @@ impl Params {
 
 impl FindingFilter {
     pub(super) fn validate(self) -> Result<Filter, ApiError> {
-        let Self { rule, severity, tag, corpus, host, ruleset, state, assignee, path, note, text, .. } = self;
+        let Self { rule, severity, tag, corpus, host, ruleset, state: states, assignee, path, note, text, .. } = self;
         let Self { min_severity, since, until, sha256, file_sha256, gone, inbox, suppressed, .. } = self;
         let lists = [&rule, &severity, &tag, &corpus, &host, &ruleset, &assignee];
-        if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
+        if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || states.len() > MAX_LIST_VALUES {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
         }
         if lists.into_iter().flatten().chain(&path).chain(&note).chain(&text).any(|value| value.len() > MAX_VALUE_BYTES)
@@ -97,13 +96,12 @@ impl FindingFilter {
         }
         rule.iter().try_for_each(|pattern| types::check_rule_pattern(pattern)).map_err(invalid)?;
         tag.iter().try_for_each(|tag| types::check_tag(tag)).map_err(invalid)?;
-        let states: Vec<TriageState> = state.into_iter().map(Into::into).collect();
         let is_only_open =
             suppressed == Some(false) && !states.is_empty() && states.iter().all(|state| state.is_open());
         Ok(Filter::from_input(Filter {
             rules: rule.iter().flat_map(|rule| rule.parse()).collect(),
             severities: severity,
-            min_severity: min_severity.map(Into::into),
+            min_severity,
             tags: tag,
             rulesets: ruleset,
             corpora: corpus,

@@ -8,9 +8,7 @@ use std::{
 use client::{
     findings::{storage_key, unknown_ids_warning},
     text::{count, plural},
-    triage::{
-        MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageState, TriageUpdate,
-    },
+    triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_OBJECT_HINTS, MAX_TRIAGED_FINDINGS, TriageUpdate},
 };
 use findings::FindingId;
 use findings_index::{Filter, ListedObject, Triage};
@@ -88,7 +86,7 @@ pub(super) async fn triage_findings(
     }
     ids.sort_unstable();
     ids.dedup();
-    let (state, object_hints) = (state.map(TriageState::from), &objects.keys());
+    let object_hints = &objects.keys();
     let update = TriageUpdate { state, note: note.as_deref(), assignee: assignee.as_deref(), object_hints };
     let undo = change(&scope, &ids, update, undoable == Some(true)).await?;
     if !ids.is_empty() && state.is_some_and(|state| !state.is_open()) {

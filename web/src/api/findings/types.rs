@@ -2,43 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use client::hints::Hint;
+use client::{findings::RuleStatus, hints::Hint, triage::TriageState};
 use serde::{Deserialize, Serialize};
+use types::{
+    Severity,
+    lifecycle::{EndReason, Transition},
+};
 use utoipa::{IntoParams, ToSchema};
 
 use super::undo::UndoStep;
 use crate::Time;
-
-/// The triage state of a finding. A finding that was never triaged is `new`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum TriageState {
-    #[default]
-    New,
-    InProgress,
-    Resolved,
-    FalsePositive,
-}
-
-/// The severity of a rule on the scale that filters, facets, alerts and exports share.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum SeverityLevel {
-    Informational,
-    Low,
-    Medium,
-    High,
-    Critical,
-}
-
-/// The state of a finding's rule in the current version of its ruleset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum RuleStatus {
-    Current,
-    Changed,
-    Removed,
-}
 
 /// Selects findings. A finding must match every field. A list field matches if any of its values matches. A list has at
 /// most 100 values, each of at most 4,096 bytes.
@@ -54,7 +27,7 @@ pub(crate) struct FindingFilter {
     #[param(required = false)]
     pub(crate) severity: Vec<String>,
     /// Selects findings with this severity level or a higher one.
-    pub(crate) min_severity: Option<SeverityLevel>,
+    pub(crate) min_severity: Option<Severity>,
     /// Rule tags.
     #[param(required = false)]
     pub(crate) tag: Vec<String>,
@@ -157,7 +130,7 @@ pub(crate) struct FindingSummary {
     /// The level from the rule's override, or else of `severity`, or else of a tag such as `critical`. Null if the rule
     /// states none that is recognized.
     #[schema(required)]
-    pub(crate) severity_level: Option<SeverityLevel>,
+    pub(crate) severity_level: Option<Severity>,
     pub(crate) tags: Vec<String>,
     pub(crate) corpus: String,
     /// The host that the path names, escaped like it. Null if the corpus has no host pattern, or if that does not match.
@@ -190,29 +163,10 @@ pub(crate) struct FindingSummary {
     pub(crate) alert_id: String,
     /// The ID of the latest version.
     pub(crate) latest_id: String,
-    pub(crate) transition: FindingTransition,
+    pub(crate) transition: Transition,
     /// Null unless the file is `gone` for a recorded reason.
     #[schema(required)]
-    pub(crate) gone_reason: Option<GoneReason>,
-}
-
-/// The relation of a finding to the previous one at its place: there was none, it was open, or it was closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum FindingTransition {
-    Opened,
-    Continued,
-    Reopened,
-}
-
-/// The reason why a version of a file ended. A touched file kept its content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum GoneReason {
-    Touched,
-    Replaced,
-    Deleted,
-    Excluded,
+    pub(crate) gone_reason: Option<EndReason>,
 }
 
 /// The reason why a finding does not alert.
@@ -371,7 +325,7 @@ pub(crate) struct FindingGroup {
     pub(crate) states: TriageCounts,
     /// The highest severity level in the group.
     #[schema(required)]
-    pub(crate) severity_level: Option<SeverityLevel>,
+    pub(crate) severity_level: Option<Severity>,
     /// Up to 5 rule names, most severe first.
     pub(crate) rules: Vec<String>,
     /// Whether `rules` omits some of the group's rules.

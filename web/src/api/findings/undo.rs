@@ -1,11 +1,11 @@
 //! Undoes a triage request, from the steps in its response.
 
-use client::triage::{MAX_NOTE_CHARS, TriageUpdate};
+use client::triage::{MAX_NOTE_CHARS, TriageState, TriageUpdate};
 use findings::FindingId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{triage::decisions, types::TriageState};
+use super::triage::decisions;
 use crate::{ApiError, Json, Scope, memory};
 
 /// Maximum number of steps in a request. Each takes a call to the cluster.
@@ -152,12 +152,12 @@ impl From<findings_index::UndoStep> for UndoStep {
 
 impl From<findings_index::TriageValues> for TriageValues {
     fn from(values: findings_index::TriageValues) -> Self {
-        Self { state: values.state.into(), note: values.note, assignee: values.assignee }
+        Self { state: values.state, note: values.note, assignee: values.assignee }
     }
 }
 
 impl From<TriageValues> for findings_index::TriageValues {
     fn from(values: TriageValues) -> Self {
-        Self { state: values.state.into(), note: values.note, assignee: values.assignee }
+        Self { state: values.state, note: values.note, assignee: values.assignee }
     }
 }

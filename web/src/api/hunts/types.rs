@@ -1,5 +1,6 @@
 //! Requests and responses for hunts.
 
+use client::receipt::FormatsRescan;
 use serde::{Deserialize, Serialize};
 use types::Name;
 use utoipa::{IntoParams, ToSchema};
@@ -105,15 +106,6 @@ pub(crate) enum HuntState {
     CaughtUp,
     Paused,
     Retired,
-}
-
-/// The state of a rescan for newer file formats. It is `waiting` until all orchestrators and workers are upgraded, the
-/// corpus can be listed, and the hunt is active. While it is `running`, files with older results count as pending.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum FormatsRescan {
-    Waiting,
-    Running,
 }
 
 /// The number of files with each outcome. A file that could not be scanned is never counted as clean.

@@ -14,7 +14,7 @@ use types::OutcomeCounts;
 
 use super::{
     rates::Measurement,
-    types::{FormatsRescan, Hunt, HuntArchives, HuntOutcomes, HuntState},
+    types::{Hunt, HuntArchives, HuntOutcomes, HuntState},
 };
 use crate::{ApiError, Scope, Time};
 
@@ -103,11 +103,7 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, measured: Measurement, eta: O
             members: archives.members,
             incomplete: archives.incomplete,
         }),
-        formats_rescan: match hunt.formats_rescan() {
-            v1::FormatsRescan::Unspecified => None,
-            v1::FormatsRescan::Waiting => Some(FormatsRescan::Waiting),
-            v1::FormatsRescan::Running => Some(FormatsRescan::Running),
-        },
+        formats_rescan: receipt.formats_rescan,
         started_at: Time::from_ms(receipt.started_at_ms),
         caught_up_at: receipt.caught_up_at_ms.map(Time::from_ms),
         listing_overdue_since: receipt.listing_overdue_since_ms.map(Time::from_ms),

@@ -10,17 +10,14 @@ use axum::http::StatusCode;
 use client::queries::{Naming, Query as RuleQuery};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-use types::{Digest, Name};
+use types::{Conventions, Digest, Engine, Name};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::{
     router::{OpenApiRouter, UtoipaMethodRouterExt as _},
     routes,
 };
 
-use super::{
-    common::{Conventions, Engine},
-    rules::{MAX_BODY_BYTES, RuleSource},
-};
+use super::rules::{MAX_BODY_BYTES, RuleSource};
 use crate::{ApiError, AppState, Json, Page, Path, Scope, json_limit};
 
 #[derive(Deserialize, IntoParams)]

@@ -8,13 +8,10 @@ use authoring::{
 };
 use rules::{HashList, Problem, Severity};
 use tokio::{sync::Semaphore, time::timeout};
+use types::{Conventions, Engine};
 
 use super::types::RuleSource;
-use crate::{
-    ApiError,
-    api::common::{Conventions, Engine},
-    memory::spawn_blocking,
-};
+use crate::{ApiError, memory::spawn_blocking};
 
 /// Maximum time that a request waits for the rule compiler to become free.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,7 +59,7 @@ impl Compiler {
             error => ApiError::invalid(error),
         })?;
         let compile = move || {
-            let mut compiled = submission::submit(files, purpose, engine.map(Into::into), conventions.map(Into::into));
+            let mut compiled = submission::submit(files, purpose, engine, conventions);
             if let Ok(Ok(accepted)) = &mut compiled {
                 accepted.warnings.extend(sources.iter().filter_map(skipped_lines));
             }

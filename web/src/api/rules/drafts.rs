@@ -14,7 +14,7 @@ use super::types::{
 };
 use crate::{
     ApiError, Json, Page, Scope,
-    api::common::{Conventions, Engine},
+    api::common::{parse_conventions, parse_engine},
     login::Authenticated,
 };
 
@@ -83,8 +83,8 @@ pub(super) async fn test(scope: Scope, Json(request): Json<TestRules>) -> Result
     if let Some(name) = &against {
         let deployed =
             scope.cluster().ruleset(name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()))?;
-        engine = Some(engine.map_or_else(|| Engine::from_wire(&deployed.engine), Ok)?);
-        conventions = Some(conventions.map_or_else(|| Conventions::from_wire(&deployed.conventions), Ok)?);
+        engine = Some(engine.map_or_else(|| parse_engine(&deployed.engine), Ok)?);
+        conventions = Some(conventions.map_or_else(|| parse_conventions(&deployed.conventions), Ok)?);
     }
     let compiler = &scope.state().features.rule_compiler;
     let Accepted { artifact, units, .. } = compiler.compile(sources, Purpose::Test, engine, conventions).await?;

@@ -3,14 +3,11 @@
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
-use types::{Name, OverrideSpec, RuleRef};
+use types::{Name, OverrideSpec, RuleRef, Severity};
 use utoipa::{IntoParams, ToSchema};
 
 use super::rulesets::RulesetPath;
-use crate::{
-    ApiError, Json, Page, Path, Query, Scope, Time,
-    api::findings::{self, types::SeverityLevel},
-};
+use crate::{ApiError, Json, Page, Path, Query, Scope, Time, api::findings};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -44,7 +41,7 @@ pub(super) struct RuleOverride {
     disabled: bool,
     /// The level that replaces the rule's own.
     #[schema(required)]
-    severity: Option<SeverityLevel>,
+    severity: Option<Severity>,
     reason: String,
     /// Whether the override belongs to a `YaraRuleset` resource, and can be changed only there.
     managed: bool,
@@ -63,7 +60,7 @@ pub(super) struct RuleOverride {
 pub(super) struct PutRuleOverride {
     #[serde(default)]
     disabled: bool,
-    severity: Option<SeverityLevel>,
+    severity: Option<Severity>,
     #[schema(min_length = 1, max_length = 500)]
     reason: String,
 }
@@ -97,7 +94,7 @@ pub(super) async fn put(
 ) -> Result<Json<RuleOverride>, ApiError> {
     let rule = RuleRef { rule, namespace: params.namespace };
     let PutRuleOverride { disabled, severity, reason } = request;
-    let spec = OverrideSpec { disabled, severity: severity.map(Into::into), reason: reason.trim().to_owned() };
+    let spec = OverrideSpec { disabled, severity, reason: reason.trim().to_owned() };
     rule.validate().and_then(|()| spec.validate()).map_err(ApiError::invalid)?;
     scope.cluster().replace_override(&name, &rule, Some(spec)).await?;
     let stored = select(&scope, &name, |other| *other == rule).await?.pop();
@@ -154,7 +151,7 @@ pub(super) async fn select(
         rule: rule.rule.clone(),
         namespace: rule.namespace.clone(),
         disabled: stored.spec.disabled,
-        severity: stored.spec.severity.map(Into::into),
+        severity: stored.spec.severity,
         reason: stored.spec.reason.clone(),
         managed: stored.managed,
         user: stored.by.clone(),

@@ -8,19 +8,19 @@ use authoring::{
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Deserialize;
-use types::{Name, RulesetArtifact, SkippedSource};
+use types::{FeedRevision, Name, RulesetArtifact, SkippedSource};
 use utoipa::IntoParams;
 
 use super::{
     drafts::problem,
     types::{
-        FeedRevision, RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset,
-        SavedRuleset, SkippedRule,
+        RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset, SavedRuleset,
+        SkippedRule,
     },
 };
 use crate::{
     ApiError, Json, Page, Path, Scope, Time,
-    api::common::{Conventions, Engine, non_empty},
+    api::common::{non_empty, parse_conventions, parse_engine},
 };
 
 #[derive(Deserialize, IntoParams)]
@@ -83,7 +83,7 @@ pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> 
     let source = |types::RulesetSource { namespace, text }| RuleSource { path: artifact.path_of(&namespace), text };
     let mut sources: Vec<_> = sources.into_iter().map(source).collect();
     sources.sort_by(|a, b| a.path.cmp(&b.path));
-    let (engine, conventions) = (artifact.engine.into(), artifact.conventions.into());
+    let (engine, conventions) = (artifact.engine, artifact.conventions);
     Ok(Json(RulesetSources {
         name: name.to_string(),
         version,
@@ -202,8 +202,8 @@ fn view(ruleset: v1::Ruleset) -> Result<Ruleset, ApiError> {
         name: ruleset.key.unwrap_or_default().name,
         state,
         priority,
-        engine: Engine::from_wire(&ruleset.engine)?,
-        conventions: Conventions::from_wire(&ruleset.conventions)?,
+        engine: parse_engine(&ruleset.engine)?,
+        conventions: parse_conventions(&ruleset.conventions)?,
         corpora: ruleset.corpora,
         version: versions.first().map_or(0, |current| current.version),
         versions,
@@ -228,8 +228,8 @@ fn version_view(version: v1::RulesetVersion) -> Result<RulesetVersion, ApiError>
     Ok(RulesetVersion {
         version: number,
         digest: hex::encode(digest),
-        engine: Engine::from_wire(&engine)?,
-        conventions: Conventions::from_wire(&conventions)?,
+        engine: parse_engine(&engine)?,
+        conventions: parse_conventions(&conventions)?,
         created_at: Time::from_ms(put_at_ms),
         source_bytes,
         units_new,

@@ -6,13 +6,13 @@ use types::{Name, Severity};
 use utoipa::ToSchema;
 
 use super::rulesets::RulesetPath;
-use crate::{ApiError, Json, Path, Scope, api::findings::types::SeverityLevel};
+use crate::{ApiError, Json, Path, Scope};
 
 /// The severity of those rules of a ruleset that state none and have no override.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct DefaultSeverity {
     #[schema(required)]
-    severity: Option<SeverityLevel>,
+    severity: Option<Severity>,
     /// Whether it belongs to a `YaraRuleset` resource, and can be changed only there.
     managed: bool,
 }
@@ -102,7 +102,7 @@ pub(super) async fn get_warnings(
 async fn read(scope: &Scope, name: &Name) -> Result<DefaultSeverity, ApiError> {
     let default = scope.cluster().policy().await?.default_severity(name);
     Ok(DefaultSeverity {
-        severity: default.map(|default| default.severity.into()),
+        severity: default.map(|default| default.severity),
         managed: default.is_some_and(|default| default.managed),
     })
 }

@@ -1,12 +1,10 @@
 //! Requests and responses of the rules API.
 
 use serde::{Deserialize, Serialize};
+use types::{Conventions, Engine, FeedRevision};
 use utoipa::ToSchema;
 
-use crate::{
-    Time,
-    api::common::{Conventions, Engine},
-};
+use crate::Time;
 
 /// A YARA source file. A request may also pass a list of hashes as the text, which is converted to rules.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -79,14 +77,6 @@ pub(super) struct RulesetVersion {
     /// The feed revision that this version came from. Null unless a feed added the version.
     #[schema(required)]
     pub(super) feed: Option<FeedRevision>,
-}
-
-/// Identifies the rules that a feed fetched.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct FeedRevision {
-    pub(super) source: String,
-    /// A commit ID, or the SHA-256 of a download.
-    pub(super) revision: String,
 }
 
 /// A ruleset version with its sources. Includes are already expanded, and variables are replaced by their values.

@@ -2581,11 +2581,15 @@ export interface components {
             tags?: string[];
         };
         /**
-         * @description The protocol and payload. `json`, `ocsf` and `ecs` are webhooks, signed as Standard Webhooks specifies.
+         * @description The protocol and payload format of a destination's alerts. `json`, `ocsf` and `ecs` are webhooks, signed as Standard
+         *     Webhooks specifies.
          * @enum {string}
          */
         AlertFormat: "json" | "ocsf" | "ecs" | "splunk-hec" | "slack" | "s3-tags";
-        /** @enum {string} */
+        /**
+         * @description The severity of a rule and its findings, on the scale that filters, facets, alerts and exports share.
+         * @enum {string}
+         */
         AlertSeverity: "informational" | "low" | "medium" | "high" | "critical";
         /** @description The reason why a request failed. */
         ApiError: {
@@ -3180,7 +3184,10 @@ export interface components {
              */
             suspended: string[];
         };
-        /** @enum {string} */
+        /**
+         * @description A summary of a destination's status.
+         * @enum {string}
+         */
         DeliveryState: "awaiting_approval" | "paused" | "caught_up" | "delivering" | "retrying";
         /** @description The progress of delivery since the current leader was elected. */
         DeliveryStatus: {
@@ -3243,7 +3250,10 @@ export interface components {
             verdicts: boolean;
             web_url: string | null;
         };
-        /** @description Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`. */
+        /**
+         * @description Counts of a destination's alerts, by outcome. Every alert is counted:
+         *     `due = delivered + pending + held_back + failed`.
+         */
         DestinationReceipt: {
             /** Format: int64 */
             delivered: number;
@@ -3267,7 +3277,8 @@ export interface components {
             pending: number;
             /**
              * Format: int64
-             * @description Scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+             * @description Number of scan results that the leader has not read yet. The alerts for those results are not included in `due`
+             *     and `pending`.
              */
             uncounted_results: number;
         };
@@ -3484,11 +3495,11 @@ export interface components {
             feed: components["schemas"]["Feed"];
             outcome: components["schemas"]["PollOutcome"];
         };
-        /** @description The contents of a revision. */
+        /** @description The contents of a feed's revision. */
         FeedReport: {
             /**
              * Format: int32
-             * @description Number of rule files and lists that were loaded.
+             * @description Number of rule files and lists that were loaded, without the files that they include.
              */
             files: number;
             /**
@@ -3501,7 +3512,10 @@ export interface components {
              * @description Number of rules in the rule files.
              */
             rules: number;
-            /** @description Up to 20 messages about skipped parts of lists, rules and files. Viewers get only a summary. */
+            /**
+             * @description Up to 20 messages: one for each list with skipped parts, and for each skipped rule or file. They may quote the
+             *     source, so viewers get only a summary.
+             */
             skipped: string[];
             /**
              * Format: int32
@@ -3509,13 +3523,17 @@ export interface components {
              */
             skipped_omitted: number;
         };
-        /** @description Identifies the rules that a feed fetched. */
+        /** @description The origin of a ruleset version that came from a feed. */
         FeedRevision: {
-            /** @description A commit ID, or the SHA-256 of a download. */
+            /** @description The commit ID, or the SHA-256 of the download. */
             revision: string;
+            /** @description The feed's URL, reference and path as one line of text. */
             source: string;
         };
-        /** @enum {string} */
+        /**
+         * @description A summary of a feed's status.
+         * @enum {string}
+         */
         FeedState: "awaiting_approval" | "pending" | "current" | "held" | "rejected" | "failing";
         /** @description The progress of polling since the current leader was elected. */
         FeedStatus: {
@@ -4171,8 +4189,9 @@ export interface components {
             warnings: string[];
         };
         /**
-         * @description The state of a rescan for newer file formats. It is `waiting` until all orchestrators and workers are upgraded, the
-         *     corpus can be listed, and the hunt is active. While it is `running`, files with older results count as pending.
+         * @description The state of the rescan that follows an upgrade to a release that opens more file formats. It is `waiting` until all
+         *     orchestrators and workers are upgraded, the corpus can be listed, and the hunt is active. While it is `running`,
+         *     files with older results count as pending.
          * @enum {string}
          */
         FormatsRescan: "waiting" | "running";
@@ -5696,7 +5715,10 @@ export interface components {
             truncated: boolean;
             verdict: components["schemas"]["Verdict"];
         };
-        /** @enum {string} */
+        /**
+         * @description The outcome of a poll that reached the source.
+         * @enum {string}
+         */
         PollOutcome: "unchanged" | "updated" | "held" | "rejected";
         /** @description The availability of the scan workers that serve a tenant. */
         Pool: {
@@ -7113,7 +7135,7 @@ export interface components {
             role: components["schemas"]["UserRole"];
         };
         /**
-         * @description The severity of a rule on the scale that filters, facets, alerts and exports share.
+         * @description The severity of a rule and its findings, on the scale that filters, facets, alerts and exports share.
          * @enum {string}
          */
         SeverityLevel: "informational" | "low" | "medium" | "high" | "critical";

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{bulk_overrides::Outcome, overrides::RuleChange};
 use scheduling::MAX_OVERRIDES;
 use serde::{Deserialize, Serialize};
-use types::{Name, RuleRef, check_reason};
+use types::{Name, RuleRef, Severity, check_reason};
 use utoipa::ToSchema;
 
 use super::selection::{self, SelectedRule};
-use crate::{ApiError, Json, Scope, api::findings::types::SeverityLevel};
+use crate::{ApiError, Json, Scope};
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -18,7 +18,7 @@ pub(super) struct ChangeRules {
     rules: Vec<SelectedRule>,
     action: RuleAction,
     /// Required for `set_severity`, and allowed only there.
-    severity: Option<SeverityLevel>,
+    severity: Option<Severity>,
     /// Required for `disable` and `set_severity`.
     #[schema(max_length = 500)]
     reason: Option<String>,
@@ -83,14 +83,14 @@ pub(super) async fn change(scope: Scope, Json(request): Json<ChangeRules>) -> Re
     Ok(Json(result))
 }
 
-fn rule_change(action: RuleAction, severity: Option<SeverityLevel>, reason: &str) -> Result<RuleChange<'_>, ApiError> {
+fn rule_change(action: RuleAction, severity: Option<Severity>, reason: &str) -> Result<RuleChange<'_>, ApiError> {
     let checked_reason = || check_reason(reason.trim()).map(|()| reason).map_err(ApiError::invalid);
     Ok(match (action, severity) {
         (RuleAction::Disable, None) => RuleChange::Disable { reason: checked_reason()? },
         (RuleAction::Enable, None) => RuleChange::Enable,
         (RuleAction::ResetSeverity, None) => RuleChange::ResetSeverity,
         (RuleAction::SetSeverity, Some(level)) => {
-            RuleChange::SetSeverity { severity: level.into(), reason: checked_reason()? }
+            RuleChange::SetSeverity { severity: level, reason: checked_reason()? }
         }
         (RuleAction::SetSeverity, None) => return Err(ApiError::invalid("the action set_severity needs a severity")),
         (RuleAction::Disable | RuleAction::Enable | RuleAction::ResetSeverity, Some(_)) => {

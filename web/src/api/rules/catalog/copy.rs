@@ -3,14 +3,11 @@
 use authoring::catalog::{CopiedFile, copy_rules};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-use types::MAX_RULESET_BYTES;
+use types::{Conventions, Engine, MAX_RULESET_BYTES};
 use utoipa::ToSchema;
 
 use super::selection::{self, SelectedRule};
-use crate::{
-    ApiError, Json, Scope,
-    api::common::{Conventions, Engine},
-};
+use crate::{ApiError, Json, Scope};
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -61,8 +58,8 @@ pub(super) async fn copy(scope: Scope, Json(request): Json<CopyRules>) -> Result
         let reads = &scope.state().features.rule_catalog.reads;
         let _permit = reads.acquire().await.map_err(|error| ApiError::internal(&error))?;
         let (_, artifact) = scope.cluster().read_artifact(&name, None).await?;
-        let engine = Engine::from(artifact.engine);
-        let conventions = Conventions::from(artifact.conventions);
+        let engine = artifact.engine;
+        let conventions = artifact.conventions;
         let files = spawn_blocking(move || copy_rules(&artifact, &rules)).await?;
         let files = files.map_err(|error| ApiError::not_found(format!("cannot copy from ruleset {name}: {error}")))?;
         for CopiedFile { path, text, dependencies } in files {

@@ -16,10 +16,7 @@ use crate::{
     ApiError, Json, Page, Query, Scope,
     api::{
         common::page_size,
-        findings::{
-            self,
-            types::{FindingsCoverage, SeverityLevel},
-        },
+        findings::{self, types::FindingsCoverage},
         page::{Pager, item_id},
         rules::sources::current_bytes,
     },
@@ -55,7 +52,7 @@ pub(super) struct FindRules {
     severity: Option<SeverityFilter>,
     /// Selects the rules with at least this effective level.
     #[param(inline)]
-    min_severity: Option<SeverityLevel>,
+    min_severity: Option<Severity>,
     /// Selects only the disabled rules, or only the others.
     disabled: Option<bool>,
     /// Default: `relevance`.
@@ -153,7 +150,7 @@ impl FindRules {
         Ok(RuleQuery {
             text: if self.names_only == Some(true) { SearchQuery::for_names(text) } else { SearchQuery::new(text) },
             severities: self.severity.map(SeverityFilter::level).into_iter().collect(),
-            min_severity: self.min_severity.map(Severity::from),
+            min_severity: self.min_severity,
             disabled: self.disabled,
             sort: self.sort.unwrap_or_default(),
             order: self.order,

@@ -74,6 +74,7 @@ mod scan_start;
 mod search;
 mod shadow;
 mod similar;
+mod snapshots;
 mod sql;
 mod storage;
 mod systemd;

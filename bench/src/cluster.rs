@@ -2,40 +2,30 @@
 //!
 //! Benchmarks control it through `dragnet --json`, as a user would.
 
-#![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
-
 use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 use service::clock::unix_millis;
-use tempfile::TempDir;
 use testkit::free_address;
 
+use crate::launcher::{LocalCluster, Options, Programs};
 use crate::machine::version_of;
 use crate::measure::{Cpu, Process, exited_children, peak_memory, process_tree};
-use crate::programs::{ChildProcess, binary_dir, dragnet, has_worker};
+use crate::programs::binary_dir;
 
-/// Startup timeout. Startup normally takes 1 s, but much longer while the machine is compiling.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for one sweep, far above what the largest one takes.
 pub(crate) const SWEEP_TIMEOUT: &str = "30m";
 
 pub(crate) struct Cluster {
-    programs: PathBuf,
-    address: String,
+    servers: LocalCluster,
     metrics_address: String,
-    // Fields are dropped in order: the worker stops before its orchestrator, and the directory is removed last.
-    worker: ChildProcess,
-    orchestrator: ChildProcess,
-    _dir: TempDir,
+    worker_pid: u32,
 }
 
 /// The environment variables with which each program reaches object storage.
@@ -148,7 +138,6 @@ impl Cluster {
     }
 
     /// Like [`Self::start_with_storage`], but calls `prepare` with the orchestrator's address before the worker starts.
-    /// The orchestrator may not be listening yet.
     pub(crate) fn start_prepared(
         scanners: NonZeroUsize,
         options: &[&str],
@@ -156,32 +145,27 @@ impl Cluster {
         environments: Environments<'_>,
         prepare: impl FnOnce(&str) -> Result<()>,
     ) -> Result<Self> {
-        let programs = binary_dir()?;
-        let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
-        let (address, metrics_address) = (free_address(), free_address());
-        let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);
+        let mut servers = LocalCluster::new(Programs::Built, 1)?;
+        servers.storage = storage.map(str::to_owned);
+        let metrics_address = free_address();
+        let orchestrator = Options::default()
+            .flag("--http-listen", &metrics_address)
+            // Hashing a corpus that has no ruleset yet would disturb the measurements.
+            .flag("--ruleset-wait", "24h")
+            .envs(environments.orchestrator)
+            .env("DRAGNET_KEYRING", servers.keyring()?)
+            .env("DRAGNET_WEB_URL", "http://127.0.0.1:7680");
+        servers.start_members(orchestrator)?;
+        prepare(&servers.addresses[0]).with_context(|| format!("failed to prepare the cluster: {}", servers.logs()))?;
 
-        let mut orchestrator = Command::new(programs.join("orchestrator"));
-        orchestrator.arg("--dir").arg(dir.path().join("node"));
-        orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
-        orchestrator.args(["--http-listen", &metrics_address]);
-        // Hashing a corpus that has no ruleset yet would disturb the measurements.
-        orchestrator.args(["--ruleset-wait", "24h"]);
-        orchestrator.envs(environments.orchestrator.iter().cloned());
-        let keyring = dir.path().join("keyring");
-        outbound::Keyring::create(&keyring)?;
-        orchestrator.env("DRAGNET_KEYRING", keyring).env("DRAGNET_WEB_URL", "http://127.0.0.1:7680");
-        let orchestrator = ChildProcess::start(orchestrator, &dir.path().join("orchestrator.log"))?;
-        prepare(&address).with_context(|| format!("failed to prepare the cluster: {}", orchestrator.log()))?;
-
-        let mut worker = Command::new(programs.join("scan-worker"));
-        worker.args(["--orchestrators", &address, "--name", "bench", "--scanners", &scanners.to_string()]);
-        worker.args(options).envs(environments.worker.iter().cloned());
-        let worker = ChildProcess::start(worker, &dir.path().join("scan-worker.log"))?;
-
-        let mut cluster = Self { programs, address, metrics_address, worker, orchestrator, _dir: dir };
-        cluster.wait_until_ready()?;
-        Ok(cluster)
+        let worker = Options::default()
+            .flag("--name", "bench")
+            .flag("--scanners", scanners.to_string())
+            .args(options)
+            .envs(environments.worker);
+        let worker_pid = servers.start_worker(&worker)?;
+        servers.wait_for_worker()?;
+        Ok(Self { servers, metrics_address, worker_pid })
     }
 
     /// Adds one corpus per directory. The listing interval is long enough that each corpus is listed only once.
@@ -258,15 +242,15 @@ impl Cluster {
 
     /// Returns the highest peak memory of any scanner, in MiB.
     pub(crate) fn peak_scanner_memory(&self) -> Result<f64> {
-        let worker = process_tree(self.worker.id())?;
-        let scanners = worker.keys().filter(|pid| **pid != self.worker.id());
+        let worker = process_tree(self.worker_pid)?;
+        let scanners = worker.keys().filter(|pid| **pid != self.worker_pid);
         let peaks: Vec<f64> = scanners.map(|pid| peak_memory(*pid)).collect::<Result<_>>()?;
         peaks.into_iter().reduce(f64::max).context("the worker has no scanner")
     }
 
     /// Returns the peak memory of the worker without its scanners, in MiB.
     pub(crate) fn peak_worker_memory(&self) -> Result<f64> {
-        peak_memory(self.worker.id())
+        peak_memory(self.worker_pid)
     }
 
     /// Retires a ruleset, so that its jobs do not compete with the next ruleset's jobs for the worker.
@@ -275,7 +259,7 @@ impl Cluster {
     }
 
     pub(crate) fn address(&self) -> &str {
-        &self.address
+        &self.servers.addresses[0]
     }
 
     /// Returns the sum of all series of the orchestrator's metric `name`.
@@ -289,15 +273,15 @@ impl Cluster {
     }
 
     pub(crate) fn orchestrator_pid(&self) -> u32 {
-        self.orchestrator.id()
+        self.servers.member_pids()[0]
     }
 
     pub(crate) fn worker_pid(&self) -> u32 {
-        self.worker.id()
+        self.worker_pid
     }
 
     pub(crate) fn version(&self) -> Result<String> {
-        version_of(self.programs.join("dragnet"))
+        version_of(binary_dir()?.join("dragnet"))
     }
 
     fn receipt(&self, ruleset: &str, corpora: &Corpora) -> Result<Receipt> {
@@ -306,12 +290,12 @@ impl Cluster {
 
     pub(crate) fn cpu(&self) -> Result<CpuByRole> {
         let total = |process: &Process| process.own + process.exited_children;
-        let orchestrator = process_tree(self.orchestrator.id())?.values().map(total).sum();
-        let worker = process_tree(self.worker.id())?;
-        let supervisor = worker.get(&self.worker.id()).context("the worker has exited")?;
+        let orchestrator = process_tree(self.orchestrator_pid())?.values().map(total).sum();
+        let worker = process_tree(self.worker_pid)?;
+        let supervisor = worker.get(&self.worker_pid).context("the worker has exited")?;
         // All descendants of the supervisor are scanners. Those that have exited count toward its child CPU time.
         let running: Cpu =
-            worker.iter().filter(|(pid, _)| **pid != self.worker.id()).map(|(_, process)| total(process)).sum();
+            worker.iter().filter(|(pid, _)| **pid != self.worker_pid).map(|(_, process)| total(process)).sum();
         Ok(CpuByRole {
             orchestrator,
             supervisor: supervisor.own,
@@ -320,29 +304,9 @@ impl Cluster {
         })
     }
 
-    fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !self.is_ready() {
-            self.orchestrator.check_alive()?;
-            self.worker.check_alive()?;
-            ensure!(Instant::now() < deadline, "the cluster did not start within {START_TIMEOUT:?}: {}", self.logs());
-            sleep(Duration::from_millis(100)); // poll, since there is no readiness event
-        }
-        Ok(())
-    }
-
-    /// Returns whether the leader responds and the worker has a session.
-    fn is_ready(&self) -> bool {
-        self.dragnet(&["status"]).is_ok_and(|status| has_worker(&status))
-    }
-
-    fn logs(&self) -> String {
-        format!("{}\n{}", self.orchestrator.log(), self.worker.log())
-    }
-
     /// Runs `dragnet` against this cluster, and returns the JSON objects that it prints.
     pub(crate) fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        dragnet(&self.programs, &self.address, arguments)
+        self.servers.dragnet(arguments)
     }
 }
 

@@ -44,6 +44,7 @@ mod generate;
 mod hash_hunt;
 mod index;
 mod kv;
+mod launcher;
 mod listing;
 mod lookup;
 mod losses;

@@ -7,21 +7,19 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::{runtime::Runtime, time::Instant};
 
 use crate::{
+    launcher::{LocalCluster, Options},
     machine,
     measure::timed,
-    programs::{ChildProcess, binary_dir, dragnet},
     report::{Better, Report, Row, median},
-    scheduler::{control, members::Members},
+    scheduler::{control, members},
 };
 
 /// A rule that visits every byte in the engine's interpreter, so that a small segment takes seconds.
@@ -57,7 +55,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let cores = machine::cores()?.get();
     let mut rows = Vec::new();
     if args.rounds > 0 {
-        rows.push(last_segment(&runtime, cores, args.rounds)?);
+        rows.push(last_segment(cores, args.rounds)?);
     }
     if args.minutes > 0 {
         rows.extend(long_sweep(&runtime, cores, args)?);
@@ -68,12 +66,12 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
+fn last_segment(cores: usize, rounds: u32) -> Result<Row> {
     let files = tempfile::tempdir().context("failed to create a temporary directory")?;
     for number in 0..FILES {
         fs::write(files.path().join(number.to_string()), vec![0; FILE_BYTES]).context("failed to write a file")?;
     }
-    let fleets = [Fleet::start(runtime, cores, 1, &[])?, Fleet::start(runtime, cores, 1, &["--no-work-stealing"])?];
+    let fleets = [Fleet::start(cores, 1, &[])?, Fleet::start(cores, 1, &["--no-work-stealing"])?];
     for fleet in &fleets {
         fleet.hunt("last", files.path(), SLOW_RULE)?;
     }
@@ -90,7 +88,7 @@ fn last_segment(runtime: &Runtime, cores: usize, rounds: u32) -> Result<Row> {
 }
 
 fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> {
-    let fleet = Fleet::start(runtime, 1, cores, &[])?;
+    let fleet = Fleet::start(1, cores, &[])?;
     // Use two hunts, so that one has work while the other is being restarted.
     let hunts = ["first", "second"];
     hunts.iter().try_for_each(|name| fleet.hunt(name, &args.files, BUSY_RULE))?;
@@ -116,57 +114,47 @@ fn long_sweep(runtime: &Runtime, cores: usize, args: &Args) -> Result<Vec<Row>> 
 }
 
 struct Fleet {
-    // Fields are dropped in order, so workers stop before their leader.
-    _workers: Vec<ChildProcess>,
-    members: Members,
-    programs: PathBuf,
-    dir: TempDir,
+    cluster: LocalCluster,
 }
 
 impl Fleet {
-    fn start(runtime: &Runtime, workers: usize, scanners: usize, options: &[&str]) -> Result<Self> {
-        let (members, programs) = (Members::start(runtime, None, None)?, binary_dir()?);
-        let dir = tempfile::tempdir().context("failed to create a directory for the workers")?;
-        let start = |number| {
-            let name = format!("worker-{number}");
-            let mut worker = Command::new(programs.join("scan-worker"));
-            worker.args(["--orchestrators", &members.addresses.join(","), "--name", &name]);
-            worker.args(["--scanners", &scanners.to_string()]).args(options);
-            ChildProcess::start(worker, &dir.path().join(name).with_extension("log"))
-        };
-        let workers = (0..workers).map(start).collect::<Result<_>>()?;
-        Ok(Self { _workers: workers, members, programs, dir })
+    fn start(workers: usize, scanners: usize, options: &[&str]) -> Result<Self> {
+        let mut cluster = members::start(None, None)?;
+        for number in 0..workers {
+            let worker = Options::default()
+                .flag("--name", format!("worker-{number}"))
+                .flag("--scanners", scanners.to_string())
+                .args(options);
+            cluster.start_worker(&worker)?;
+        }
+        Ok(Self { cluster })
     }
 
     /// Adds a corpus and a ruleset called `name`, and waits until the hunt has caught up.
     fn hunt(&self, name: &str, files: &Path, rule: &str) -> Result<()> {
-        let rules = self.dir.path().join(name).with_extension("yar");
+        let rules = self.cluster.path(name).with_extension("yar");
         fs::write(&rules, rule).context("failed to write a rule")?;
         let (files, rules) = files.to_str().zip(rules.to_str()).context("a path is not UTF-8")?;
-        self.dragnet(&["corpus", "add", name, files, "--list-every", "48h", "--no-archives"])?;
-        self.dragnet(&["rules", "push", rules, "--name", name, "--corpus", name])?;
+        self.cluster.dragnet(&["corpus", "add", name, files, "--list-every", "48h", "--no-archives"])?;
+        self.cluster.dragnet(&["rules", "push", rules, "--name", name, "--corpus", name])?;
         self.caught_up(name).map(drop)
     }
 
     /// Rescans every file of the hunt and returns the receipt.
     fn rescan(&self, name: &str) -> Result<Value> {
-        self.dragnet(&["hunt", "rescan", name])?;
+        self.cluster.dragnet(&["hunt", "rescan", name])?;
         self.caught_up(name)
     }
 
     fn caught_up(&self, name: &str) -> Result<Value> {
-        self.dragnet(&["hunt", "watch", name, "--until-caught-up", "--timeout", "30m"])?;
-        self.dragnet(&["receipt", name])?.pop().context("there is no receipt")
+        self.cluster.dragnet(&["hunt", "watch", name, "--until-caught-up", "--timeout", "30m"])?;
+        self.cluster.dragnet(&["receipt", name])?.pop().context("there is no receipt")
     }
 
     /// Returns the highest Raft term of any member. Each election starts a new term.
     fn term(&self, runtime: &Runtime) -> Result<u64> {
-        let states = self.members.addresses.iter().filter_map(|address| runtime.block_on(control::status(address)));
+        let states = self.cluster.addresses.iter().filter_map(|address| runtime.block_on(control::status(address)));
         states.map(|status| status.term).max().context("no member responds")
-    }
-
-    fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        dragnet(&self.programs, &self.members.addresses.join(","), arguments)
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let mut rows = Vec::new();
     for part in Part::value_variants().iter().filter(|part| args.only.is_empty() || args.only.contains(part)) {
         println!("{}", format!("{part:?}").to_lowercase());
-        let site = Site::start(&runtime)?;
+        let site = Site::start()?;
         let measured = match part {
             Part::Move => runtime.block_on(large_move::measure(&site, args)),
             Part::Fence => runtime.block_on(repeated_moves::measure(&site, args)),

@@ -16,11 +16,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::free_address;
-use tokio::{runtime::Runtime, task::spawn_blocking, time::sleep};
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
+    launcher::LocalCluster,
     programs::{ChildProcess, binary_dir, dragnet},
-    scheduler::{control, members::Members},
+    scheduler::{control, members},
 };
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,7 +38,7 @@ pub(super) struct Site {
 
 pub(super) struct Cell {
     pub(super) name: &'static str,
-    pub(super) members: Members,
+    pub(super) members: LocalCluster,
 }
 
 /// The state of a move, as printed by `dragnet tenant move --json`.
@@ -66,10 +67,10 @@ impl Drop for Cell {
 }
 
 impl Site {
-    pub(super) fn start(runtime: &Runtime) -> Result<Self> {
+    pub(super) fn start() -> Result<Self> {
         let programs = binary_dir()?;
         let dir = tempfile::tempdir().context("failed to create a directory for the site")?;
-        let cell = |name| anyhow::Ok(Cell { name, members: Members::start(runtime, None, None)? });
+        let cell = |name| anyhow::Ok(Cell { name, members: members::start(None, None)? });
         let cells = [cell("a")?, cell("b")?];
 
         let (file, storage) = (dir.path().join("site.yaml"), dir.path().join("site"));

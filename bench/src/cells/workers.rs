@@ -113,7 +113,7 @@ impl<'a> Workers<'a> {
                 let ruleset = RulesetKey { tenant: corpus.tenant.clone(), name };
                 let lease = LeaseId { index: lease.index, slot: lease.slot };
                 let key = keys::findings(&ruleset, RulesetVersion(to), &corpus, SegmentOrdinal(segment), lease);
-                write_object(&self.cell.members.storage(), &key, &[0; FINDINGS_BYTES])?;
+                write_object(&self.cell.members.local_storage(), &key, &[0; FINDINGS_BYTES])?;
             }
             let done = v1::ScanDone { matched: findings, findings, ..Default::default() };
             let verdict = Some(v1::ruleset_result::Verdict::Done(done));

@@ -9,10 +9,11 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use types::Digest;
 
-use super::deployment::Deployment;
+use super::deployment;
 use crate::{
     cluster::SWEEP_TIMEOUT,
     findings::{corpus, server::Server},
+    launcher::LocalCluster,
     scan::collections::archive,
 };
 
@@ -49,7 +50,7 @@ pub(super) struct Sizes {
 }
 
 /// Writes and scans the data, unless an earlier run has.
-pub(super) fn prepare(cluster: &Deployment, dir: &Path, sizes: Sizes) -> Result<()> {
+pub(super) fn prepare(cluster: &LocalCluster, dir: &Path, sizes: Sizes) -> Result<()> {
     if dir.join(READY).exists() {
         return Ok(());
     }
@@ -111,7 +112,7 @@ pub(super) struct Samples {
 }
 
 impl Samples {
-    pub(super) fn read(runtime: &Runtime, cluster: &Deployment, web: &Server, dir: &Path) -> Result<Self> {
+    pub(super) fn read(runtime: &Runtime, cluster: &LocalCluster, web: &Server, dir: &Path) -> Result<Self> {
         let text = |value: &Value| value.as_str().map(str::to_owned).context("the data is incomplete; delete --dir");
         let reports = web.get_from_tenant("/reports")?;
         let mut reports = reports["items"].as_array().into_iter().flatten();
@@ -132,8 +133,8 @@ impl Samples {
     }
 }
 
-async fn largest_object(cluster: &Deployment) -> Result<v1::FindingsObject> {
-    let mut listing = Listing::with_kept(&cluster.client(), String::new()).await?;
+async fn largest_object(cluster: &LocalCluster) -> Result<v1::FindingsObject> {
+    let mut listing = Listing::with_kept(&deployment::client(cluster), String::new()).await?;
     let mut largest = v1::FindingsObject::default();
     while let Some(object) = listing.next().await? {
         if object.findings > largest.findings {

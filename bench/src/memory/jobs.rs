@@ -11,9 +11,9 @@ use testkit::{receiver::Receiver, server};
 use super::{
     Session,
     data::{self, CORPUS, LOGS, RULESET},
-    deployment::Deployment,
+    deployment,
 };
-use crate::{cluster::SWEEP_TIMEOUT, report::Row};
+use crate::{cluster::SWEEP_TIMEOUT, launcher::LocalCluster, report::Row};
 
 const MAX_REPLAY_SECONDS: u32 = 1_800;
 
@@ -31,7 +31,7 @@ pub(super) fn measure(session: &mut Session<'_>, dir: &Path) -> Result<()> {
             session.measure(name, |session| work(session, dir).map(|()| String::new()))?;
         }
     }
-    let jobs = session.runtime.block_on(async { session.cluster.client().find_leader(time).await })?.jobs;
+    let jobs = session.runtime.block_on(async { deployment::client(session.cluster).find_leader(time).await })?.jobs;
     let mut failing = 0;
     for job in &jobs {
         if let Some(error) = &job.error {
@@ -45,7 +45,7 @@ pub(super) fn measure(session: &mut Session<'_>, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn run(cluster: &Deployment, line: &str) -> Result<Vec<Value>> {
+fn run(cluster: &LocalCluster, line: &str) -> Result<Vec<Value>> {
     cluster.dragnet(&line.split(' ').collect::<Vec<_>>())
 }
 

@@ -17,11 +17,11 @@ use tokio::runtime::Runtime;
 
 use self::{
     data::{Samples, Sizes},
-    deployment::Deployment,
     load::{Call, Counts},
 };
 use crate::{
     findings::server::Server,
+    launcher::LocalCluster,
     machine,
     measure::{peak_memory, reset_peak_memory, timed},
     report::{Report, Row},
@@ -55,7 +55,7 @@ pub(crate) struct Args {
 struct Session<'a> {
     args: &'a Args,
     runtime: &'a Runtime,
-    cluster: &'a Deployment,
+    cluster: &'a LocalCluster,
     web: Server,
     rows: Vec<Row>,
     counts: Counts,
@@ -70,9 +70,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let dir = dir.canonicalize()?;
     let runtime = Runtime::new()?;
-    let cluster = Deployment::start(&runtime, &dir)?;
+    let cluster = deployment::start(&dir)?;
     data::prepare(&cluster, &dir, args.sizes)?;
-    let first = cluster.leader(&runtime)?;
+    let first = deployment::leader(&cluster, &runtime)?;
 
     // A kept index would leave out the cost of building it.
     let web = Server::start(&cluster.addresses.join(","), &temporary.path().join("web"))?;
@@ -91,7 +91,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     rows.push(Row::standalone("refusals, which the callers repeated", "requests", counts.refused.into()));
     rows.push(Row::standalone("cancelled at the time limit", "requests", counts.cancelled.into()));
     rows.push(Row::expect_equal("failures", "requests", counts.failed.into(), 0));
-    rows.push(Row::expect_equal("elections", "terms", cluster.leader(&runtime)?.term - first.term, 0));
+    rows.push(Row::expect_equal("elections", "terms", deployment::leader(&cluster, &runtime)?.term - first.term, 0));
     let report = Report(rows);
     println!("\n{report}");
     println!("written to {}", report.save("memory")?.display());
@@ -118,7 +118,7 @@ impl Session<'_> {
 
     /// Runs `work`, which returns a note, and records the peaks that the servers reach meanwhile.
     fn measure(&mut self, name: &str, work: impl FnOnce(&mut Self) -> Result<String>) -> Result<()> {
-        let mut pids = self.cluster.pids();
+        let mut pids = self.cluster.member_pids();
         pids.push(self.web.pid());
         pids.iter().try_for_each(|pid| reset_peak_memory(*pid))?;
         let (note, time) = timed(|| work(self)).with_context(|| format!("failed to measure {name}"))?;

@@ -10,9 +10,9 @@ use types::Digest;
 
 use super::{
     data::{self, COLLECTIONS, CORPUS, FILE, HOST, QUERY, QUERY_RULE, RULESET, Samples},
-    deployment::Deployment,
     load::{Call, Outcome},
 };
+use crate::launcher::LocalCluster;
 
 /// Number of API tokens among the callers. Each may transfer 4 files at a time.
 const TOKENS: usize = 4;
@@ -29,7 +29,7 @@ struct Route {
     body: Option<(&'static str, Bytes)>,
 }
 
-pub(super) fn calls(runtime: &Runtime, cluster: &Deployment, address: &str, samples: &Samples) -> Result<Vec<Call>> {
+pub(super) fn calls(runtime: &Runtime, cluster: &LocalCluster, address: &str, samples: &Samples) -> Result<Vec<Call>> {
     let client = Client::builder().no_proxy().build()?;
     let root = format!("http://{address}/api/v1");
     let document =
@@ -55,7 +55,7 @@ pub(super) fn calls(runtime: &Runtime, cluster: &Deployment, address: &str, samp
     Ok(routes.into_iter().map(call).collect())
 }
 
-fn create_token(cluster: &Deployment) -> Result<String> {
+fn create_token(cluster: &LocalCluster) -> Result<String> {
     let name = format!("bench-{}", service::clock::unix_millis());
     let created = cluster.dragnet(&["token", "create", &name, "--role", "admin"])?;
     let mut texts = created.iter().filter_map(Value::as_object).flat_map(|object| object.values());

@@ -31,9 +31,9 @@ use tokio_rustls::rustls::ClientConfig;
 
 use self::control::LeaderTracker;
 use self::load::{Fault, Outcome, Plan};
-use self::members::Members;
 use self::postgres::Postgres;
 use self::tls::Identities;
+use crate::launcher::LocalCluster;
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
@@ -181,15 +181,15 @@ impl Bench<'_> {
     }
 
     /// Starts a cluster with a listed corpus and no rulesets.
-    fn members(&self, identities: Option<&Identities>) -> Result<Members> {
+    fn members(&self, identities: Option<&Identities>) -> Result<LocalCluster> {
         let identity = identities.map(Identities::member);
-        let members = Members::start(&self.runtime, self.args.orchestrator.clone(), identity)?;
+        let members = members::start(self.args.orchestrator.clone(), identity)?;
         self.runtime.block_on(control::corpus(&members.addresses, control::key("files"), SEGMENTS))?;
         Ok(members)
     }
 
-    fn load(&mut self, members: &Members, sessions: usize, rate: f64, rulesets: u32) -> Result<Outcome> {
-        let before = members.cpu()?;
+    fn load(&mut self, members: &LocalCluster, sessions: usize, rate: f64, rulesets: u32) -> Result<Outcome> {
+        let before = members::cpu(members)?;
         let outcome = self.load_with_fault(&members.addresses, sessions, rate, rulesets, None)?;
         println!(
             "  {sessions} sessions, {rate} jobs/s, {rulesets} rulesets: {:.0}/s, p50 {:.1} ms, p95 {:.1} ms, p99 \
@@ -201,7 +201,7 @@ impl Bench<'_> {
             outcome.latency(0.99),
             outcome.opened.as_secs_f64(),
             outcome.broken_streams,
-            (members.cpu()? - before).seconds(),
+            (members::cpu(members)? - before).seconds(),
             outcome.cpu.as_secs_f64(),
         );
         Ok(outcome)
@@ -232,7 +232,7 @@ impl Bench<'_> {
     }
 
     fn tenants(&self) -> Result<Vec<Row>> {
-        let members = Members::start(&self.runtime, self.args.orchestrator.clone(), None)?;
+        let members = members::start(self.args.orchestrator.clone(), None)?;
         self.runtime.block_on(tenants::measure(&members.addresses))
     }
 
@@ -245,7 +245,7 @@ impl Bench<'_> {
             let mut fault = |leader: &str| members.kill(leader);
             let outcome = self.load_with_fault(&addresses, 500, 1_000.0, 1, Some(&mut fault))?;
             gaps.push(outcome.gap.as_secs_f64());
-            members.restart_killed(&self.runtime)?;
+            members.restart_killed()?;
         }
         println!("  leader killed: no assignments for {gaps:.1?} s");
         gaps.sort_by(f64::total_cmp);

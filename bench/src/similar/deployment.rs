@@ -1,22 +1,19 @@
 //! One orchestrator and one worker, run from one `dragnet` executable. Callers with a certificate have only its role.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::Path;
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Result, ensure};
 use auth::authority::Authority;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
-use tempfile::TempDir;
-use testkit::{Wait, free_address};
+use testkit::free_address;
 
 use super::Setting;
 use super::answer::Answer;
 use crate::cluster::SWEEP_TIMEOUT;
+use crate::launcher::{LocalCluster, Options, Programs};
 use crate::machine;
-use crate::programs::{ChildProcess, has_worker, run_client};
 
 pub(super) const SAMPLES: &str = "samples";
 pub(super) const KNOWN_GOOD: &str = "known-good";
@@ -24,55 +21,41 @@ pub(super) const KNOWN_GOOD: &str = "known-good";
 const FIRST_RULE: &str = r#"rule first { strings: $a = "a marker that no file has" condition: $a }"#;
 /// The exit code for an unknown or incomplete answer.
 const EXIT_UNKNOWN: i32 = 4;
-const WAIT: Wait = Wait { timeout: Duration::from_secs(600), ..Wait::DEFAULT };
 
 pub(super) struct Deployment {
-    program: PathBuf,
-    address: String,
-    // Fields are dropped in order: the worker stops before its orchestrator, and the directory is removed last.
-    worker: ChildProcess,
-    orchestrator: ChildProcess,
-    dir: TempDir,
+    cluster: LocalCluster,
 }
 
 impl Deployment {
     /// Starts a cluster, and waits until the worker has connected.
     pub(super) fn start(program: &Path) -> Result<Self> {
-        let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
-        issue_certificates(dir.path())?;
-        let address = free_address();
-
-        let mut orchestrator = Command::new(program);
-        orchestrator.args(["orchestrator", "--bootstrap", "--listen", &address, "--http-listen", &free_address()]);
-        orchestrator.arg("--dir").arg(dir.path().join("node"));
-        orchestrator.arg("--storage").arg(format!("file://{}", dir.path().join("objects").display()));
-        // The worker and the commands that prepare the corpora need no certificate.
-        orchestrator.args(["--access", "both", "--identity"]).arg(dir.path().join("member"));
-        let orchestrator = ChildProcess::start(orchestrator, &dir.path().join("orchestrator.log"))?;
-
-        let mut worker = Command::new(program);
-        worker.args(["scan-worker", "--orchestrators", &address, "--name", "bench"]);
-        worker.arg("--scanners").arg(machine::cores()?.to_string());
-        let worker = ChildProcess::start(worker, &dir.path().join("scan-worker.log"))?;
-
-        let mut deployment = Self { program: program.to_owned(), address, worker, orchestrator, dir };
-        deployment.wait_until("the worker has connected", &["status"], has_worker)?;
-        Ok(deployment)
+        let mut cluster = LocalCluster::new(Programs::Bundled(program.to_owned()), 1)?;
+        issue_certificates(cluster.dir())?;
+        let orchestrator = Options::default()
+            .flag("--http-listen", free_address())
+            // The worker and the commands that prepare the corpora need no certificate.
+            .flag("--access", "both")
+            .flag("--identity", cluster.path("member"));
+        cluster.start_members(orchestrator)?;
+        let worker = Options::default().flag("--name", "bench").flag("--scanners", machine::cores()?.to_string());
+        cluster.start_worker(&worker)?;
+        cluster.wait_for_worker()?;
+        Ok(Self { cluster })
     }
 
     /// Adds the two directories of `corpora`, and waits until all their files are hashed and indexed.
     pub(super) fn add_corpora(&mut self, corpora: &Path) -> Result<()> {
         for name in [SAMPLES, KNOWN_GOOD] {
             let dir = corpora.join(name).display().to_string();
-            self.dragnet(&["corpus", "add", name, &dir, "--list-every", "24h", "--no-archives", "--index"])?;
+            self.cluster.dragnet(&["corpus", "add", name, &dir, "--list-every", "24h", "--no-archives", "--index"])?;
             self.wait_until("the corpus is listed", &["corpus", "show", name], |shown| {
                 shown.iter().any(|corpus| corpus["last_listed_at_ms"].is_u64())
             })?;
         }
-        let rule = self.dir.path().join("first.yar");
+        let rule = self.cluster.path("first.yar");
         fs::write(&rule, FIRST_RULE).context("failed to write a rule")?;
-        self.dragnet(&["rules", "push", &rule.display().to_string(), "--name", "first"])?;
-        self.dragnet(&["hunt", "watch", "first", "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
+        self.cluster.dragnet(&["rules", "push", &rule.display().to_string(), "--name", "first"])?;
+        self.cluster.dragnet(&["hunt", "watch", "first", "--until-caught-up", "--timeout", SWEEP_TIMEOUT])?;
         for name in [SAMPLES, KNOWN_GOOD] {
             self.wait_until("the corpus is indexed", &["corpus", "show", name], |shown| {
                 shown.iter().any(|corpus| corpus["indexed_segments"] == corpus["segments"])
@@ -84,8 +67,8 @@ impl Deployment {
     /// Runs `dragnet file similar` for one file. `seconds` replaces the command's time limit for its sample.
     pub(super) fn similar(&self, sha256: &str, setting: Setting, seconds: Option<u32>) -> Result<Answer> {
         let role = if setting == Setting::Analyst { "analyst" } else { "curator" };
-        let mut command = Command::new(&self.program);
-        command.args(["--json", "--cluster", &self.address, "--identity"]).arg(self.dir.path().join(role));
+        let mut command = self.cluster.command("dragnet")?;
+        command.args(["--json", "--cluster", &self.cluster.addresses[0], "--identity"]).arg(self.cluster.path(role));
         command.args(["file", "similar", sha256]);
         if setting != Setting::NoKnownGood {
             command.args(["--known-good", KNOWN_GOOD]);
@@ -108,20 +91,7 @@ impl Deployment {
 
     /// Repeats a command until its output satisfies `is_done`. Fails early if the cluster exits.
     fn wait_until(&mut self, what: &str, arguments: &[&str], is_done: impl Fn(&[Value]) -> bool) -> Result<()> {
-        let waited = WAIT.until(what, || {
-            self.check_alive().is_err() || self.dragnet(arguments).is_ok_and(|output| is_done(&output))
-        });
-        self.check_alive()?;
-        waited.map_err(Error::msg)
-    }
-
-    fn check_alive(&mut self) -> Result<()> {
-        self.orchestrator.check_alive()?;
-        self.worker.check_alive()
-    }
-
-    fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
-        run_client(Command::new(&self.program), &self.address, arguments)
+        self.cluster.wait_until(what, |cluster| cluster.dragnet(arguments).is_ok_and(|output| is_done(&output)))
     }
 }
 

@@ -1,12 +1,9 @@
 //! Stores the segments of the synthetic corpus, and starts a cluster that has them.
 
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use corpus::{FileEntry, Hashes, Identities, Identity, Manifest};
 use protocol::v1;
 use store::keys;
-use tokio::time::{Instant, sleep};
 use types::{ArchiveLimits, FileOrdinal, Tenant};
 
 use super::{BUCKET, Files, PREFIX, etag, in_parallel, is_archive, key};
@@ -18,8 +15,6 @@ use crate::scheduler::control;
 pub(crate) const CORPUS: &str = "files";
 /// The corpus's file size limit. Identities record it among their unpack settings.
 const MAX_FILE_BYTES: u64 = 512 << 20;
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The stored segments of a corpus.
 pub(crate) struct Segments {
@@ -59,19 +54,9 @@ impl Segments {
         Cluster::start_prepared(machine::cores()?, &[], Some(storage), environments, |address| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let members = [address.to_owned()];
-            runtime.block_on(wait_for_leader(&members))?;
             runtime.block_on(control::corpus_with(&members, request, &self.descriptors))
         })
     }
-}
-
-async fn wait_for_leader(members: &[String]) -> Result<()> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    while control::leader(members).await.is_none() {
-        ensure!(Instant::now() < deadline, "the orchestrator did not start within {START_TIMEOUT:?}");
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
 }
 
 /// Stores a segment of `count` files. Returns its descriptor and the size of its objects.

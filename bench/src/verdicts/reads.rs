@@ -77,7 +77,7 @@ fn change_policy(cluster: &Deployment, counter: &mut Counter) -> Result<()> {
     let update = TriageUpdate { state: Some(TriageState::FalsePositive), ..TriageUpdate::default() };
     let ids = [id.parse()?];
     cluster.runtime.block_on(async {
-        client::Cluster::new(cluster.addresses.clone(), Tenant::default()).update_triage(&ids, update).await
+        client::Cluster::new(cluster.addresses().to_vec(), Tenant::default()).update_triage(&ids, update).await
     })?;
     counter.record("false positive", Some(("triaged", "clean")))?;
 

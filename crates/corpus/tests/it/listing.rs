@@ -13,7 +13,6 @@ use crate::test_dir::{TestDir, file_url};
 fn lists_files_in_name_order_before_subdirectories() {
     let dir = TestDir::with_files(&["b", "a/2", "a/1", "a/x/1", "a-1/1", "c", "B"]);
     assert_eq!(dir.keys(), ["B", "b", "c", "a/1", "a/2", "a/x/1", "a-1/1"]);
-    assert_eq!(dir.keys(), dir.keys());
 }
 
 #[test]

@@ -22,14 +22,16 @@ fn on_a_small_disk(test: &str) -> Option<PathBuf> {
     }
     let dir = tempfile::tempdir().unwrap();
     let script = format!("mount -t tmpfs -o size=4m tmpfs \"${DISK}\" && exec \"$0\" --exact \"$1\" --nocapture");
-    let status = Command::new("unshare")
+    let output = Command::new("unshare")
         .args(["-Urm", "sh", "-c", &script])
         .arg(env::current_exe().unwrap())
         .arg(test)
         .env(DISK, dir.path())
-        .status()
+        .output()
         .unwrap();
-    assert!(status.success(), "{test} failed on the small disk");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    // The child also succeeds if no test has this name.
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{test} failed on the small disk:\n{printed}");
     None
 }
 

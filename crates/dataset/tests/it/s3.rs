@@ -36,13 +36,15 @@ async fn on_s3(test: &str) -> Option<String> {
         return Some("s3://bucket/datasets/facts".to_owned());
     }
     let server = S3Server::start_or_skip("bucket")?;
-    let status = Command::new(env::current_exe().unwrap())
+    let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--include-ignored", "--nocapture"])
         .env(INNER, server.bucket())
         .envs(server.environment())
-        .status()
+        .output()
         .unwrap();
-    assert!(status.success(), "{test} failed against S3");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    // The child also succeeds if no test has this name.
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{test} failed against S3:\n{printed}");
     None
 }
 

@@ -109,6 +109,7 @@ fn other_errors_do_not_mention_yara_x() {
         "rule r { strings: $a = \"abcd\" condition: any of ($a*) and for any of ($a) : ( $ at 1.5 ) }",
     ] {
         let found = errors(text);
+        assert!(!found.is_empty(), "{text}");
         assert!(found.iter().all(|problem| !problem.message.contains("YARA-X")), "{text}: {found:#?}");
     }
 }

@@ -189,6 +189,7 @@ fn rejects_grants_that_overflow_the_id_slots() {
     let refused = apply(u32::MAX, grants.clone());
     assert!(matches!(refused.as_slice(), [Event::Rejected { rejection: Rejection::Malformed { .. } }]), "{refused:?}");
     let events = apply(u32::MAX - 2, grants);
+    assert!(!events.is_empty());
     assert!(events.iter().all(|event| matches!(event, Event::LeaseGranted { .. })), "{events:?}");
 }
 

@@ -362,7 +362,9 @@ async fn only_matching_files_are_looked_up_if_rules_use_no_enrichment() {
     assert_eq!(kv.lookups(), expected_lookups);
     // A corpus without datasets causes no lookups.
     let (lease, _) = scan(&fixture, &[], &segment, vec![target(1, &rules)]).await;
-    assert!(fixture.rows(1, 1, lease).await.iter().all(|row| row.enrichment.is_empty()));
+    let rows = fixture.rows(1, 1, lease).await;
+    assert_eq!(rows.len(), 11);
+    assert!(rows.iter().all(|row| row.enrichment.is_empty()));
     assert_eq!(kv.lookups(), expected_lookups);
 }
 
@@ -417,7 +419,8 @@ async fn hung_server_does_not_block_jobs() {
         let (lease, results) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
         assert_eq!(results.done(1).matched, 1);
         let rows = fixture.rows(1, 1, lease).await;
-        assert!(rows.iter().all(|row| states(&row.enrichment) == [("packages", "unavailable")]), "{rows:?}");
+        let found: Vec<_> = rows.iter().map(|row| states(&row.enrichment)).collect();
+        assert_eq!(found, [[("packages", "unavailable")]; 2], "one row per rule");
     }
     send_signal(kv.process.id(), Signal::CONT);
 }

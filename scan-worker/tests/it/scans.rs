@@ -270,6 +270,7 @@ async fn excessive_matches_are_truncated_without_dropping_findings() {
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!((results.done(1).matched, results.done(1).findings), (401, 401));
     let rows = fixture.rows(1, 1, lease).await;
+    assert_eq!(rows.len(), 401);
     assert!(rows.iter().all(|row| !row.matches.is_empty() && row.matches_truncated == (row.rule == "noisy")));
     let kept: usize = rows.iter().flat_map(|row| &row.matches).map(|found| found.data.len()).sum();
     assert!(kept < 64 << 20, "{kept}");
@@ -285,5 +286,7 @@ async fn handles_many_batches_and_large_replies() {
     let rules = fixture.rules(1, r#"rule spam { strings: $a = "spam" condition: $a }"#).await;
     let (lease, results) = fixture.scan(&segment, vec![target(1, &rules)]).await;
     assert_eq!((results.done(1).matched, results.done(1).findings), (1500, 1500));
-    assert!(fixture.rows(1, 1, lease).await.iter().all(|row| row.matches.len() == 200));
+    let rows = fixture.rows(1, 1, lease).await;
+    assert_eq!(rows.len(), 1500);
+    assert!(rows.iter().all(|row| row.matches.len() == 200));
 }

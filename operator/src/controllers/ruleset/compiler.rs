@@ -463,6 +463,27 @@ mod tests {
         assert_ne!(compile_with("level=4").digest, compile_with("level=5").digest);
     }
 
+    /// The tests of `dragnet` expect the same digest from the CLI, the web server and a feed.
+    #[tokio::test]
+    async fn partly_broken_rules_have_the_same_digest_as_in_other_front_ends() {
+        let testdata = testkit::package_path("../dragnet/testdata");
+        let read = |path: &str| std::fs::read_to_string(testdata.join(path)).unwrap();
+        let inline = ["broken.yar", "mixed.yar", "valid.yar"]
+            .map(|name| serde_json::json!({ "name": name, "inline": read(&format!("partly-broken/{name}")) }));
+        let spec = serde_json::from_value(serde_json::json!({ "sources": inline, "skipInvalid": true })).unwrap();
+        let options = CompileOptions::from_spec(&spec).unwrap();
+        let mut sources = specs::sources::gather_inline(&spec.sources, true).unwrap().sources;
+
+        let compiler = Compiler::new(testkit::workspace_program("operator"), None);
+        let report = compiler.check(&sources, &options).await.unwrap();
+        remove_dropped(&mut sources, &report.dropped);
+        let output = compiler.split(&sources, &options).await.unwrap();
+        let pushed: RulesetArtifact = serde_json::from_slice(&output.bytes).unwrap();
+
+        let expected: Digest = read("partly-broken.digest").trim().parse().unwrap();
+        assert_eq!((report.digest, pushed.digest()), (Some(expected), expected));
+    }
+
     #[tokio::test]
     async fn oversized_output_is_rejected() {
         // `yes` writes endless output, whatever its arguments.

@@ -1,0 +1,1 @@
+rule valid { strings: $a = "valid marker" condition: $a }

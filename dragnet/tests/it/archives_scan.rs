@@ -10,7 +10,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use types::Digest;
 
-use crate::cluster::{dragnet, stderr, stdout};
+use crate::{
+    cluster::{dragnet, stderr, stdout},
+    runner::json_lines,
+};
 
 const RULES: &str = r#"
 rule marker { strings: $a = "lantern-moth" condition: $a }
@@ -54,7 +57,7 @@ impl Fixture {
     /// Returns the lines with findings, and the receipt.
     fn scan(&self, args: &[&str]) -> (Vec<Value>, Value) {
         let output = self.run(&[&["--json"], args].concat());
-        let mut lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let mut lines = json_lines(&output);
         let receipt = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["receipt"].take();
         let outcomes = ["matched", "clean", "timed_out", "crashed", "unreadable", "too_large"];
         assert_eq!(outcomes.map(|name| receipt[name].as_u64().unwrap()).iter().sum::<u64>(), receipt["files"]);

@@ -3,17 +3,19 @@
 use std::{
     collections::BTreeSet,
     fs,
+    ops::Deref,
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Output},
     time::UNIX_EPOCH,
 };
 
 use rustix::process::Signal;
-use serde_json::Value;
 use tempfile::TempDir;
 pub(crate) use testkit::eventually;
 use testkit::{Process, free_ports};
 use types::Timestamp;
+
+use crate::runner::Cli;
 
 /// Number of consecutive ports that `up` needs if it runs KV servers or cells.
 pub(crate) const ALL_PORTS: u16 = 60;
@@ -22,13 +24,23 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
 
 pub(crate) struct Cluster {
     up: Option<Process>,
+    cli: Cli,
     pub(crate) dir: TempDir,
+    /// Port of the first orchestrator. Change it only with [`Cluster::set_port`].
     pub(crate) port: u16,
     /// Environment variables for `up` and the servers that it starts.
     pub(crate) env: Vec<(&'static str, &'static str)>,
     /// Whether the leader scrubs the object storage. Off by default, because the scrub would repair an object that a
     /// test has deleted at an arbitrary moment. Losses that clients and workers report are repaired either way.
     pub(crate) has_scrub: bool,
+}
+
+impl Deref for Cluster {
+    type Target = Cli;
+
+    fn deref(&self) -> &Cli {
+        &self.cli
+    }
 }
 
 impl Cluster {
@@ -78,7 +90,15 @@ impl Cluster {
 
     /// Creates the test directory, for a later call of `up` with this port.
     pub(crate) fn unstarted(port: u16) -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), port, env: Vec::new(), has_scrub: false, up: None }
+        let dir = tempfile::tempdir().unwrap();
+        let cli = Cli::new(&member_addresses(port), dir.path());
+        Self { dir, cli, port, env: Vec::new(), has_scrub: false, up: None }
+    }
+
+    /// Directs later commands to the orchestrators that listen from this port up.
+    pub(crate) fn set_port(&mut self, port: u16) {
+        self.port = port;
+        self.cli = Cli::new(&member_addresses(port), self.dir.path());
     }
 
     /// Starts `up` and waits until it reports that it is ready.
@@ -118,38 +138,6 @@ impl Cluster {
         dir
     }
 
-    /// Runs a command against the cluster.
-    pub(crate) fn run(&self, args: &[&str]) -> Output {
-        self.command(args).output().unwrap()
-    }
-
-    pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let members: Vec<_> = (0..3).map(|member| format!("127.0.0.1:{}", self.port + member)).collect();
-        let mut command = dragnet(args);
-        command.env("DRAGNET_CLUSTER", members.join(","));
-        command
-    }
-
-    /// Runs a command that must succeed, and returns its standard output.
-    pub(crate) fn ok(&self, args: &[&str]) -> String {
-        let output = self.run(args);
-        assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
-        stdout(&output)
-    }
-
-    /// Runs a command with `--json` and parses each line.
-    pub(crate) fn objects(&self, args: &[&str]) -> Vec<Value> {
-        let text = self.ok(&[args, &["--json"]].concat());
-        text.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))).collect()
-    }
-
-    /// Like `objects`, but returns `None` if the command fails, as it may during membership changes.
-    pub(crate) fn try_objects(&self, args: &[&str]) -> Option<Vec<Value>> {
-        let output = self.run(&[args, &["--json"]].concat());
-        let lines = stdout(&output);
-        output.status.success().then(|| lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
-    }
-
     /// Waits until a corpus has stored the current version of each of its files, and no other. The corpus must be the
     /// flat subdirectory of the test directory that has its name.
     ///
@@ -184,6 +172,12 @@ impl Cluster {
     pub(crate) fn kill_up(&mut self) {
         self.up.as_mut().unwrap().kill();
     }
+}
+
+/// Returns the addresses of 3 orchestrators on consecutive ports, separated by commas.
+pub(crate) fn member_addresses(first_port: u16) -> String {
+    let addresses: Vec<_> = (0..3).map(|member| format!("127.0.0.1:{}", first_port + member)).collect();
+    addresses.join(",")
 }
 
 /// A process that is suspended until this value is dropped.

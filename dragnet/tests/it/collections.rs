@@ -6,8 +6,9 @@ use serde_json::Value;
 use types::Digest;
 
 use crate::{
-    cluster::{eventually, stderr, stdout},
+    cluster::{eventually, stderr},
     corpus_fixture::CorpusFixture,
+    runner::json_lines,
 };
 
 /// Writes an encrypted `data.zip` in a ZIP file, a tar.gz file and a zipped VHDX image. Each has a `proxy.log`.
@@ -38,7 +39,7 @@ const HOSTS: [(&str, &str); 3] =
 fn lines(fixture: &CorpusFixture, args: &[&str]) -> Vec<Value> {
     let output = fixture.run(&[args, &["--json"]].concat());
     assert!(!output.stdout.is_empty(), "{args:?}: {}", stderr(&output));
-    stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    json_lines(&output)
 }
 
 /// Returns the verdicts for the domain in the logs, and for an absent one.

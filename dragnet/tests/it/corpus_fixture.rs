@@ -1,17 +1,29 @@
 //! An orchestrator with separately started workers and one corpus, `files`, for tests of files that change or vanish.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, ops::Deref, path::PathBuf, process::Command};
 
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, Signal, free_address};
 
-use crate::cluster::{PROGRAM, dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{PROGRAM, dragnet, eventually, stdout},
+    runner::Cli,
+};
 
 pub(crate) struct CorpusFixture {
     _orchestrator: Process,
     address: String,
+    cli: Cli,
     dir: TempDir,
+}
+
+impl Deref for CorpusFixture {
+    type Target = Cli;
+
+    fn deref(&self) -> &Cli {
+        &self.cli
+    }
 }
 
 impl CorpusFixture {
@@ -29,7 +41,8 @@ impl CorpusFixture {
         // The scrub would repair an object that a test has deleted at an arbitrary moment.
         command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         let orchestrator = Process::spawn(command.args(flags).current_dir(dir.path()));
-        let fixture = Self { _orchestrator: orchestrator, address, dir };
+        let cli = Cli::new(&address, dir.path());
+        let fixture = Self { _orchestrator: orchestrator, address, cli, dir };
         fs::create_dir(fixture.path("files")).unwrap();
         fixture
     }
@@ -71,32 +84,8 @@ impl CorpusFixture {
         command.args(["scan-worker", "--orchestrators", &self.address, "--scanners", "1", "--name", name]);
         // SIGTERM lets a worker end its session, so that its jobs need not wait for the timeout.
         let worker = Process::spawn(command.current_dir(self.dir.path())).stopped_by(Signal::TERM);
-        eventually("the worker has a session", || {
-            stdout(&dragnet(&["status", "--json", "--cluster", &self.address]).output().unwrap()).contains(name)
-        });
+        eventually("the worker has a session", || stdout(&self.run("status --json")).contains(name));
         worker
-    }
-
-    pub(crate) fn run(&self, args: &[&str]) -> std::process::Output {
-        dragnet(args).args(["--cluster", &self.address]).current_dir(self.dir.path()).output().unwrap()
-    }
-
-    /// Runs a command that must succeed, and returns its output.
-    pub(crate) fn ok(&self, args: &[&str]) -> String {
-        let output = self.run(args);
-        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
-        stdout(&output)
-    }
-
-    /// Runs a command that must fail with exit code 1, and returns its error output.
-    pub(crate) fn fails(&self, args: &[&str]) -> String {
-        let output = self.run(args);
-        assert_eq!(output.status.code(), Some(1), "{args:?}: {}", stdout(&output));
-        stderr(&output)
-    }
-
-    pub(crate) fn objects(&self, args: &[&str]) -> Vec<Value> {
-        self.ok(&[args, &["--json"]].concat()).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     pub(crate) fn list_every(&self, interval: &str) {

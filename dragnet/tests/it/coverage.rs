@@ -12,6 +12,7 @@ use types::Digest;
 
 use crate::{
     cluster::{Cluster, eventually, stderr, stdout},
+    runner::json_lines,
     web::Web,
 };
 
@@ -21,7 +22,7 @@ const ABSENT: &str = "in no file";
 /// Returns the exit code and the JSON lines of a command.
 fn run(cluster: &Cluster, args: &[&str]) -> (i32, Vec<Value>) {
     let output = cluster.run(&[args, &["--json"]].concat());
-    let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     (output.status.code().unwrap(), lines)
 }
 

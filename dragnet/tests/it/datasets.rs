@@ -13,7 +13,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, free_port};
 
-use crate::cluster::{dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{dragnet, eventually, stderr, stdout},
+    runner::json_lines,
+};
 
 struct Fixture {
     dir: TempDir,
@@ -110,7 +113,7 @@ impl Server {
 
 fn objects(output: &Output) -> Vec<Value> {
     assert!(output.status.success(), "{}", stderr(output));
-    stdout(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    json_lines(output)
 }
 
 #[test]

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, fs};
 use serde_json::{Value, json};
 use types::Digest;
 
-use crate::cluster::{Cluster, eventually, stderr, stdout};
+use crate::{
+    cluster::{Cluster, eventually, stderr, stdout},
+    runner::json_lines,
+};
 
 const SEGMENTS: usize = 33;
 /// With their long paths, these copies fill more blocks than the index keeps for one hash.
@@ -20,7 +23,7 @@ fn look_up(cluster: &Cluster, texts: &[&str], flags: &[&str]) -> (Vec<Value>, Va
     let hashes: Vec<_> = texts.iter().copied().map(sha256).collect();
     let args = ["lookup", "--json"].into_iter().chain(hashes.iter().map(String::as_str)).chain(flags.iter().copied());
     let output = cluster.run(&args.collect::<Vec<_>>());
-    let mut lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut lines = json_lines(&output);
     let mut summary = lines.pop().unwrap()["summary"].take();
     summary["gaps"].as_array_mut().unwrap().sort_by_key(Value::to_string);
     (lines.into_iter().map(|mut line| line["result"].take()).collect(), summary)

@@ -66,6 +66,7 @@ mod router;
 mod rule_losses;
 mod rule_tests;
 mod rule_versions;
+mod runner;
 mod scan;
 mod scan_accounting;
 mod scan_buckets;

@@ -8,6 +8,7 @@ use types::Digest;
 use crate::{
     cluster::{Cluster, stderr, stdout},
     hunting::run_sample_hunt,
+    runner::json_lines,
 };
 
 #[test]
@@ -53,7 +54,7 @@ fn on_demand_scan_uses_cluster_rules_and_changes_no_receipt() {
 /// Runs a scan and returns its exit code, JSON lines and standard error.
 fn run_scan(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Vec<Value>, String) {
     let output = cluster.run(&[&["scan", "--on-cluster", "--json"], args].concat());
-    let lines = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     (output.status.code(), lines, stderr(&output))
 }
 

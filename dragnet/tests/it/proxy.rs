@@ -58,8 +58,7 @@ impl Fixture {
     /// Runs a command in the test directory, checks its exit code and that it shows no secret, and returns its output.
     #[track_caller]
     fn run(&self, line: &str, exit_code: i32) -> String {
-        let mut command = self.web.cluster.command(&line.split(' ').collect::<Vec<_>>());
-        let output = command.current_dir(self.web.cluster.dir.path()).env("API_KEY", API_KEY).output().unwrap();
+        let output = self.web.cluster.command(line).env("API_KEY", API_KEY).output().unwrap();
         let text = stdout(&output) + &stderr(&output);
         assert_eq!(output.status.code(), Some(exit_code), "{line}: {text}");
         assert!(!text.contains(PASSWORD) && !text.contains(API_KEY), "{line}: {text}");

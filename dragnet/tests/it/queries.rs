@@ -12,6 +12,7 @@ use types::Digest;
 use crate::{
     cluster::{Cluster, eventually, stderr, stdout},
     corpus_fixture::CorpusFixture,
+    runner::json_lines,
 };
 
 const NEEDLE: &str = r#"rule Find_Needle { strings: $a = "needle" condition: $a }"#;
@@ -36,7 +37,7 @@ fn start() -> (CorpusFixture, Process) {
 /// Runs `rules query` with JSON output, and returns its exit code, its matches and its summary.
 fn query(fixture: &CorpusFixture, args: &[&str]) -> (i32, Vec<Value>, Value) {
     let output = fixture.run(&[&["rules", "query"], args, &["--json"]].concat());
-    let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     let summary = lines.last().unwrap_or_else(|| panic!("{}", stderr(&output)))["summary"].clone();
     let mut matches: Vec<_> = lines.iter().filter_map(|line| line.get("match").cloned()).collect();
     matches.sort_by_key(|found| found["path"].to_string());
@@ -94,7 +95,7 @@ fn matches_reach_no_list_table_host_or_scan_until_the_query_is_deployed() {
     let deployed = fixture.run(&["rules", "query", "deploy", "secret", "--existing", "quiet"]);
     assert!(stderr(&deployed).contains("there is no alert destination"), "{}", stderr(&deployed));
     assert_eq!((showing(), host_findings()), (commands.len(), json!(1)));
-    assert!(fixture.fails(&["rules", "query", "show", "secret"]).contains("is a deployed ruleset"));
+    assert!(fixture.error(&["rules", "query", "show", "secret"]).contains("is a deployed ruleset"));
 }
 
 #[test]
@@ -125,7 +126,7 @@ fn answer_without_matches_is_unknown_until_every_file_is_searched() {
 fn private_rules_neither_name_a_query_nor_answer_it() {
     let (fixture, _worker) = start();
     fixture.write("private.yar", &format!("private {NEEDLE}"));
-    let error = fixture.fails(&["rules", "query", "private.yar"]);
+    let error = fixture.error(&["rules", "query", "private.yar"]);
     assert!(error.contains("a query needs a rule that is not private"), "{error}");
 
     // This file name is not a valid name, so the cluster derives one.
@@ -147,7 +148,7 @@ fn taken_name_is_rejected_and_a_deleted_query_is_listed_for_garbage_collection()
         (&["query", "absent.yar", "--corpus", "typo"], "there is no corpus typo"),
         (&["query", "delete", "live"], "live is a deployed ruleset"),
     ] {
-        let error = fixture.fails(&[&["rules"], args].concat());
+        let error = fixture.error(&[&["rules"], args].concat());
         assert!(error.contains(message), "{error}");
     }
 

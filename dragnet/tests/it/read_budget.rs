@@ -74,7 +74,7 @@ fn held_rules_run_on_new_files_and_equal_a_full_scan_after_approval() {
     let reads = push(&fixture, &[CHEAP, WEAK]);
     assert_eq!(reads["held"], json!([{"namespace": "team", "rule": "weak", "bytes": 60}]));
     assert_eq!((&reads["estimate"]["bytes"], &reads["budget_bytes"]), (&json!(6), &json!(30)));
-    assert!(fixture.fails(&WATCH).contains("1 rule (weak) held until a curator approves"));
+    assert!(fixture.error(&WATCH).contains("1 rule (weak) held until a curator approves"));
     let receipt = fixture.objects(&["receipt", "team"]).remove(0);
     assert_eq!([&receipt["pending_files"], &receipt["clean"], &receipt["findings"]], [10, 0, 1]);
     assert!(fixture.ok(&["status"]).contains("1 rule (weak)"));
@@ -87,16 +87,16 @@ fn held_rules_run_on_new_files_and_equal_a_full_scan_after_approval() {
     fixture.ok(&["corpus", "set", "files", "--read-budget", "none"]);
     assert_eq!(push(&fixture, &[CHEAP, WEAK, "// a comment"])["held"][0]["rule"], "weak");
     fixture.ok(&["hunt", "rescan", "team"]);
-    fixture.fails(&WATCH);
+    fixture.error(&WATCH);
     assert_eq!(count_findings(&fixture), 2);
 
-    assert!(fixture.fails(&["rules", "approve", "team", "--version", "1"]).contains("newer version"));
+    assert!(fixture.error(&["rules", "approve", "team", "--version", "1"]).contains("newer version"));
     assert!(fixture.ok(&["rules", "approve", "team"]).contains("approved in files: 1 rule (weak)"));
     fixture.ok(&["rules", "push", "team.yar", "--name", "full"]);
     fixture.ok(&WATCH);
     assert_eq!((count_findings(&fixture), findings(&fixture, "team")), (json!(12), findings(&fixture, "full")));
     assert!(fixture.ok(&["audit"]).contains("Rules/ApproveReads"));
-    assert!(fixture.fails(&["rules", "approve", "team"]).contains("no rules are waiting"));
+    assert!(fixture.error(&["rules", "approve", "team"]).contains("no rules are waiting"));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn partly_applied_update_ends_no_finding_until_the_rest_has_run_or_is_rejected()
     // The held rule takes over from one that is first narrowed, and then removed.
     for old in [CHEAP.replace("needle", "thread"), String::new()] {
         push(&fixture, &[&old, &expensive("renamed")]);
-        assert!(fixture.fails(&WATCH).contains("1 rule (renamed) held"));
+        assert!(fixture.error(&WATCH).contains("1 rule (renamed) held"));
         assert_eq!(open_rules("matched"), ["cheap"]);
     }
     fixture.ok(&["rules", "approve", "team"]);
@@ -130,7 +130,7 @@ fn partly_applied_update_ends_no_finding_until_the_rest_has_run_or_is_rejected()
     assert_eq!(open_rules("matched"), ["renamed"]);
 
     push(&fixture, &[&CHEAP.replace("needle", "thread"), &expensive("rejected")]);
-    assert!(fixture.fails(&WATCH).contains("1 rule (rejected) held"));
+    assert!(fixture.error(&WATCH).contains("1 rule (rejected) held"));
     assert_eq!(open_rules("matched"), ["renamed"]);
     fixture.ok(&["rules", "disable", "team", "rejected", "--reason", "too expensive"]);
     fixture.catch_up();
@@ -154,7 +154,7 @@ fn moved_rule_keeps_its_findings_while_it_is_held() {
     fixture.rename("team/old.yar", "team/new.yar");
     fixture.write("team/helper.yar", "private rule helper { condition: true }");
     fixture.ok(&["rules", "push", "team"]);
-    assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+    assert!(fixture.error(&WATCH).contains("1 rule (cheap) held"));
     assert_eq!(count_findings(&fixture), 1);
 
     fixture.ok(&["rules", "approve", "team"]);
@@ -184,7 +184,7 @@ fn moved_rule_keeps_its_findings_while_it_is_held_beside_a_rule_of_the_same_name
     for comment in ["", "// a later version"] {
         fixture.write("team/new.yar", &format!("{CHEAP}\n{comment}"));
         fixture.ok(&["rules", "push", "team"]);
-        assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+        assert!(fixture.error(&WATCH).contains("1 rule (cheap) held"));
         assert_eq!(ids(), before);
     }
 
@@ -212,7 +212,7 @@ fn moved_rule_keeps_its_findings_while_another_rule_of_its_name_is_held() {
     fixture.rename("team/old.yar", "team/new.yar");
     fixture.write("team/other.yar", &WEAK.replace("weak", "cheap"));
     fixture.ok(&["rules", "push", "team"]);
-    assert!(fixture.fails(&WATCH).contains("1 rule (cheap) held"));
+    assert!(fixture.error(&WATCH).contains("1 rule (cheap) held"));
     assert_eq!(ids(), before);
 }
 

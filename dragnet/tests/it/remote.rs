@@ -1,50 +1,35 @@
 //! Tests a client outside the cluster's network, which can reach the leader but not the bucket or the other members.
 
-use std::{
-    fs,
-    io::ErrorKind,
-    net::TcpListener,
-    process::{Command, Output, Stdio},
-};
+use std::{fs, io::ErrorKind, net::TcpListener, process::Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 use testcluster::S3Server;
 use testkit::{Process, free_address};
 
-use crate::cluster::{dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{eventually, stderr, stdout},
+    runner::Cli,
+};
 
 /// Processes that run in a temporary folder until the test ends.
 struct Programs {
     children: Vec<Process>,
     dir: TempDir,
     address: String,
+    cli: Cli,
 }
 
 impl Programs {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), children: Vec::new(), address: free_address() }
-    }
-
-    /// Builds a command from `line`, split at spaces.
-    fn command(&self, line: &str) -> Command {
-        let mut command = dragnet(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(&self.dir).env("DRAGNET_CLUSTER", &self.address);
-        command
+        let dir = tempfile::tempdir().unwrap();
+        let address = free_address();
+        let cli = Cli::new(&address, dir.path());
+        Self { children: Vec::new(), dir, address, cli }
     }
 
     fn start(&mut self, line: &str, environment: Vec<(&str, String)>) {
-        self.children.push(Process::spawn(self.command(line).envs(environment)));
-    }
-
-    fn run(&self, line: &str) -> Output {
-        self.command(line).output().unwrap()
-    }
-
-    fn ok(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {}{}", stdout(&output), stderr(&output));
-        stdout(&output)
+        self.children.push(Process::spawn(self.cli.command(line).envs(environment)));
     }
 
     fn write(&self, path: &str, content: &str) {
@@ -55,13 +40,13 @@ impl Programs {
 
     /// Starts a member that requires certificates, and issues `worker`, `admin` and `viewer`.
     fn start_strict(&mut self, storage: &str, environment: Vec<(&str, String)>) {
-        self.ok("identity ca ca");
+        self.cli.ok("identity ca ca");
         for role in ["member", "worker", "admin", "viewer"] {
-            self.ok(&format!("identity issue {role} one --ca ca --out {role}"));
+            self.cli.ok(&format!("identity issue {role} one --ca ca --out {role}"));
         }
         let flags = format!("--listen {} --storage {storage} --access strict --identity member", self.address);
         self.start(&format!("orchestrator --dir node --bootstrap {flags}"), environment);
-        eventually("the member is the leader", || self.run("--identity admin corpus list").status.success());
+        eventually("the member is the leader", || self.cli.run("--identity admin corpus list").status.success());
     }
 
     fn local_storage_url(&self) -> String {
@@ -84,16 +69,16 @@ fn findings_and_exceptions_come_through_the_leader() {
         "words.yar",
         r#"rule letters { strings: $a = "xx" condition: #a == 7 } rule needle { strings: $a = "needle" condition: $a }"#,
     );
-    programs.ok("--identity admin corpus add files files --max-file-size 2MiB");
-    programs.ok("--identity admin rules push words.yar");
-    programs.ok("--identity admin hunt watch --until-caught-up --timeout 120s");
+    programs.cli.ok("--identity admin corpus add files files --max-file-size 2MiB");
+    programs.cli.ok("--identity admin rules push words.yar");
+    programs.cli.ok("--identity admin hunt watch --until-caught-up --timeout 120s");
 
     // The user's own cloud settings point to a different endpoint.
     let own_cloud = TcpListener::bind("127.0.0.1:0").unwrap();
     own_cloud.set_nonblocking(true).unwrap();
     let remote = |line: &str| {
         let endpoint = format!("http://{}", own_cloud.local_addr().unwrap());
-        programs.command(line).envs(s3.environment()).env("AWS_ENDPOINT", endpoint).output().unwrap()
+        programs.cli.command(line).envs(s3.environment()).env("AWS_ENDPOINT", endpoint).output().unwrap()
     };
     let names = "--identity admin sql select(name)from(exceptions)";
     for (line, expected) in [
@@ -113,7 +98,7 @@ fn findings_and_exceptions_come_through_the_leader() {
     assert_eq!(own_cloud.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "the user's own cloud was contacted");
 
     // With `--read-bucket` the user's settings are used, and the leader remains the fallback.
-    let mut direct = programs.command("--identity admin findings --read-bucket");
+    let mut direct = programs.cli.command("--identity admin findings --read-bucket");
     let direct = direct.envs(s3.environment()).env("AWS_SECRET_ACCESS_KEY", "wrong").output().unwrap();
     assert!(
         stdout(&direct).contains("needle") && stderr(&direct).contains("cannot access the object storage"),
@@ -142,15 +127,15 @@ fn findings_and_exceptions_come_through_the_leader() {
 fn untrusted_certificate_fails_commands_before_their_timeouts() {
     let mut programs = Programs::new();
     programs.start_strict(&programs.local_storage_url(), Vec::new());
-    programs.ok("identity ca other");
-    programs.ok("identity issue admin eve --ca other --out eve");
+    programs.cli.ok("identity ca other");
+    programs.cli.ok("identity issue admin eve --ca other --out eve");
     fs::copy(programs.dir.path().join("ca/ca.crt"), programs.dir.path().join("eve/ca.crt")).unwrap();
     programs.write("file", "text");
     programs.write("one.yar", "rule one { condition: true }");
     // These commands have timeouts between 30 s and 10 min.
     let lines =
         ["scan --on-cluster file", "cluster gc --older-than 1d", "cluster members", "rules push one.yar", "hunt watch"];
-    let start = |line| programs.command(&format!("--identity eve {line}")).stderr(Stdio::piped()).spawn().unwrap();
+    let start = |line| programs.cli.command(&format!("--identity eve {line}")).stderr(Stdio::piped()).spawn().unwrap();
     for (line, child) in lines.map(|line| (line, start(line))) {
         let output = child.wait_with_output().unwrap();
         let error = stderr(&output);
@@ -173,7 +158,7 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
         "identity issue member two --ca ca --out two",
         "identity issue admin ada --ca other --out ada",
     ] {
-        programs.ok(line);
+        programs.cli.ok(line);
     }
     let read = |path: &str| fs::read_to_string(programs.dir.path().join(path)).unwrap();
     let both = read("ca/ca.crt") + &read("other/ca.crt");
@@ -187,7 +172,7 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
     programs.start(&format!("{} --bootstrap", member("one", &first)), Vec::new());
     programs.start(&format!("{} --join {first}", member("two", &second)), Vec::new());
     let second_row = |programs: &Programs| {
-        let rows = stdout(&programs.run("--identity ada status --json"));
+        let rows = stdout(&programs.cli.run("--identity ada status --json"));
         let mut rows = rows.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["member"].take());
         rows.find(|row| row["address"] == second.as_str()).unwrap_or_default()
     };
@@ -195,7 +180,9 @@ fn status_shows_the_leaders_view_of_an_unreachable_member() {
         let row = second_row(&programs);
         row["role"] == "follower" && row["reachable"] == true && row["reported_by_leader"] == true
     });
-    eventually("both voters are counted", || programs.ok("--identity ada status").contains("2 of 2 voters reachable"));
+    eventually("both voters are counted", || {
+        programs.cli.ok("--identity ada status").contains("2 of 2 voters reachable")
+    });
 
     programs.children[1].kill();
     assert_eq!(second_row(&programs)["role"], "down", "the leader's last heartbeat is from before the kill");

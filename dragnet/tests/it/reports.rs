@@ -9,6 +9,7 @@ use types::Digest;
 use crate::{
     cluster::{eventually, stderr, stdout},
     corpus_fixture::CorpusFixture,
+    runner::json_lines,
 };
 
 /// The JSON lines and the exit code of a command that prints an answer.
@@ -20,7 +21,7 @@ struct Answer {
 impl Answer {
     fn of(fixture: &CorpusFixture, args: &[&str]) -> Self {
         let output = fixture.run(&[&["report"], args, &["--json", "--max-places", "0"]].concat());
-        let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let lines = json_lines(&output);
         assert!(!lines.is_empty(), "{}", stderr(&output));
         Self { lines, code: output.status.code() }
     }
@@ -151,7 +152,7 @@ fn one_command_finds_hashes_names_text_and_rules_with_their_hosts() {
 
     fixture.ok(&["report", "remove", name]);
     assert!(fixture.objects(&["report", "list"]).is_empty());
-    assert!(fixture.fails(&["report", "show", name]).contains("there is no report"));
+    assert!(fixture.error(&["report", "show", name]).contains("there is no report"));
 }
 
 #[test]

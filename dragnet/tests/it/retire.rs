@@ -19,35 +19,21 @@ use crate::{
 const NEEDLE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 const CLOSE: &str = "rules retire trial --close-findings";
 
-/// Runs a command that must succeed. It is split at spaces, and runs in the test's directory.
-#[track_caller]
-fn run(cluster: &Cluster, line: &str) -> Output {
-    let output = cluster.command(&Vec::from_iter(line.split(' '))).current_dir(cluster.dir.path()).output().unwrap();
-    assert!(output.status.success(), "{line}: {output:?}");
-    output
-}
-
-#[track_caller]
-fn ok(cluster: &Cluster, line: &str) -> String {
-    stdout(&run(cluster, line))
-}
-
 /// Hunts with the ruleset `trial` in files with these names, each of which matches.
 fn hunt(cluster: &Cluster, tenant: &str, names: &[&str]) {
     for name in names {
         cluster.write_dir(tenant, &[(name, &format!("needle {name}"))]);
     }
     cluster.write_dir("trial", &[("words.yar", NEEDLE)]);
-    ok(cluster, &format!("corpus add files {tenant} --list-every 200ms --tenant {tenant}"));
-    ok(cluster, &format!("rules push trial --tenant {tenant}"));
-    ok(cluster, &format!("hunt watch --until-caught-up --tenant {tenant}"));
+    cluster.ok(&format!("corpus add files {tenant} --list-every 200ms --tenant {tenant}"));
+    cluster.ok(&format!("rules push trial --tenant {tenant}"));
+    cluster.ok(&format!("hunt watch --until-caught-up --tenant {tenant}"));
 }
 
 /// Returns the IDs of the findings that `dragnet findings` selects with `options`.
 fn ids(cluster: &Cluster, options: &str) -> BTreeSet<String> {
     let mut ids = BTreeSet::new();
-    for line in ok(cluster, &format!("findings --json {options}")).lines() {
-        let file: Value = serde_json::from_str(line).unwrap();
+    for file in cluster.objects(&format!("findings {options}")) {
         ids.extend(file["rules"].as_array().unwrap().iter().map(|rule| rule["id"].as_str().unwrap().to_owned()));
     }
     ids
@@ -68,15 +54,15 @@ fn closes_only_the_untouched_findings_of_the_ruleset() {
     let cluster = Cluster::start();
     hunt(&cluster, "default", &["plain", "gone", "hidden", "started", "assigned", "noted", "judged"]);
     hunt(&cluster, "red", &["plain"]);
-    ok(&cluster, "rules push trial --name real");
-    ok(&cluster, "hunt watch --until-caught-up");
+    cluster.ok("rules push trial --name real");
+    cluster.ok("hunt watch --until-caught-up");
     let [started, assigned, noted, judged] =
         ["started", "assigned", "noted", "judged"].map(|file| id_in(&cluster, file));
-    ok(&cluster, &format!("triage set in_progress {started}"));
-    ok(&cluster, &format!("triage assign ada {assigned}"));
-    ok(&cluster, &format!("triage note odd {noted}"));
-    ok(&cluster, &format!("triage set false_positive {judged}"));
-    ok(&cluster, "suppression add --ruleset trial --rule needle --path */hidden --reason known");
+    cluster.ok(&format!("triage set in_progress {started}"));
+    cluster.ok(&format!("triage assign ada {assigned}"));
+    cluster.ok(&format!("triage note odd {noted}"));
+    cluster.ok(&format!("triage set false_positive {judged}"));
+    cluster.ok("suppression add --ruleset trial --rule needle --path */hidden --reason known");
     fs::remove_file(cluster.dir.path().join("default/gone")).unwrap();
     eventually("the file is gone", || ids(&cluster, "--ruleset trial").len() == 6);
     let before = ids(&cluster, "--open --ruleset trial");
@@ -84,10 +70,10 @@ fn closes_only_the_untouched_findings_of_the_ruleset() {
     let expected = "trial is now retired\n\
         5 findings stay open: 2 untouched, and 3 in progress, assigned or with a note\n\
         to close its untouched findings: dragnet rules retire trial --close-findings\n";
-    assert_eq!(ok(&cluster, "rules retire trial"), expected);
+    assert_eq!(cluster.ok("rules retire trial"), expected);
     assert_eq!(ids(&cluster, "--open --ruleset trial"), before);
 
-    let closing = run(&cluster, CLOSE);
+    let closing = cluster.exits_with(CLOSE, 0);
     let expected = "trial is now retired\n\
         closed 3 untouched findings, including 1 suppressed\n\
         3 findings stay open: in progress, assigned or with a note\n\
@@ -97,13 +83,13 @@ fn closes_only_the_untouched_findings_of_the_ruleset() {
     assert_eq!(ids(&cluster, "--state false_positive"), BTreeSet::from([judged]));
     assert_eq!(ids(&cluster, "--open --ruleset real").len(), 7);
     let open = json!({"untouched": 0, "started": 3, "suppressed": 0, "warnings": []});
-    let repeated: Value = serde_json::from_str(&ok(&cluster, &format!("{CLOSE} --json"))).unwrap();
+    let repeated: Value = serde_json::from_str(&cluster.ok(&format!("{CLOSE} --json"))).unwrap();
     assert_eq!(repeated, json!({"name": "trial", "state": "retired", "closed": 0, "open": open}));
 
     let expected = "trial is now retired\n\
         1 finding stays open\n\
         to close its untouched findings: dragnet rules retire trial --close-findings --tenant red\n";
-    assert_eq!(ok(&cluster, "rules retire trial --tenant red"), expected);
+    assert_eq!(cluster.ok("rules retire trial --tenant red"), expected);
 
     assert_eq!(undo(&cluster, &closing), "restored the triage of 3 findings\n");
     assert_eq!(ids(&cluster, "--open --ruleset trial"), before);
@@ -113,20 +99,20 @@ fn closes_only_the_untouched_findings_of_the_ruleset() {
 fn reactivation_reopens_the_findings_and_their_tickets() {
     let (cluster, receiver) = (Cluster::start(), Receiver::start());
     hunt(&cluster, "default", &["plain", "reviewed"]);
-    ok(&cluster, &format!("alerts add tickets --triage --url {}", receiver.url("/tickets")));
+    cluster.ok(&format!("alerts add tickets --triage --url {}", receiver.url("/tickets")));
     let [plain, reviewed] = ["plain", "reviewed"].map(|file| id_in(&cluster, file));
-    ok(&cluster, CLOSE);
-    ok(&cluster, &format!("triage note harmless {reviewed}"));
+    cluster.ok(CLOSE);
+    cluster.ok(&format!("triage note harmless {reviewed}"));
 
     // A paused ruleset is not active yet.
-    ok(&cluster, "rules pause trial");
-    assert!(stderr(&run(&cluster, "rules show trial")).contains("the inbox lacks 1 finding"));
+    cluster.ok("rules pause trial");
+    assert!(stderr(&cluster.exits_with("rules show trial", 0)).contains("the inbox lacks 1 finding"));
     for command in ["rules resume trial", "rules push trial"] {
-        let output = ok(&cluster, command);
+        let output = cluster.ok(command);
         assert!(output.contains("\nreopened 1 finding closed when the ruleset was retired\n"), "{output}");
         assert_eq!(ids(&cluster, "--open"), BTreeSet::from([plain.clone()]));
-        assert_eq!(stderr(&run(&cluster, "rules show trial")), "");
-        assert!(ok(&cluster, CLOSE).ends_with("closed 1 untouched finding\nno findings stay open\n"));
+        assert_eq!(stderr(&cluster.exits_with("rules show trial", 0)), "");
+        assert!(cluster.ok(CLOSE).ends_with("closed 1 untouched finding\nno findings stay open\n"));
     }
     let states = || {
         let mut events = receiver.alerts("/tickets");
@@ -143,10 +129,7 @@ fn add_feed(cluster: &Cluster, tenant: &str) -> Server {
     server.publish("words.yar", NEEDLE.as_bytes());
     cluster.write_dir("feed", &[("ca.pem", &server.ca_pem), ("token", TOKEN)]);
     let url = server.url("files/words.yar");
-    ok(
-        cluster,
-        &format!("feeds add trial --url {url} --ca-file feed/ca.pem --token-file feed/token --tenant {tenant}"),
-    );
+    cluster.ok(&format!("feeds add trial --url {url} --ca-file feed/ca.pem --token-file feed/token --tenant {tenant}"));
     server
 }
 
@@ -156,18 +139,18 @@ fn leader_reopens_the_findings_when_a_feed_reactivates_the_ruleset() {
     hunt(&cluster, "default", &["plain", "reviewed"]);
     hunt(&cluster, "red", &["plain"]);
     cluster.write_dir("removed", &[("ended", "needle ended")]);
-    ok(&cluster, "corpus add removed removed");
-    ok(&cluster, "hunt watch --until-caught-up");
-    ok(&cluster, &format!("alerts add tickets --triage --url {}", receiver.url("/tickets")));
+    cluster.ok("corpus add removed removed");
+    cluster.ok("hunt watch --until-caught-up");
+    cluster.ok(&format!("alerts add tickets --triage --url {}", receiver.url("/tickets")));
     let [plain, reviewed, ended] = ["plain", "reviewed", "ended"].map(|file| id_in(&cluster, file));
-    ok(&cluster, CLOSE);
-    ok(&cluster, &format!("{CLOSE} --tenant red"));
-    ok(&cluster, &format!("triage note harmless {reviewed}"));
-    ok(&cluster, "corpus remove removed");
+    cluster.ok(CLOSE);
+    cluster.ok(&format!("{CLOSE} --tenant red"));
+    cluster.ok(&format!("triage note harmless {reviewed}"));
+    cluster.ok("corpus remove removed");
 
     let _server = add_feed(&cluster, "default");
     eventually("only the analyst's decision is left", || {
-        let resolved = ok(&cluster, "triage list --state resolved --json");
+        let resolved = cluster.ok("triage list --state resolved --json");
         resolved.contains(&reviewed) && !resolved.contains(&plain) && !resolved.contains(&ended)
     });
     assert_eq!(ids(&cluster, "--open"), BTreeSet::from([plain.clone()]));
@@ -179,8 +162,8 @@ fn leader_reopens_the_findings_when_a_feed_reactivates_the_ruleset() {
     };
     eventually("the ticket reopens", || reopened_tickets() == json!([plain]));
 
-    ok(&cluster, "corpus add removed removed");
-    ok(&cluster, "hunt watch --until-caught-up");
+    cluster.ok("corpus add removed removed");
+    cluster.ok("hunt watch --until-caught-up");
     assert_eq!(ids(&cluster, "--open"), BTreeSet::from([plain, ended]));
 }
 
@@ -194,9 +177,9 @@ fn removing_a_feed_says_how_to_close_its_findings() {
         "removed the feed of trial; the ruleset keeps running, and its findings stay open\n\
          to retire it and close its untouched findings: dragnet {command}\n"
     );
-    assert_eq!(ok(&cluster, "feeds remove trial --tenant red"), expected);
-    ok(&cluster, "hunt watch --until-caught-up --tenant red");
-    assert!(ok(&cluster, &command).contains("closed 1 untouched finding"));
+    assert_eq!(cluster.ok("feeds remove trial --tenant red"), expected);
+    cluster.ok("hunt watch --until-caught-up --tenant red");
+    assert!(cluster.ok(&command).contains("closed 1 untouched finding"));
 }
 
 #[test]
@@ -204,10 +187,10 @@ fn rollback_reopens_the_findings() {
     let cluster = Cluster::start();
     hunt(&cluster, "default", &["plain"]);
     cluster.write_dir("trial", &[("more.yar", "rule never { condition: false }")]);
-    ok(&cluster, "rules push trial");
-    ok(&cluster, "hunt watch --until-caught-up");
-    ok(&cluster, CLOSE);
-    assert!(ok(&cluster, "rules rollback trial --yes").contains("reopened 1 finding"));
+    cluster.ok("rules push trial");
+    cluster.ok("hunt watch --until-caught-up");
+    cluster.ok(CLOSE);
+    assert!(cluster.ok("rules rollback trial --yes").contains("reopened 1 finding"));
     assert_eq!(ids(&cluster, "--open").len(), 1);
 }
 
@@ -216,11 +199,11 @@ fn finding_that_ended_while_retired_is_open_when_it_returns() {
     let cluster = Cluster::start();
     hunt(&cluster, "default", &["plain"]);
     let before = ids(&cluster, "--open");
-    ok(&cluster, CLOSE);
-    ok(&cluster, "corpus remove files");
-    assert_eq!(ok(&cluster, "rules resume trial"), "trial is now active\n");
-    ok(&cluster, "corpus add files default");
-    ok(&cluster, "hunt watch --until-caught-up");
+    cluster.ok(CLOSE);
+    cluster.ok("corpus remove files");
+    assert_eq!(cluster.ok("rules resume trial"), "trial is now active\n");
+    cluster.ok("corpus add files default");
+    cluster.ok("hunt watch --until-caught-up");
     assert_eq!(ids(&cluster, "--open"), before);
 }
 
@@ -230,10 +213,10 @@ fn closing_waits_for_a_running_scan() {
     hunt(&cluster, "default", &["plain"]);
     let worker = Suspended::new(processes_using(&cluster.data().join("worked-out"))[0]);
     cluster.write_dir("late", &[("late.yar", r#"rule late { strings: $a = "plain" condition: $a }"#)]);
-    ok(&cluster, "rules push late");
-    eventually("the scan is granted", || ok(&cluster, "status --json").contains(r#""leased_segments":1"#));
+    cluster.ok("rules push late");
+    eventually("the scan is granted", || cluster.ok("status --json").contains(r#""leased_segments":1"#));
 
-    let retired = run(&cluster, "rules retire late");
+    let retired = cluster.exits_with("rules retire late", 0);
     assert_eq!(stderr(&retired), "warning: scans that are still running may add findings\n");
     assert!(stdout(&retired).contains("some findings may stay open\nto close its untouched"), "{retired:?}");
 
@@ -253,10 +236,10 @@ fn closes_and_restores_more_findings_than_one_call_takes() {
     hunt(&cluster, "default", &Vec::from_iter(names.iter().map(String::as_str)));
     let rules: Vec<_> = (1..100).map(|number| format!("rule always_{number} {{ condition: true }}")).collect();
     cluster.write_dir("trial", &[("always.yar", &rules.join("\n"))]);
-    ok(&cluster, "rules push trial");
-    ok(&cluster, "hunt watch --until-caught-up");
+    cluster.ok("rules push trial");
+    cluster.ok("hunt watch --until-caught-up");
 
-    let closing = run(&cluster, CLOSE);
+    let closing = cluster.exits_with(CLOSE, 0);
     assert!(stdout(&closing).contains("closed 10,100 untouched findings"), "{closing:?}");
     assert!(ids(&cluster, "--open").is_empty());
     assert_eq!(undo(&cluster, &closing), "restored the triage of 10,100 findings\n");
@@ -266,9 +249,9 @@ fn closes_and_restores_more_findings_than_one_call_takes() {
 fn unreadable_findings_are_reported() {
     let cluster = Cluster::start();
     hunt(&cluster, "default", &["plain"]);
-    ok(&cluster, "rules retire trial");
+    cluster.ok("rules retire trial");
     fs::remove_dir_all(cluster.data().join("objects/findings/default/trial")).unwrap();
-    assert!(stderr(&run(&cluster, "rules retire trial")).contains("warning: 1 finding could not be read"));
+    assert!(stderr(&cluster.exits_with("rules retire trial", 0)).contains("warning: 1 finding could not be read"));
     let closing = cluster.run(&["rules", "retire", "trial", "--close-findings"]);
     assert_eq!(closing.status.code(), Some(1));
     assert!(stderr(&closing).contains("some findings may not be closed: 1 finding could not be read"), "{closing:?}");
@@ -281,7 +264,7 @@ fn api_closes_undoes_and_reopens() {
     let web = Web::start();
     let (cluster, analyst) = (&web.cluster, web.login("analyst", Some("default")));
     hunt(cluster, "default", &["plain", "assigned"]);
-    ok(cluster, &format!("triage assign ada {}", id_in(cluster, "assigned")));
+    cluster.ok(&format!("triage assign ada {}", id_in(cluster, "assigned")));
     let open = |untouched: u64| json!({"untouched": untouched, "started": 1, "suppressed": 0, "warnings": []});
     let count = || analyst.get(&format!("{RULESET}/open-findings")).ok();
     let close = json!({"state": "retired", "close_findings": true, "undoable": true});

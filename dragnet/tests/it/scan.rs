@@ -14,7 +14,10 @@ use rustix::{
 };
 use serde_json::Value;
 
-use crate::cluster::{Cluster, PROGRAM, dragnet, interruptible, stderr, stdout};
+use crate::{
+    cluster::{Cluster, PROGRAM, dragnet, interruptible, stderr, stdout},
+    runner::json_lines,
+};
 
 fn setup() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
@@ -69,7 +72,7 @@ fn prints_findings_receipt_and_a_hint_for_hunts() {
 fn json_output_has_a_line_per_file_and_the_receipt() {
     let dir = setup();
     let output = scan(dir.path(), &["--json", "in/a.txt", "in/clean.txt", "in/evil.bin"]);
-    let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     let [file, receipt] = &lines[..] else { panic!("{}{}", stdout(&output), stderr(&output)) };
     assert_eq!((&file["path"], &file["rules"][0]["identifier"]), (&"in/a.txt".into(), &"evil".into()));
     assert_eq!(file["rules"][0]["strings"].as_array().unwrap().len(), 2);
@@ -225,7 +228,7 @@ fn scan_output_is_compatible_with_yara_x() {
     let (rules, theirs) = recorded_by_yara_x(dir.path());
     let scan = ["scan", "--json", "--rules", rules.to_str().unwrap(), "files"];
     let output = dragnet(&scan).current_dir(dir.path()).output().unwrap();
-    let ours: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let ours = json_lines(&output);
     assert!(theirs.len() > 1 && ours.len() == theirs.len() + 1, "a line per file, and the receipt: {ours:#?}");
     for theirs in theirs {
         let ours = ours.iter().find(|ours| ours["path"] == theirs["path"]);

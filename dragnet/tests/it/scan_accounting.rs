@@ -22,7 +22,10 @@ use tempfile::TempDir;
 use testkit::{Wait, skip};
 use types::{Digest, RulesetSource};
 
-use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
+use crate::{
+    cluster::{Cluster, PROGRAM, dragnet, stderr, stdout},
+    runner::json_lines,
+};
 
 const RULE: &str = "rule marker { strings: $a = \"tiger-beetle\" condition: $a }";
 const OLD_ATIME: u32 = 1_500_000_000;
@@ -45,7 +48,7 @@ fn scan(dir: &TempDir, args: &[&str]) -> Output {
 
 /// Returns the matched files and the receipt from the output of `--json`.
 fn parse(output: &Output) -> (Vec<Value>, Value) {
-    let mut lines: Vec<Value> = stdout(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut lines = json_lines(output);
     let receipt = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["receipt"].take();
     (lines, receipt)
 }

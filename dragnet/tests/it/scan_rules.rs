@@ -5,9 +5,12 @@ use std::{fs, process::Command};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cluster::{dragnet, stderr, stdout};
+use crate::runner::{Cli, json_lines};
 
-struct Dir(TempDir);
+struct Dir {
+    root: TempDir,
+    cli: Cli,
+}
 
 fn rule(name: &str, word: &str, severity: &str) -> String {
     let meta = if severity.is_empty() { String::new() } else { format!("meta: severity = \"{severity}\"") };
@@ -22,7 +25,8 @@ impl Dir {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Self(dir)
+        let cli = Cli::without_cluster(dir.path());
+        Self { root: dir, cli }
     }
 
     /// Writes `rules.zip`. Unlike the `zip` program, Python stores any name as it is.
@@ -32,22 +36,13 @@ impl Dir {
                       for name, text in zip(sys.argv[1::2], sys.argv[2::2]): file.writestr(name, text)";
         let mut command = Command::new("python3");
         command.args(["-W", "ignore", "-c", script]).args(members.iter().flat_map(|(name, text)| [name, text]));
-        assert!(command.current_dir(self.0.path()).status().unwrap().success());
-    }
-
-    /// Runs a command, checks its exit code, and returns its standard output and standard error.
-    #[track_caller]
-    fn run(&self, line: &str, exit_code: i32) -> (String, String) {
-        let output = dragnet(&line.split(' ').collect::<Vec<_>>()).current_dir(self.0.path()).output().unwrap();
-        assert_eq!(output.status.code(), Some(exit_code), "{line}: {}{}", stdout(&output), stderr(&output));
-        (stdout(&output), stderr(&output))
+        assert!(command.current_dir(self.root.path()).status().unwrap().success());
     }
 
     /// Scans, and returns each finding as `RULESET NAMESPACE RULE`, sorted, and the receipt.
     #[track_caller]
     fn scan(&self, arguments: &str) -> (Vec<String>, Value) {
-        let output = self.run(&format!("scan --json {arguments}"), 0).0;
-        let mut lines: Vec<Value> = output.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let mut lines = json_lines(&self.cli.exits_with(&format!("scan --json {arguments}"), 0));
         let receipt = lines.pop().unwrap()["receipt"].take();
         let rules = lines.iter().flat_map(|line| line["rules"].as_array().unwrap());
         let name =
@@ -79,7 +74,7 @@ fn several_rulesets_lose_nothing_to_equal_names() {
         assert_eq!(found, ["rules x same", "rules-2 sub/x same", "rules-3 x same", "rules-4 x same"], "{options}");
         assert_eq!((&receipt["files"], &receipt["matched"]), (&json!(1), &json!(1)));
     }
-    let (output, messages) = dir.run(&format!("scan {rules} second"), 0);
+    let (output, messages) = dir.cli.streams(&format!("scan {rules} second"), 0);
     assert!(output.starts_with("rules-3/same  second\n") && output.contains("\n1 finding by 1 rule\n"), "{output}");
     assert!(output.contains("rules push a/rules && dragnet rules push b/rules --name rules-3 && "), "{output}");
     assert!(messages.contains("findings show b/rules as rules-3"), "{messages}");
@@ -89,9 +84,9 @@ fn several_rulesets_lose_nothing_to_equal_names() {
 fn one_unusable_ruleset_fails_the_scan() {
     let defined = "rule here { condition: place == 1 }";
     let dir = Dir::with(&[("a.yar", &rule("a", "alpha", "")), ("b.yar", defined), ("sample", "alpha")]);
-    let (output, error) = dir.run("scan --rules a.yar --rules b.yar sample", 1);
+    let (output, error) = dir.cli.streams("scan --rules a.yar --rules b.yar sample", 1);
     assert!(output.is_empty() && error.contains("1 error in b.yar"), "{output}{error}");
-    let messages = dir.run("scan --rules a.yar --rules b.yar --define place=1 --define other=1 sample", 0).1;
+    let messages = dir.cli.streams("scan --rules a.yar --rules b.yar --define place=1 --define other=1 sample", 0).1;
     assert_eq!(messages, "warning: --define other: no rule uses it\n");
 }
 
@@ -121,7 +116,7 @@ fn zip_files_load_as_archivers_write_them() {
         &["rules a a", "rules b b"],
     );
     check(&[("y/a.yar", &outside), ("lib/b.inc", &b)], &["rules y/a a", "rules y/a b"]);
-    assert!(dir.run("rules check rules.zip", 0).0.starts_with("2 rules in 1 source compiled"));
+    assert!(dir.cli.streams("rules check rules.zip", 0).0.starts_with("2 rules in 1 source compiled"));
 }
 
 #[test]
@@ -129,10 +124,10 @@ fn zip_files_cannot_escape_or_lose_rules_silently() {
     let (a, b) = (rule("a", "alpha", ""), rule("b", "beta", ""));
     let dir = Dir::with(&[("sample", "alpha beta"), ("local.inc", &b)]);
     let fails = |expected: &str| {
-        let (output, error) = dir.run("scan --rules rules.zip sample", 1);
+        let (output, error) = dir.cli.streams("scan --rules rules.zip sample", 1);
         assert!(output.is_empty() && error.contains("rules.zip") && error.contains(expected), "{output}{error}");
     };
-    let local = dir.0.path().join("local.inc");
+    let local = dir.root.path().join("local.inc");
     let includes = [format!("include \"{}\"", local.display()), "include \"local.inc\"".to_owned()];
     for (name, text, expected) in [
         ("../b.yar", &b, "invalid path"),
@@ -149,14 +144,14 @@ fn zip_files_cannot_escape_or_lose_rules_silently() {
     fails("contains no rules");
 
     dir.zip(&[("a.yar", &a), ("b.yar", &b)]);
-    let file = fs::File::options().write(true).open(dir.0.path().join("rules.zip")).unwrap();
+    let file = fs::File::options().write(true).open(dir.root.path().join("rules.zip")).unwrap();
     for (length, expected) in [(120, "ZIP archive"), (65 << 20, "larger than 64")] {
         file.set_len(length).unwrap();
         fails(expected);
     }
 
     dir.zip(&[("a.yar", &a), ("b.rule", &b), ("iocs.sha256", &"ab".repeat(32))]);
-    let messages = dir.run("scan --rules rules.zip sample", 0).1;
+    let messages = dir.cli.streams("scan --rules rules.zip sample", 0).1;
     assert!(messages.contains("1 file skipped, 1 warning about content that is not loaded"), "{messages}");
 }
 
@@ -165,13 +160,13 @@ fn warnings_are_summarized_in_one_line() {
     let slow = |name: &str| format!("rule {name} {{ strings: $a = {{ 00 }} condition: $a }}\n");
     let others = "rule bad { condition: nonsense }\nrule thor { condition: filepath contains \"\\\\temp\" }";
     let dir = Dir::with(&[("r/a.yar", &(slow("a") + &slow("b"))), ("r/b.yar", others), ("sample", "alpha")]);
-    let messages = dir.run("scan --rules r --skip-invalid sample", 0).1;
+    let messages = dir.cli.streams("scan --rules r --skip-invalid sample", 0).1;
     let counts = "1 rule skipped, 1 rule written for --conventions thor, 2 compiler warnings";
     assert_eq!(messages, format!("warning: r: {counts}; for details: dragnet rules check r --skip-invalid\n"));
-    let (output, warnings) = dir.run("rules check r --skip-invalid", 0);
+    let (output, warnings) = dir.cli.streams("rules check r --skip-invalid", 0);
     assert!(output.contains("nonsense") && warnings.contains("r/a.yar:2:"), "{output}{warnings}");
 
-    let objects = dir.run("scan --rules r --skip-invalid --json sample", 0).1;
+    let objects = dir.cli.streams("scan --rules r --skip-invalid --json sample", 0).1;
     assert_eq!(objects.lines().filter(|line| line.starts_with("{\"severity\":\"warning\"")).count(), 3, "{objects}");
 }
 
@@ -192,7 +187,7 @@ fn min_severity_counts_what_it_hides_and_never_makes_a_file_clean() {
     assert_eq!(dir.scan("--rules r.yar in").1.get("hidden_findings"), None);
 
     let scan = |arguments: &str, exit_code| {
-        dir.run(&format!("scan --rules r.yar --min-severity high --fail-on any {arguments}"), exit_code)
+        dir.cli.streams(&format!("scan --rules r.yar --min-severity high --fail-on any {arguments}"), exit_code)
     };
     let effect = "--min-severity high hid 1 finding (1 matched file not shown)";
     let output = scan("in/low", 0).0;

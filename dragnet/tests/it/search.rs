@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::{Cluster, eventually, stderr, stdout},
+    runner::json_lines,
     web::Web,
 };
 
@@ -91,7 +92,7 @@ fn write_files(cluster: &Cluster) -> std::path::PathBuf {
 fn search(cluster: &Cluster, args: &[&str]) -> (Vec<String>, Value) {
     let output = cluster.run(&[&["search", "--json"], args].concat());
     assert_eq!(output.status.code(), Some(4), "{output:?}");
-    let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     let mut names: Vec<_> = lines.iter().filter_map(|line| line.get("match")).map(name).collect();
     names.sort();
     (names, lines.last().unwrap()["summary"]["counts"].clone())

@@ -1,6 +1,6 @@
 //! Tests on-demand requests to a cluster whose workers are scaled to zero. The test acts as the autoscaler.
 
-use std::{process::Command, thread};
+use std::thread;
 
 use testkit::{Process, Signal, free_ports, http};
 
@@ -12,7 +12,7 @@ use crate::{
 const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 const NOTE: &str = "note: the worker pool is scaled to zero; waiting for a worker to start";
 const T: &str = "/tenants/default";
-/// Offsets from the orchestrator's port. [`Cluster::command`] uses the offsets 0 to 2.
+/// Offsets from the orchestrator's port. The cluster's commands use the offsets 0 to 2.
 const METRICS_PORT: u16 = 3;
 const WEB_PORT: u16 = 4;
 
@@ -20,15 +20,8 @@ fn address(cluster: &Cluster, offset: u16) -> String {
     format!("127.0.0.1:{}", cluster.port + offset)
 }
 
-/// Returns a command that runs in the test directory.
-fn command(cluster: &Cluster, line: &str) -> Command {
-    let mut command = cluster.command(&line.split_whitespace().collect::<Vec<_>>());
-    command.current_dir(cluster.dir.path());
-    command
-}
-
 fn spawn(cluster: &Cluster, line: &str) -> Process {
-    Process::spawn(&mut command(cluster, line))
+    Process::spawn(&mut cluster.command(line))
 }
 
 fn start_orchestrator(cluster: &Cluster, flags: &str) -> Process {
@@ -88,7 +81,7 @@ fn on_demand_requests_wake_the_pool_and_wait_for_it() {
 
     drop(orchestrator);
     let _orchestrator = start_orchestrator(&cluster, "--worker-start-timeout 1s");
-    let late = command(&cluster, "scan --on-cluster files/a").output().unwrap();
+    let late = cluster.run("scan --on-cluster files/a");
     assert!(!late.status.success() && stderr(&late).contains("no worker started within 1s"), "{late:?}");
 }
 

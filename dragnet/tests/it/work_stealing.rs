@@ -2,10 +2,12 @@
 
 use std::fs;
 
-use serde_json::Value;
 use testkit::{Process, free_ports, http};
 
-use crate::cluster::{dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{dragnet, eventually, stdout},
+    runner::Cli,
+};
 
 /// Rules that take a few milliseconds per file, so that one segment takes seconds.
 const SLOW: &str = r#"rule seven { strings: $a = "7" condition: $a }
@@ -39,14 +41,9 @@ fn idle_worker_steals_work_from_the_only_segment() {
             metrics,
         ])
     });
-    let run = |args: &[&str]| dragnet(args).args(["--json", "--cluster", &leader]).output().unwrap();
-    let objects = |args: &[&str]| -> Vec<Value> {
-        let output = run(args);
-        assert!(output.status.success(), "{args:?}: {}", stderr(&output));
-        stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-    };
+    let cli = Cli::new(&leader, dir.path());
     eventually("both workers have a session", || {
-        let status = stdout(&run(&["status"]));
+        let status = stdout(&cli.run("status --json"));
         status.contains(&first) && status.contains(&second)
     });
 
@@ -55,12 +52,12 @@ fn idle_worker_steals_work_from_the_only_segment() {
         fs::write(path(&format!("files/{number}")), number.to_string()).unwrap();
     }
     fs::write(path("slow.yar"), SLOW).unwrap();
-    objects(&["corpus", "add", "files", &path("files"), "--list-every", "24h"]);
-    objects(&["rules", "push", &path("slow.yar")]);
-    objects(&["hunt", "watch", "slow", "--until-caught-up", "--timeout", "5m"]);
+    cli.objects(&["corpus", "add", "files", &path("files"), "--list-every", "24h"]);
+    cli.objects(&["rules", "push", &path("slow.yar")]);
+    cli.objects(&["hunt", "watch", "slow", "--until-caught-up", "--timeout", "5m"]);
 
-    let receipt = &objects(&["receipt", "slow"])[0];
+    let receipt = &cli.objects(&["receipt", "slow"])[0];
     assert_eq!((&receipt["matched"], &receipt["clean"]), (&95.into(), &405.into()), "{receipt}");
-    assert_eq!(objects(&["findings", "--ruleset", "slow"]).len(), 95);
+    assert_eq!(cli.objects(&["findings", "--ruleset", "slow"]).len(), 95);
     assert!(lent_files(&first) + lent_files(&second) > 0);
 }

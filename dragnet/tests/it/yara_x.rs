@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     cluster::{dragnet, stderr, stdout},
     corpus_fixture::CorpusFixture,
+    runner::json_lines,
 };
 
 /// libyara has no `with`.
@@ -25,7 +26,7 @@ fn local_scan_finds_the_same_with_and_without_the_prefilter() {
     // The first scan fills the rule cache, and the second reads it.
     for flags in [&["--engine", "yara-x"][..], &["--engine", "yara-x", "--no-prefilter"]] {
         let output = scan(flags);
-        let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let lines = json_lines(&output);
         let [file, receipt] = &lines[..] else { panic!("{}{}", stdout(&output), stderr(&output)) };
         assert_eq!(file["path"], "two");
         let rule = &file["rules"][0];

@@ -23,20 +23,31 @@ mod unrouted;
 mod verdicts;
 mod versions;
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, ops::Deref};
 
 use serde_json::Value;
 pub(crate) use testkit::receiver;
 
-use crate::cluster::{Cluster, eventually, stderr, stdout};
+use crate::{
+    cluster::{Cluster, eventually},
+    runner::Cli,
+};
 
 const NEEDLE: &str = r#"rule needle : sharp { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
 const THREAD: &str =
     r#"rule thread { meta: severity = "low" author = "<!here>" strings: $a = "thread" condition: $a }"#;
 
-/// A cluster with the corpus `files`. Its commands run in the test directory, and are split at spaces.
+/// A cluster with the corpus `files`.
 struct Fixture {
     cluster: Cluster,
+}
+
+impl Deref for Fixture {
+    type Target = Cli;
+
+    fn deref(&self) -> &Cli {
+        &self.cluster
+    }
 }
 
 impl Fixture {
@@ -53,32 +64,6 @@ impl Fixture {
         let fixture = Self { cluster };
         fixture.ok("corpus add files files --list-every 300ms --max-file-size 1KiB");
         fixture
-    }
-
-    fn command(&self, line: &str) -> std::process::Command {
-        let mut command = self.cluster.command(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(self.cluster.dir.path());
-        command
-    }
-
-    #[track_caller]
-    fn ok(&self, line: &str) -> String {
-        let output = self.command(line).output().unwrap();
-        assert!(output.status.success(), "{line}: {}{}", stdout(&output), stderr(&output));
-        stdout(&output)
-    }
-
-    /// Runs a command that must fail with `reason` in its error, and returns the error.
-    #[track_caller]
-    fn fails(&self, line: &str, reason: &str) -> String {
-        let output = self.command(line).output().unwrap();
-        assert!(!output.status.success() && stderr(&output).contains(reason), "{line}: {output:?}");
-        stderr(&output)
-    }
-
-    #[track_caller]
-    fn objects(&self, line: &str) -> Vec<Value> {
-        self.ok(&format!("{line} --json")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -107,7 +92,7 @@ impl Fixture {
 
     /// Returns the IDs of the findings that `dragnet findings` selects with `options`.
     fn finding_ids(&self, options: &str) -> BTreeSet<String> {
-        let files = self.objects(format!("findings {options}").trim_end());
+        let files = self.objects(&format!("findings {options}"));
         files.iter().flat_map(|file| file["rules"].as_array().unwrap()).map(|rule| text(&rule["id"])).collect()
     }
 

@@ -1,19 +1,24 @@
 //! A test site whose programs are started one by one, so that a test can kill and restart any of them.
 
-use std::{collections::BTreeMap, fmt::Write as _, fs, path::PathBuf, process::Output};
+use std::{collections::BTreeMap, fmt::Write as _, fs, ops::Deref, path::PathBuf, process::Output};
 
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, Wait, free_address, free_ports};
 
-use crate::cluster::{dragnet, stderr, stdout};
+use crate::{
+    cluster::{dragnet, stdout},
+    runner::Cli,
+};
 
 pub(super) struct Site {
     programs: BTreeMap<String, Program>,
     /// The addresses of each cell's members.
     cells: BTreeMap<&'static str, Vec<String>>,
     router: String,
+    /// Runs commands through the router.
+    cli: Cli,
     dir: TempDir,
 }
 
@@ -22,12 +27,21 @@ struct Program {
     child: Option<Process>,
 }
 
+impl Deref for Site {
+    type Target = Cli;
+
+    fn deref(&self) -> &Cli {
+        &self.cli
+    }
+}
+
 impl Site {
     /// Starts the cells `a` and `b`. `settings` holds extra lines for the site file, and `b_settings` holds extra
     /// fields for cell `b`.
     pub(super) fn start(members: u16, settings: &str, b_settings: &str) -> Self {
         let (dir, router) = (tempfile::tempdir().unwrap(), free_address());
-        let mut site = Self { programs: BTreeMap::new(), cells: BTreeMap::new(), router, dir };
+        let cli = Cli::new(&router, dir.path());
+        let mut site = Self { programs: BTreeMap::new(), cells: BTreeMap::new(), router, cli, dir };
         fs::create_dir(site.path("site")).unwrap();
         let mut file = format!("storage: file://{}\n{settings}\ncells:\n", site.path("site").display());
         for (cell, settings) in [("a", ""), ("b", b_settings)] {
@@ -136,23 +150,7 @@ impl Site {
 
     /// Runs a command directly against a cell.
     pub(super) fn run_in(&self, cell: &str, args: &[&str]) -> Output {
-        self.run_at(&self.cells[cell].join(","), args)
-    }
-
-    /// Runs a command through the router.
-    pub(super) fn run(&self, args: &[&str]) -> Output {
-        self.run_at(&self.router, args)
-    }
-
-    fn run_at(&self, addresses: &str, args: &[&str]) -> Output {
-        dragnet(args).env("DRAGNET_CLUSTER", addresses).current_dir(self.dir.path()).output().unwrap()
-    }
-
-    /// Runs a command through the router with `--json`. It must succeed.
-    pub(super) fn objects(&self, args: &[&str]) -> Vec<Value> {
-        let output = self.run(&[args, &["--json"]].concat());
-        assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
-        stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        Cli::new(&self.cells[cell].join(","), self.dir.path()).run(args)
     }
 
     /// Creates a tenant in a cell, without a pin.

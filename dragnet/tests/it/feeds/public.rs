@@ -1,11 +1,6 @@
 //! Tests the public feeds in `dragnet scan` and `dragnet feeds add`. A proxy on loopback stands in for their host.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::PathBuf,
-    process::{Command, Stdio},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Stdio};
 
 use local_scan::FeedCache;
 use rustix::process::{Pid, Signal, kill_process};
@@ -14,7 +9,10 @@ use tempfile::TempDir;
 use types::{Digest, Timestamp};
 
 use super::server::{Fault, Server};
-use crate::cluster::{Cluster, dragnet, eventually, interruptible, stderr, stdout};
+use crate::{
+    cluster::{Cluster, eventually, interruptible, stderr, stdout},
+    runner::Cli,
+};
 
 const HOST: &str = "github.com";
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -22,15 +20,27 @@ const DAY_MS: u64 = 24 * 3_600_000;
 struct Fixture {
     server: Server,
     dir: TempDir,
+    cli: Cli,
 }
 
 fn rule(word: &str) -> String {
     format!("rule {word} {{ strings: $a = \"{word}\" condition: $a }}\n")
 }
 
+fn proxy_url(server: &Server) -> String {
+    format!("http://127.0.0.1:{}", server.port)
+}
+
 impl Fixture {
     fn start() -> Self {
-        let fixture = Self { server: Server::start_as_proxy(HOST), dir: tempfile::tempdir().unwrap() };
+        let server = Server::start_as_proxy(HOST);
+        let dir = tempfile::tempdir().unwrap();
+        let cli = Cli::without_cluster(dir.path())
+            .with_env("XDG_CACHE_HOME", dir.path().join("cache"))
+            .with_env("https_proxy", proxy_url(&server))
+            .with_env("SSL_CERT_FILE", dir.path().join("ca.pem"))
+            .without_env(&["no_proxy", "NO_PROXY", "DRAGNET_PROXY", "DRAGNET_NO_PROXY"]);
+        let fixture = Self { server, dir, cli };
         fixture.server.commit(&[("yara/a.yar", &rule("alpha"))]);
         fs::write(fixture.path("ca.pem"), &fixture.server.ca_pem).unwrap();
         fs::write(fixture.path("sample"), "alpha beta").unwrap();
@@ -41,31 +51,10 @@ impl Fixture {
         self.dir.path().join(name)
     }
 
-    fn proxy_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.server.port)
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = dragnet(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(self.dir.path()).env("XDG_CACHE_HOME", self.path("cache"));
-        command.env("https_proxy", self.proxy_url()).env("SSL_CERT_FILE", self.path("ca.pem"));
-        command.env_remove("no_proxy").env_remove("NO_PROXY").env_remove("DRAGNET_PROXY");
-        command.env_remove("DRAGNET_NO_PROXY");
-        command
-    }
-
-    /// Runs a command, checks its exit code, and returns its standard output and standard error.
-    #[track_caller]
-    fn run(&self, line: &str, exit_code: i32) -> (String, String) {
-        let output = self.command(line).output().unwrap();
-        assert_eq!(output.status.code(), Some(exit_code), "{line}: {}{}", stdout(&output), stderr(&output));
-        (stdout(&output), stderr(&output))
-    }
-
     /// Scans the sample with a feed. Returns the rules that matched, the feed in the receipt, and the messages.
     #[track_caller]
     fn scan(&self) -> (Vec<String>, Value, String) {
-        let (output, messages) = self.run("scan --json --rules feed:reversinglabs sample", 0);
+        let (output, messages) = self.cli.streams("scan --json --rules feed:reversinglabs sample", 0);
         let lines: Vec<Value> = output.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         let rules = lines[0]["rules"].as_array().unwrap().iter();
         let names = rules.map(|rule| rule["identifier"].as_str().unwrap().to_owned()).collect();
@@ -139,7 +128,7 @@ fn unresponsive_server_and_interruption_keep_the_copy() {
     fixture.server.set_fault(Some(Fault::Stall));
     fixture.server.take_log();
     fs::create_dir(fixture.path("tmp")).unwrap();
-    let mut command = fixture.command("scan --rules feed:reversinglabs sample");
+    let mut command = fixture.cli.command("scan --rules feed:reversinglabs sample");
     let mut child = interruptible(command.env("TMPDIR", fixture.path("tmp"))).spawn().unwrap();
     eventually("the update starts", || !fixture.server.take_log().is_empty());
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
@@ -155,14 +144,14 @@ fn unresponsive_server_and_interruption_keep_the_copy() {
 fn scan_without_a_usable_copy_needs_the_network() {
     let fixture = Fixture::start();
     let line = "scan --rules feed:reversinglabs sample";
-    let children: Vec<_> = (0..2).map(|_| fixture.command(line).stdout(Stdio::piped()).spawn().unwrap()).collect();
+    let children: Vec<_> = (0..2).map(|_| fixture.cli.command(line).stdout(Stdio::piped()).spawn().unwrap()).collect();
     for child in children {
         assert!(stdout(&child.wait_with_output().unwrap()).contains("reversinglabs/alpha"));
     }
     fixture.server.set_fault(Some(Fault::Close));
-    fixture.run(line, 0);
+    fixture.cli.streams(line, 0);
     let assert_fails = |line: &str| {
-        let (output, error) = fixture.run(line, 1);
+        let (output, error) = fixture.cli.streams(line, 1);
         assert!(output.is_empty() && error.contains("failed to download feed:reversinglabs"), "{output}{error}");
     };
     assert_fails(&format!("{line} --no-cache"));
@@ -196,7 +185,7 @@ fn each_feed_gets_its_settings_and_other_rules_do_not() {
     fs::write(fixture.path("mine.yar"), rules).unwrap();
     for engine in ["libyara", "yara-x"] {
         let rules = "--rules mine.yar --rules feed:signature-base --rules feed:eset";
-        let (output, messages) = fixture.run(&format!("scan --engine {engine} {rules} sample"), 0);
+        let (output, messages) = fixture.cli.streams(&format!("scan --engine {engine} {rules} sample"), 0);
         let mut found: Vec<_> = output.lines().filter_map(|line| line.strip_suffix("  sample")).collect();
         found.sort_unstable();
         assert!(found.len() == 4 && found[1].starts_with("eset/sha256_"), "{output}");
@@ -207,18 +196,19 @@ fn each_feed_gets_its_settings_and_other_rules_do_not() {
         assert!(messages.contains(summary) && !messages.contains("nonsense"), "{messages}");
         assert!(output.contains(&format!(" && dragnet feeds add signature-base --engine {engine} && ")), "{output}");
     }
-    assert!(fixture.run("rules check feed:signature-base", 0).0.contains("nonsense"));
+    assert!(fixture.cli.streams("rules check feed:signature-base", 0).0.contains("nonsense"));
 }
 
 #[test]
 fn suggested_command_keeps_the_definitions() {
-    let (output, _) = Fixture::start().run("scan --rules feed:reversinglabs --define site=north --no-cache sample", 0);
+    let (output, _) =
+        Fixture::start().cli.streams("scan --rules feed:reversinglabs --define site=north --no-cache sample", 0);
     assert!(output.ends_with(" && dragnet feeds add reversinglabs --define site=north\n"), "{output}");
 }
 
 #[test]
 fn pushing_a_feed_suggests_following_it() {
-    let (_, error) = Fixture::start().run("rules push feed:eset", 1);
+    let (_, error) = Fixture::start().cli.streams("rules push feed:eset", 1);
     assert!(error.contains("run: dragnet feeds add eset"), "{error}");
 }
 
@@ -226,11 +216,11 @@ fn pushing_a_feed_suggests_following_it() {
 fn bare_words_and_existing_paths_are_never_feeds() {
     let fixture = Fixture::start();
     let names = "feed:signature-base, feed:reversinglabs, feed:eset";
-    assert!(fixture.run("scan --rules feed:other sample", 1).1.contains(names));
-    assert!(fixture.run("scan --rules eset sample", 1).1.contains("for the public feed, write feed:eset"));
+    assert!(fixture.cli.streams("scan --rules feed:other sample", 1).1.contains(names));
+    assert!(fixture.cli.streams("scan --rules eset sample", 1).1.contains("for the public feed, write feed:eset"));
     for path in ["eset", "feed:eset", "feed:other"] {
         fs::write(fixture.path(path), rule("beta")).unwrap();
-        assert!(fixture.run(&format!("scan --rules {path} sample"), 0).0.contains("/beta  sample"), "{path}");
+        assert!(fixture.cli.streams(&format!("scan --rules {path} sample"), 0).0.contains("/beta  sample"), "{path}");
     }
     assert_eq!(fixture.server.take_log(), [""; 0]);
 }
@@ -241,14 +231,14 @@ fn feeds_add_follows_a_public_feed_by_name() {
     let ca_file: &str = fixture.path("ca.pem").display().to_string().leak();
     let cluster = Cluster::start_configured(|cluster| {
         cluster.env.extend([
-            ("DRAGNET_PROXY", &*fixture.proxy_url().leak()),
+            ("DRAGNET_PROXY", &*proxy_url(&fixture.server).leak()),
             ("DRAGNET_PROXY_CA_FILE", ca_file),
             ("DRAGNET_PROXY_TRUSTED_HOSTS", HOST),
             ("DRAGNET_NO_PROXY", ""),
         ]);
     });
     let run = |line: &str, exit_code| {
-        let output = cluster.run(&line.split(' ').collect::<Vec<_>>());
+        let output = cluster.run(line);
         let text = stdout(&output) + &stderr(&output);
         assert_eq!(output.status.code(), Some(exit_code), "{line}: {text}");
         text
@@ -268,6 +258,6 @@ fn feeds_add_follows_a_public_feed_by_name() {
     assert_eq!(settings(), json!(["current", source, true, "thor", "low"]));
 
     // A feed of the same name must not move from its mirror to the public repository by accident.
-    run(&format!("feeds add eset --git {}/mirror.git --request-approval", fixture.proxy_url()), 0);
+    run(&format!("feeds add eset --git {}/mirror.git --request-approval", proxy_url(&fixture.server)), 0);
     assert!(run("feeds add eset", 2).contains("/mirror.git"));
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::model::{Match, Model};
-use crate::cluster::{Cluster, stdout};
+use crate::{cluster::Cluster, runner::json_lines};
 
 /// A hash that no file has.
 const ABSENT: &str = "00112233445566778899aabbccddeeff";
@@ -41,7 +41,7 @@ pub(super) fn findings(cluster: &Cluster, flags: &[&str]) -> Vec<Listed> {
 pub(super) fn look_ups(cluster: &Cluster, model: &Model, is_settled: bool) {
     let hashes = model.files.values().map(|file| file.hash.as_str());
     let output = cluster.run(&["lookup", "--json", ABSENT].into_iter().chain(hashes).collect::<Vec<_>>());
-    let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&output);
     let (summary, results) = lines.split_last().unwrap_or_else(|| panic!("{output:?}"));
     let verdicts: Vec<_> = results.iter().map(|line| line["result"]["seen"].as_bool()).collect();
     assert_eq!(verdicts.len(), 1 + model.files.len(), "{output:?}");

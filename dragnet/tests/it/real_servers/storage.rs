@@ -1,16 +1,15 @@
 //! The scenarios that every storage server must pass.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    process::{Command, Output},
-};
+use std::{collections::BTreeSet, fs, process::Output};
 
 use serde_json::{Value, json};
 use testkit::{Process, free_ports};
 
 use super::server::Server;
-use crate::cluster::{Cluster, eventually, stderr, stdout};
+use crate::{
+    cluster::{Cluster, eventually, stderr, stdout},
+    runner::{Cli, json_lines},
+};
 
 /// Keys below `in/` that clients and servers must encode. The last one is on the second page of a listing.
 const AWKWARD_KEYS: [&str; 5] = ["a b.exe", "c+d.exe", "100%/e%20f%2Bg", "h&<i>#?", "é/名前"];
@@ -35,7 +34,7 @@ pub(super) fn run_suite(server: &str, conditional_writes: ConditionalWrites) {
     suite.up_refuses(&suite.server.url("in"), "is not empty");
     let storage = match conditional_writes {
         ConditionalWrites::Enforced => {
-            suite.ok(&["storage", "check", &suite.server.url("cluster"), "--cluster-storage"]);
+            suite.cli.ok(&["storage", "check", &suite.server.url("cluster"), "--cluster-storage"]);
             suite.dataset_versions_are_built_and_rolled_back();
             Some(suite.server.url("cluster"))
         }
@@ -57,6 +56,8 @@ struct Suite {
     /// Declared first, so that it stops before the server.
     cluster: Cluster,
     server: Server,
+    /// Runs commands with access to the server.
+    cli: Cli,
     /// The keys below `in/` whose objects contain `needle`.
     needles: BTreeSet<&'static str>,
 }
@@ -80,22 +81,26 @@ impl Suite {
         let mut cluster = Cluster::unstarted(free_ports(3));
         cluster.has_scrub = true;
         cluster.env.clone_from(&server.env);
+        let mut cli = Cli::clone(&cluster);
+        for (name, value) in &server.env {
+            cli = cli.with_env(name, value);
+        }
         for word in ["needle", "hay"] {
             let rule = format!(r#"rule {word} {{ strings: $a = "{word}" condition: $a }}"#);
             fs::write(cluster.dir.path().join(format!("{word}.yar")), rule).unwrap();
         }
-        Self { cluster, server, needles }
+        Self { cluster, server, cli, needles }
     }
 
     fn corpus_passes_the_check(&self) {
-        self.ok(&["storage", "check", &self.server.url("in")]);
-        let missing = self.run(&["storage", "check", &self.server.url("in").replace("samples", "missing")]);
+        self.cli.ok(&["storage", "check", &self.server.url("in")]);
+        let missing = self.cli.run(&["storage", "check", &self.server.url("in").replace("samples", "missing")]);
         assert_eq!(missing.status.code(), Some(1), "{missing:?}");
     }
 
     fn scan_finds_every_key(&self) {
         let url = self.server.url("in");
-        let mut lines = self.objects(&["scan", "--rules", "needle.yar", "--no-cache", "--fail-on=unscanned", &url]);
+        let mut lines = self.cli.objects(&["scan", "--rules", "needle.yar", "--no-cache", "--fail-on=unscanned", &url]);
         let receipt = lines.pop().unwrap()["receipt"].take();
         assert_eq!(self.keys(&lines), Vec::from_iter(self.needles.clone()));
         assert_eq!([&receipt["files"], &receipt["clean"]], [self.files(), CLEAN_OBJECTS + 1], "{receipt}");
@@ -106,17 +111,17 @@ impl Suite {
         for number in 1..=DATASET_BUILDS {
             let output = self.build_dataset(number);
             assert!(output.status.success(), "build {number}: {output:?}");
-            assert_eq!(self.ok(&["dataset", "get", &url, "build"]), format!("{number}\n"));
+            assert_eq!(self.cli.ok(&["dataset", "get", &url, "build"]), format!("{number}\n"));
         }
-        assert_eq!(self.objects(&["dataset", "list", &url]).len(), DATASET_BUILDS);
-        self.ok(&["dataset", "verify", &url]);
-        self.ok(&["dataset", "rollback", &url]);
-        assert_eq!(self.ok(&["dataset", "get", &url, "build"]), format!("{}\n", DATASET_BUILDS - 1));
+        assert_eq!(self.cli.objects(&["dataset", "list", &url]).len(), DATASET_BUILDS);
+        self.cli.ok(&["dataset", "verify", &url]);
+        self.cli.ok(&["dataset", "rollback", &url]);
+        assert_eq!(self.cli.ok(&["dataset", "get", &url, "build"]), format!("{}\n", DATASET_BUILDS - 1));
     }
 
     fn up_refuses(&self, url: &str, reason: &str) {
         let port = self.cluster.port.to_string();
-        let mut up = self.command(&["up", "--dir", "refused", "--port", &port, "--no-web", "--storage", url]);
+        let mut up = self.cli.command(&["up", "--dir", "refused", "--port", &port, "--no-web", "--storage", url]);
         let mut up = Process::spawn(&mut up);
         assert!(!up.wait().success() && up.log().contains(reason), "{}", up.log());
     }
@@ -124,7 +129,7 @@ impl Suite {
     fn writers_refuse_the_storage(&self) {
         let url = self.server.url("cluster");
         self.up_refuses(&url, "ignores conditional writes");
-        let check = self.run(&["storage", "check", &url, "--cluster-storage"]);
+        let check = self.cli.run(&["storage", "check", &url, "--cluster-storage"]);
         for output in [check, self.build_dataset(1)] {
             assert_eq!(output.status.code(), Some(1), "{output:?}");
             assert!((stdout(&output) + &stderr(&output)).contains("ignores conditional writes"), "{output:?}");
@@ -140,11 +145,11 @@ impl Suite {
     }
 
     fn two_rulesets_account_for_every_object(&self) {
-        self.ok(&["corpus", "add", "bucket", &self.server.url("in"), "--list-every", "2s", "--no-compaction"]);
+        self.cli.ok(&["corpus", "add", "bucket", &self.server.url("in"), "--list-every", "2s", "--no-compaction"]);
         for (ruleset, keys) in [("needle", self.needles.clone()), ("hay", BTreeSet::from(["changed"]))] {
-            self.ok(&["rules", "push", &format!("{ruleset}.yar")]);
+            self.cli.ok(&["rules", "push", &format!("{ruleset}.yar")]);
             self.wait_until_found(ruleset, &keys);
-            let receipt = self.objects(&["receipt", ruleset]).remove(0);
+            let receipt = self.cli.objects(&["receipt", ruleset]).remove(0);
             let counts = ["stored_files", "matched", "clean"].map(|field| &receipt[field]);
             assert_eq!(counts, [self.files(), keys.len(), self.files() - keys.len()], "{receipt}");
         }
@@ -167,12 +172,12 @@ impl Suite {
         self.cluster.up(&["--scanners", "1", "--no-web"]);
         self.wait_until_found("needle", &self.needles);
         // Only the changed and the added object were stored after the first listing.
-        let corpus = self.objects(&["corpus", "show", "bucket"]).remove(0);
+        let corpus = self.cli.objects(&["corpus", "show", "bucket"]).remove(0);
         assert_eq!([&corpus["files"], &corpus["gone_files"]], [self.files() + 2, 2], "{corpus}");
     }
 
     fn cluster_data_is_in(&self, storage: &str) {
-        let status = self.objects(&["status"]).remove(0)["cluster"].take();
+        let status = self.cli.objects(&["status"]).remove(0)["cluster"].take();
         assert_eq!(status["storage_url"].as_str().map(|url| url.trim_end_matches('/')), Some(storage), "{status}");
         assert!(status["storage_trouble"].is_null() && status["damaged_objects"] == 0, "{status}");
         assert!(!self.cluster.data().join("objects/findings").exists());
@@ -187,17 +192,17 @@ impl Suite {
     fn build_dataset(&self, number: usize) -> Output {
         fs::write(self.cluster.dir.path().join("rows.csv"), format!("key,value\nbuild,{number}\n")).unwrap();
         let url = self.server.url("facts");
-        self.run(&["dataset", "build", "--from", "rows.csv", "--key", "key", "--value", "value", "--to", &url])
+        self.cli.run(&["dataset", "build", "--from", "rows.csv", "--key", "key", "--value", "value", "--to", &url])
     }
 
     /// Waits until a ruleset has findings in exactly these objects, and every hunt has caught up.
     fn wait_until_found(&self, ruleset: &str, keys: &BTreeSet<&str>) {
         eventually(&format!("{ruleset} finds exactly {keys:?}"), || {
-            let output = self.run(&["findings", "--ruleset", ruleset, "--json"]);
-            let is_found = output.status.success() && self.keys(&parse(&output)).iter().eq(keys);
+            let output = self.cli.run(&["findings", "--ruleset", ruleset, "--json"]);
+            let is_found = output.status.success() && self.keys(&json_lines(&output)).iter().eq(keys);
             if is_found { Ok(()) } else { Err(format!("{output:?}")) }
         });
-        self.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "90s"]);
+        self.cli.ok(&["hunt", "watch", "--until-caught-up", "--timeout", "90s"]);
     }
 
     /// Returns the sorted keys below `in/` of files with findings.
@@ -208,36 +213,4 @@ impl Suite {
         keys.sort();
         keys
     }
-
-    /// Returns a command that runs in the test directory, with access to the server.
-    fn command(&self, args: &[&str]) -> Command {
-        let mut command = self.cluster.command(args);
-        command.envs(self.server.env.iter().copied()).current_dir(self.cluster.dir.path());
-        command
-    }
-
-    fn run(&self, args: &[&str]) -> Output {
-        self.command(args).output().unwrap()
-    }
-
-    #[track_caller]
-    fn succeed(&self, args: &[&str]) -> Output {
-        let output = self.run(args);
-        assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
-        output
-    }
-
-    #[track_caller]
-    fn ok(&self, args: &[&str]) -> String {
-        stdout(&self.succeed(args))
-    }
-
-    #[track_caller]
-    fn objects(&self, args: &[&str]) -> Vec<Value> {
-        parse(&self.succeed(&[args, &["--json"]].concat()))
-    }
-}
-
-fn parse(output: &Output) -> Vec<Value> {
-    stdout(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }

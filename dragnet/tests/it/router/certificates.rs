@@ -1,6 +1,6 @@
 //! Tests that callers have the same rights through a router as on a cell, on a site that requires certificates.
 
-use std::{fs, process::Output, time::SystemTime};
+use std::{fs, ops::Deref, time::SystemTime};
 
 use auth::{
     authority::Authority,
@@ -18,20 +18,34 @@ use tonic::{Code, Request};
 use types::Tenant;
 
 use super::RULE;
-use crate::cluster::{dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{dragnet, eventually, stderr},
+    runner::Cli,
+};
 
 /// A router, a controller, and two cells without workers.
 pub(crate) struct SecuredSite {
     processes: Vec<Process>,
     pub(crate) dir: TempDir,
     pub(crate) router: String,
+    cli: Cli,
+}
+
+impl Deref for SecuredSite {
+    type Target = Cli;
+
+    fn deref(&self) -> &Cli {
+        &self.cli
+    }
 }
 
 impl SecuredSite {
     pub(crate) fn start() -> Self {
         let port = free_ports(3);
         let [router, a, b] = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", port + offset));
-        let mut site = Self { dir: tempfile::tempdir().unwrap(), router: router.clone(), processes: Vec::new() };
+        let dir = tempfile::tempdir().unwrap();
+        let cli = Cli::new(&router, dir.path());
+        let mut site = Self { dir, cli, router: router.clone(), processes: Vec::new() };
         let root = site.dir.path().to_owned();
         site.ok("identity ca ca");
         for subject in ["member node", "router front", "admin boss", "worker scanner"] {
@@ -67,24 +81,6 @@ impl SecuredSite {
     pub(crate) fn spawn(&mut self, line: &str) {
         let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
         self.processes.push(Process::spawn(command.current_dir(self.dir.path())));
-    }
-
-    fn run(&self, line: &str) -> Output {
-        let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
-        command.current_dir(self.dir.path()).env("DRAGNET_CLUSTER", &self.router).output().unwrap()
-    }
-
-    #[track_caller]
-    pub(crate) fn ok(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {}", stderr(&output));
-        stdout(&output)
-    }
-
-    #[track_caller]
-    pub(crate) fn fails(&self, line: &str, reason: &str) {
-        let output = self.run(line);
-        assert!(!output.status.success() && stderr(&output).contains(reason), "{line}: {}", stderr(&output));
     }
 
     /// Lists the rulesets of the tenant `named`, optionally claiming to be `caller`. Returns their tenants.

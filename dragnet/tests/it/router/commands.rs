@@ -1,17 +1,11 @@
 //! Tests the CLI through a router.
 
 use super::{add_tenant, hunt, matched_files, move_tenant, placement, start_site};
-use crate::cluster::{Cluster, stderr};
+use crate::cluster::Cluster;
 
 fn query(site: &Cluster, flags: &[&str], text: &str) -> Vec<String> {
     let rows = site.objects(&[&["sql", text], flags].concat());
     rows.iter().map(|row| row["it"].as_str().unwrap().to_owned()).collect()
-}
-
-#[track_caller]
-fn assert_fails(site: &Cluster, args: &[&str], reason: &str) {
-    let output = site.run(args);
-    assert!(!output.status.success() && stderr(&output).contains(reason), "{args:?}: {}", stderr(&output));
 }
 
 #[test]
@@ -35,7 +29,7 @@ fn tenant_commands_give_the_same_results_before_and_after_a_move() {
         assert_eq!(site.objects(&["rules", "test", draft.to_str().unwrap()])[0]["matches"][0]["rule"], "draft");
         assert_eq!(query(&site, &[], "select rule as it from findings"), ["needle"]);
         for command in ["corpus list", "corpus show files", "rules list", "rules explain words", "hunt list"] {
-            site.ok(&command.split(' ').collect::<Vec<_>>());
+            site.ok(command);
         }
         [site.ok(&["receipt"]), site.ok(&["receipt", "--exceptions"]), site.ok(&["approval", "list"])]
     };
@@ -65,11 +59,11 @@ fn site_wide_commands_cover_every_cell_or_name_the_cells() {
     site.ok(&["cluster", "storage"]);
 
     let cell = format!("127.0.0.1:{}", site.port + 51);
-    assert_fails(&site, &["cluster", "gc", "--older-than", "1h"], &format!("b at {cell}"));
-    assert_fails(&site, &["audit"], &format!("b at {cell}"));
+    site.fails(&["cluster", "gc", "--older-than", "1h"], &format!("b at {cell}"));
+    site.fails(&["audit"], &format!("b at {cell}"));
     assert!(site.ok(&["audit", "--cluster", &cell]).contains(" via account "));
 
     assert!(site.objects(&["corpus", "list", "--tenant", "typo"]).is_empty());
-    assert_fails(&site, &["rules", "pause", "words", "--tenant", "typo"], "typo");
+    site.fails(&["rules", "pause", "words", "--tenant", "typo"], "typo");
     assert_eq!(placement(&site).len(), 2, "a mistyped name must not create a tenant");
 }

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, eventually, stderr};
 const MD5: &str = "50da31e8b6e80f3458d16c5fbb05fd30";
 
 fn objects(site: &Cluster, line: &str) -> Vec<Value> {
-    site.objects(&line.split(' ').chain(["--tenant", "red"]).collect::<Vec<_>>())
+    site.objects(&format!("{line} --tenant red"))
 }
 
 /// Returns the ID of the finding of the rule `needle`.

@@ -13,7 +13,7 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{PROGRAM, stdout};
+use crate::{cluster::PROGRAM, runner::json_lines};
 
 const MARKER: &str = "a tiger-beetle";
 const RULES: &str = r#"
@@ -60,7 +60,7 @@ impl Fixture {
 
 /// Returns the sorted paths of the matched files, and the receipt, from the output of `--json`.
 fn parse(output: &Output) -> (Vec<String>, Value) {
-    let mut lines: Vec<Value> = stdout(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut lines = json_lines(output);
     let receipt = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["receipt"].take();
     let mut paths: Vec<_> = lines.iter().map(|line| line["path"].as_str().unwrap().to_owned()).collect();
     paths.sort();

@@ -66,15 +66,10 @@ fn empty_cluster() -> (Cluster, Transcript) {
 fn cluster_with_hunt() -> (Cluster, Transcript) {
     let (cluster, transcript) = empty_cluster();
     // The long interval prevents a second listing, which some commands would mention while it runs.
-    let files = path(&cluster, "files");
-    cluster.ok(&["corpus", "add", "files", &files, "--list-every", "1h", "--host-pattern", "{host}/"]);
-    cluster.ok(&["rules", "push", &path(&cluster, "words")]);
+    cluster.ok("corpus add files files --list-every 1h --host-pattern {host}/");
+    cluster.ok("rules push words");
     wait_until_caught_up(&cluster);
     (cluster, transcript)
-}
-
-fn path(cluster: &Cluster, name: &str) -> String {
-    cluster.dir.path().canonicalize().unwrap().join(name).to_str().unwrap().to_owned()
 }
 
 fn wait_until_caught_up(cluster: &Cluster) {
@@ -181,12 +176,12 @@ fn investigating() {
     transcript.record(&format!("file show {STORED_HASH}"));
     transcript.record("host list");
     transcript.record("host show web-1");
-    transcript.record_args(&["sql", "SELECT rule, name FROM findings ORDER BY rule, name"]);
+    transcript.record(&["sql", "SELECT rule, name FROM findings ORDER BY rule, name"]);
 
     // These two commands print progress lines on a slow machine, so their results are recorded afterwards.
-    cluster.ok(&["rules", "query", &path(&cluster, "draft")]);
+    cluster.ok("rules query draft");
     transcript.record("rules query show says-needle");
-    cluster.ok(&["report", "add", &path(&cluster, "iocs.txt")]);
+    cluster.ok("report add iocs.txt");
     transcript.record("report show report-iocs-a27961d7");
     transcript.assert_matches("investigating", &[(r"log index \d+", "log index [INDEX]")]);
 }

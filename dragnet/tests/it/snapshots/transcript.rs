@@ -8,7 +8,10 @@ use std::{
 use insta::{Comparator, DefaultComparator, Settings, Snapshot, output::SnapshotPrinter};
 use testkit::package_path;
 
-use crate::cluster::{dragnet, eventually, stderr, stdout};
+use crate::{
+    cluster::{eventually, stderr, stdout},
+    runner::{Args, Cli},
+};
 
 /// Patterns for the output that differs between runs or machines, with their replacements. They apply in this order.
 const REDACTIONS: &[(&str, &str)] = &[
@@ -26,33 +29,32 @@ const REDACTIONS: &[(&str, &str)] = &[
 /// The commands that a test has run, with their exit codes and output.
 pub(super) struct Transcript {
     dir: PathBuf,
-    address: String,
+    cli: Cli,
     text: String,
 }
 
 impl Transcript {
     /// Creates an empty transcript for commands that run in `dir`, against the cluster at `address`.
     pub(super) fn new(dir: &Path, address: &str) -> Self {
-        Self { dir: dir.canonicalize().unwrap(), address: address.to_owned(), text: String::new() }
+        let dir = dir.canonicalize().unwrap();
+        // A shared cache would make the output depend on earlier runs.
+        let cli = Cli::new(address, &dir)
+            .with_env("XDG_CACHE_HOME", dir.join("cache"))
+            .without_env(&["CLICOLOR_FORCE", "COLUMNS"]);
+        Self { dir, cli, text: String::new() }
     }
 
-    /// Runs a command, which is split at spaces, and records it.
-    pub(super) fn record(&mut self, line: &str) {
-        self.record_args(&line.split(' ').collect::<Vec<_>>());
-    }
-
-    /// Like [`Transcript::record`], for arguments that contain spaces.
-    pub(super) fn record_args(&mut self, args: &[&str]) {
-        let entry = self.run(args);
+    /// Runs a command and records it.
+    pub(super) fn record(&mut self, args: &(impl Args + ?Sized)) {
+        let entry = self.run(&args.words());
         self.text.push_str(&entry);
     }
 
     /// Repeats a command until its output satisfies `is_ready`, and records that run. The command must change nothing.
     #[track_caller]
     pub(super) fn record_when(&mut self, line: &str, is_ready: impl Fn(&str) -> bool) {
-        let args: Vec<_> = line.split(' ').collect();
         let entry = eventually(&format!("`{line}` has its final output"), || {
-            let entry = self.run(&args);
+            let entry = self.run(&line.words());
             if is_ready(&entry) { Ok(entry) } else { Err(entry) }
         });
         self.text.push_str(&entry);
@@ -60,13 +62,7 @@ impl Transcript {
 
     /// Runs a command and returns its entry for the transcript.
     fn run(&self, args: &[&str]) -> String {
-        let mut command = dragnet(args);
-        command.current_dir(&self.dir).env("DRAGNET_CLUSTER", &self.address);
-        // A shared cache would make the output depend on earlier runs.
-        command.env("XDG_CACHE_HOME", self.dir.join("cache"));
-        command.env_remove("CLICOLOR_FORCE").env_remove("COLUMNS");
-        let output = command.output().unwrap();
-
+        let output = self.cli.run(args);
         let entry = format!(
             "$ dragnet {}\nexit code: {}\n----- stdout -----\n{}----- stderr -----\n{}\n",
             args.join(" "),

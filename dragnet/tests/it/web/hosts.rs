@@ -10,7 +10,10 @@ use serde_json::{Value, json};
 use types::Digest;
 
 use super::{Client, Web};
-use crate::cluster::{eventually, stderr, stdout, write_atomically};
+use crate::{
+    cluster::{eventually, stderr, stdout, write_atomically},
+    runner::json_lines,
+};
 
 const T: &str = "/tenants/default";
 const RULE: &str = r#"rule needle { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
@@ -226,7 +229,7 @@ fn hosts_have_findings_and_coverage(web: &Web, analyst: &Client) {
     assert_eq!(rows(&get(analyst, "/hosts/big")["unscanned_files"], &["/reason"]), json!([["too_large"]]));
 
     let printed = web.cluster.run(&["host", "list", "--json"]);
-    let lines: Vec<Value> = stdout(&printed).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines = json_lines(&printed);
     assert_eq!(lines.iter().filter_map(|line| line.get("host").cloned()).collect::<Value>(), list["items"]);
     assert_eq!(printed.status.code(), Some(4));
     assert_eq!(web.cluster.objects(&["host", "show", "WS-B"]), [get(analyst, "/hosts/WS-B")]);

@@ -85,7 +85,7 @@ impl Fixture {
     /// which is the file's, and `member`.
     fn rows(&self, options: &str) -> Vec<Value> {
         let mut rows = Vec::new();
-        for line in self.objects(format!("findings {options}").trim_end()) {
+        for line in self.objects(&format!("findings {options}")) {
             for mut row in line["rules"].as_array().unwrap().iter().cloned() {
                 row["name"] = file_name(&line["path"]).into();
                 row["member"] = line["member"].clone();

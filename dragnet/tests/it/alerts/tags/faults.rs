@@ -156,7 +156,7 @@ fn approve_role(fixture: &Fixture, mock: &Mock) {
 
 /// Restores a backup into a new orchestrator with the same storage and keyring, and directs the fixture to it.
 fn restore(fixture: &mut Fixture, backups: &str) -> Process {
-    fixture.cluster.port = free_ports(3);
+    fixture.cluster.set_port(free_ports(3));
     let (address, data) = (format!("127.0.0.1:{}", fixture.cluster.port), fixture.cluster.data());
     let storage = format!("file://{}/objects", data.display());
     let mut command = dragnet(&["orchestrator", "--await-bootstrap", "--listen", &address, "--storage", &storage]);

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 
-use super::{job_memory, tasks::Tasks};
+use super::tasks::Tasks;
 use crate::{
     config::Config,
     jobs::{Failure, Job, Pass, Scope, Spec},
@@ -224,7 +224,6 @@ impl List<'_> {
         S: Default + Send + 'static,
         F: for<'a> Fn(&'a Node, &'a mut S, &'a mut Pass) -> Step<'a> + Send + 'static,
     {
-        debug_assert!(job_memory::is_declared(spec.name), "job {} must declare its memory", spec.name);
         let job = NodeJob { node: Arc::clone(self.node), progress: S::default(), step, reset };
         self.tasks.spawn_job(Arc::clone(self.node), spec, Box::new(job));
     }

@@ -2,7 +2,6 @@
 
 mod error;
 mod http;
-mod job_memory;
 mod jobs;
 mod metrics;
 mod remote;

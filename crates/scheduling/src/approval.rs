@@ -75,19 +75,3 @@ pub enum Clearance {
     /// An analyst added the corpus, and the corpus is outside all approved locations.
     Suspended,
 }
-
-impl ApprovalCommand {
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Upper bound on the length of a caller's name, in bytes.
-        const MAX_CALLER_BYTES: usize = 300;
-        match self {
-            Self::PutCorpus { key, spec, by: _ } => {
-                MAX_CALLER_BYTES + crate::Command::PutCorpus { key: key.clone(), spec: spec.clone() }.estimated_size()
-            }
-            Self::DeleteAnalystCorpus { .. } => 0,
-            Self::Approve { url, .. } | Self::Revoke { url, .. } => MAX_CALLER_BYTES + url.len(),
-            Self::Adopt { corpora } => corpora.len() * MAX_CALLER_BYTES,
-        }
-    }
-}

@@ -135,16 +135,4 @@ impl BudgetCommand {
             BudgetChange::Resume => Ok(()),
         }
     }
-
-    /// Estimates the encoded size of the command, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        512 + match &self.change {
-            BudgetChange::Decide { plan, .. } => {
-                let rules = plan.held.iter().chain(&plan.deferred).map(|it| 128 + it.namespace.len() + it.rule.len());
-                rules.chain(plan.namesakes().map(|namespace| 4 + namespace.len())).sum()
-            }
-            BudgetChange::Approve { by, .. } => by.len(),
-            BudgetChange::Resume => 0,
-        }
-    }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, EventSource, Exception, FileOrdinal,
-    IdentityLevel, LeaseId, RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor,
-    SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Engine, Exception, FileOrdinal, IdentityLevel, LeaseId,
+    RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId,
+    Skipped, Tenant, Timestamp,
     lifecycle::{Comparison, Ended},
 };
 
@@ -653,97 +653,9 @@ impl Command {
     }
 }
 
-impl Command {
-    /// Estimates the command's size in a log entry, in bytes, without encoding it.
-    pub fn estimated_size(&self) -> usize {
-        const BASE_BYTES: usize = 256;
-        match self {
-            Self::PutCorpus { key: _, spec } => {
-                let patterns = spec.include.iter().chain(&spec.exclude).map(|pattern| 4 + pattern.len());
-                let events = spec.events.as_ref().map_or(0, |_| EventSource::MAX_QUEUE_URL_BYTES);
-                BASE_BYTES + spec.url.len() + events + spec.datasets.len() * 64 + patterns.sum::<usize>()
-            }
-            Self::PutRuleset { units, corpora, by, .. } => {
-                let names = match corpora {
-                    CorpusSelection::All => 0,
-                    CorpusSelection::Named(names) => names.len() * 64,
-                };
-                BASE_BYTES + units.len() * 34 + names + by.as_ref().map_or(0, |by| 8 + by.len())
-            }
-            Self::Approvals(command) => BASE_BYTES + command.estimated_size(),
-            Self::Cell(command) => BASE_BYTES + command.estimated_size(),
-            Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
-            Self::UpdateTriage(command) => BASE_BYTES + command.estimated_size(),
-            Self::PushChanges(changes) => changes.estimated_size(),
-            Self::Effects(command) => BASE_BYTES + command.estimated_size(),
-            Self::PinFindings(command) => BASE_BYTES + command.estimated_size(),
-            Self::Policy(command) => BASE_BYTES + command.estimated_size(),
-            Self::Budget(command) => BASE_BYTES + command.estimated_size(),
-            Self::Query(command) => BASE_BYTES + command.estimated_size(),
-            Self::Report(command) => BASE_BYTES + command.estimated_size(),
-            Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
-            Self::Access(command) => BASE_BYTES + command.estimated_size(),
-            Self::Alerts(command) => BASE_BYTES + command.estimated_size(),
-            Self::Feeds(command) => BASE_BYTES + command.estimated_size(),
-            Self::Compaction(command) => BASE_BYTES + command.estimated_size(),
-            Self::Verdicts { command, .. } => BASE_BYTES + command.estimated_size(),
-            Self::HashIndex { command, .. } => BASE_BYTES + command.estimated_size(),
-            Self::AdvanceSegments(advance) => BASE_BYTES + advance.segments.serialized_size(),
-            Self::OpenSession { worker } => BASE_BYTES + worker.len(),
-            Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
-            Self::GrantLeases { grants } => grants.iter().map(|grant| 96 + grant.work.estimated_size()).sum(),
-            Self::GrantSegments { grants } => grants.iter().map(|grant| 96 + grant.rulesets.len() * 3).sum(),
-            Self::SettleCompact { lease: _, outcome, others } => {
-                BASE_BYTES + outcome.estimated_size() + others.iter().map(RulesetResult::estimated_size).sum::<usize>()
-            }
-            Self::SettleAttempt { results, .. } => {
-                BASE_BYTES + results.iter().map(RulesetResult::estimated_size).sum::<usize>()
-            }
-            Self::AppendSegments { segments, gone, .. } => BASE_BYTES + estimated_append_size(segments, gone),
-            Self::AppendTracked { segments, gone, ended, .. } => {
-                BASE_BYTES + estimated_append_size(segments, gone) + ended.len() * 60
-            }
-            Self::SettleListing { result, .. } => BASE_BYTES + result.estimated_size(),
-            Self::SettleIndex { result: IndexResult::Failed { reason }, .. } => BASE_BYTES + reason.len(),
-            Self::Rescan { hunts, scope: _ } | Self::RecordEnded { hunts } => BASE_BYTES + hunts.len() * 12,
-            Self::Repair { rescan, lost_identities, .. } => {
-                BASE_BYTES + lost_identities.len() * 5 + rescan.iter().map(|(_, it)| 8 + it.len() * 5).sum::<usize>()
-            }
-            Self::RescanArchives { segments, .. } => {
-                BASE_BYTES + segments.iter().map(|(_, files)| 8 + files.len() * 3).sum::<usize>()
-            }
-            Self::ReplaceManifests { manifests, .. } => BASE_BYTES + manifests.len() * 80,
-            Self::RecordLostManifests { segments, .. } => BASE_BYTES + segments.len() * 5,
-            Self::DeleteExpired { hunts, versions } => BASE_BYTES + (hunts.len() + versions.len()) * 12,
-            Self::SettleIndex { .. }
-            | Self::Relist { .. }
-            | Self::EnableScale
-            | Self::EnableRecovery
-            | Self::EnableFormat13
-            | Self::EnableFormat14
-            | Self::EnableFormat15
-            | Self::EnableLifecycle
-            | Self::SkipDisabledRules { .. }
-            | Self::Rewind { .. }
-            | Self::RaiseArchiveFormats { .. }
-            | Self::SetRulesetState { .. }
-            | Self::DeleteCorpus { .. }
-            | Self::SetShare { .. }
-            | Self::EnableTriage
-            | Self::EnableAlerts
-            | Self::ReturnJobs(_)
-            | Self::AllocateNode => BASE_BYTES,
-        }
-    }
-}
-
 impl RulesetResult {
     fn has_rule_failures(&self) -> bool {
         matches!(&self.outcome, AttemptResult::Done(done) if !done.rule_failures.is_empty())
-    }
-
-    fn estimated_size(&self) -> usize {
-        self.outcome.estimated_size()
     }
 }
 
@@ -795,47 +707,6 @@ impl AttemptResult {
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
-
-    fn estimated_size(&self) -> usize {
-        match self {
-            Self::Done(done) => {
-                let named: usize = done.rule_failures.rules.iter().map(|(rule, error)| rule.len() + error.len()).sum();
-                let archives = done.archives.as_ref().map_or(0, estimated_archives_size);
-                let index = if self.has_index() { 48 } else { 0 };
-                let reads = if self.has_bucket_reads() { 48 } else { 0 };
-                let level = if self.has_identities() { 20 } else { 0 };
-                let partly_scanned = if self.has_partly_scanned() { 20 + done.partly_scanned.len() * 20 } else { 0 };
-                let reused = if self.has_reused_files() { 20 } else { 0 };
-                let comparison = done.comparison.as_deref().map_or(0, estimated_comparison_size);
-                let packed = if self.has_packed() { 20 + done.packed.len() * 20 } else { 0 };
-                let files = done.excepted.len() * 20 + partly_scanned + reused + comparison + packed;
-                let unchanged = if done.unchanged { 12 } else { 0 };
-                96 + index + reads + level + unchanged + files + named + done.reasons.estimated_size() + archives
-            }
-            Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
-        }
-    }
-}
-
-fn estimated_append_size(segments: &[SegmentDescriptor], gone: &[(SegmentOrdinal, Vec<FileOrdinal>)]) -> usize {
-    segments.len() * 80 + gone.iter().map(|(_, files)| 16 + files.len() * 5).sum::<usize>()
-}
-
-fn estimated_comparison_size(Comparison { steps, returned, unchanged, fates, rules, relisted }: &Comparison) -> usize {
-    let rules: usize = rules.iter().map(|(rule, namespace)| 8 + rule.len() + namespace.len()).sum();
-    96 + steps.len() * 104 + returned.len() * 18 + unchanged.len() * 2 + fates.len() * 22 + relisted.len() * 15 + rules
-}
-
-/// Estimates the encoded size of a segment's archive records, in bytes.
-///
-/// The estimate may be too high: the encoding deduplicates all unpack settings, but this function deduplicates only
-/// adjacent ones.
-fn estimated_archives_size(archives: &SegmentArchives) -> usize {
-    let listed = || archives.listed.values();
-    let changes = listed().zip(listed().skip(1)).filter(|(first, second)| first.settings != second.settings).count();
-    let records: usize = listed().map(|archive| 24 + archive.problems.len() * 18 + archive.detail.len()).sum();
-    let measured = listed().filter(|archive| archive.evidence.is_some()).count();
-    192 * (1 + changes) + records + 36 * measured
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -892,15 +763,6 @@ impl Work {
         | Self::Compact { corpus, .. }
         | Self::Index { corpus, .. }) = self;
         *corpus
-    }
-
-    fn estimated_size(&self) -> usize {
-        match self {
-            Self::Scan { targets, .. } => targets.len() * 32,
-            Self::ListRange { start, end, .. } => 16 + 2 * (start.len() + end.as_ref().map_or(0, Vec::len)),
-            Self::Compact { sources, .. } => 16 + sources.len() * 5,
-            Self::List { .. } | Self::LookUp { .. } | Self::Index { .. } => 0,
-        }
     }
 }
 
@@ -1018,19 +880,4 @@ pub enum ListingResult {
     },
     /// A look-up succeeded. Added in log format 11.
     LookedUp,
-}
-
-impl ListingResult {
-    fn estimated_size(&self) -> usize {
-        let size_of = |mounts: &[types::Mount]| mounts.iter().map(|mount| 48 + 2 * mount.key.len()).sum::<usize>();
-        match self {
-            Self::Done { .. } | Self::LookedUp => 0,
-            Self::DoneWithMounts { mounts, .. } => size_of(mounts),
-            Self::Failed { reason } => reason.len(),
-            Self::Split { boundaries } => boundaries.iter().map(|key| 3 + 2 * key.len()).sum(),
-            Self::Ranges { ranges, mounts } => {
-                size_of(mounts) + ranges.iter().map(|range| 192 + 2 * range.start.len()).sum::<usize>()
-            }
-        }
-    }
 }

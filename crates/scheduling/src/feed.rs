@@ -5,10 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::{
-    CorpusSelection, Digest, FeedReport, FeedRevision, FeedSource, FeedSpec, Name, RulesetKey, RulesetVersion,
-    Timestamp,
-};
+use types::{Digest, FeedReport, FeedRevision, FeedSpec, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use crate::{Approval, HeldReview, triage::check_user};
 
@@ -98,7 +95,7 @@ pub enum FeedCommand {
     Delete {
         key: RulesetKey,
     },
-    /// Approves a feed. `source` is the [`FeedSource`] as it was displayed to the administrator. The command is
+    /// Approves a feed. `source` is the [`types::FeedSource`] as it was displayed to the administrator. The command is
     /// rejected if the source has changed since then.
     Approve {
         key: RulesetKey,
@@ -196,39 +193,4 @@ impl FeedCommand {
             Self::Delete { .. } | Self::Unblock { .. } => Ok(()),
         }
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Estimated size of the encoded field names and numeric fields.
-        const FIXED_BYTES: usize = 320;
-        let variable = match self {
-            Self::Put { spec, by, .. } => estimated_spec_size(spec) + by.len(),
-            Self::Approve { source, by, .. } => source.len() + by.len(),
-            Self::Update(update) => {
-                let skipped = update.report.iter().flat_map(|report| &report.skipped).map(|text| 3 + text.len());
-                let report = update.report.as_ref().map_or(0, |_| FIXED_BYTES) + skipped.sum::<usize>();
-                update.revision.len() + update.units.len() * 34 + report
-            }
-            Self::Block { revision, reason, review, .. } => {
-                revision.len() + reason.len() + review.as_deref().map_or(0, HeldReview::estimated_size)
-            }
-            Self::Delete { .. } | Self::Unblock { .. } => 0,
-        };
-        FIXED_BYTES + variable
-    }
-}
-
-fn estimated_spec_size(spec: &FeedSpec) -> usize {
-    let source = match &spec.source {
-        FeedSource::Git { url, reference, path } => url.len() + reference.len() + path.len(),
-        FeedSource::Url { url } => url.len(),
-    };
-    let corpora = match &spec.corpora {
-        CorpusSelection::All => 0,
-        CorpusSelection::Named(names) => names.len() * 65,
-    };
-    let sealed = spec.sealed.as_ref().map_or(0, |sealed| sealed.as_bytes().len());
-    let definitions: usize = spec.definitions.iter().map(|text| 3 + text.len()).sum();
-    let header = spec.token_header.as_ref().map_or(0, |name| 16 + name.len());
-    source + corpora + sealed + definitions + header + spec.ca_pem.as_ref().map_or(0, String::len)
 }

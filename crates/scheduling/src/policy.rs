@@ -113,26 +113,6 @@ impl PolicyCommand {
             }
         }
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Upper bound on the encoded field names, numbers, hash and ruleset name of a suppression or an override.
-        const FIXED_BYTES: usize = 192;
-        let size_of_rule =
-            |rule: &RuleRef| FIXED_BYTES + rule.rule.len() + rule.namespace.as_ref().map_or(0, String::len);
-        let variable = match &self.change {
-            PolicyChange::Suppress { target: SuppressionTarget::Rule { rule, path, .. }, reason, .. } => {
-                rule.len() + path.len() + reason.len()
-            }
-            PolicyChange::Suppress { target: SuppressionTarget::Hash(_), reason, .. } => reason.len(),
-            PolicyChange::Unsuppress { .. } | PolicyChange::SetDefaultSeverity { .. } => 0,
-            PolicyChange::SetOverrides { set, clear, .. } => {
-                let set = set.iter().map(|(rule, spec)| size_of_rule(rule) + spec.reason.len());
-                set.chain(clear.iter().map(size_of_rule)).sum()
-            }
-        };
-        FIXED_BYTES + self.user.len() + variable
-    }
 }
 
 fn check_overrides(set: &[(RuleRef, OverrideSpec)], clear: &[RuleRef]) -> Result<(), String> {

@@ -185,25 +185,4 @@ impl QueryCommand {
         }
         Ok(())
     }
-
-    pub(crate) fn estimated_size(&self) -> usize {
-        match &self.change {
-            QueryChange::Start { query, .. } => {
-                let corpora = match &query.corpora {
-                    CorpusSelection::All => 0,
-                    CorpusSelection::Named(names) => names.len() * 66,
-                };
-                256 + query.units.len() * 34 + corpora + query.by.len()
-            }
-            QueryChange::Deploy { existing: ExistingMatches::Quiet { rules }, .. } => {
-                128 + rules.iter().map(|rule| 5 + rule.len()).sum::<usize>()
-            }
-            QueryChange::Deploy { existing: ExistingMatches::Alert, .. }
-            | QueryChange::Refresh
-            | QueryChange::Cancel
-            | QueryChange::Finish { .. }
-            | QueryChange::Delete
-            | QueryChange::Expire => 128,
-        }
-    }
 }

@@ -56,11 +56,6 @@ impl Reasons {
             }
         }
     }
-
-    /// Estimates the encoded size in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        self.iter().map(|(reason, files)| 8 + reason.len() + files.len() * 3).sum()
-    }
 }
 
 #[cfg(test)]

@@ -164,19 +164,6 @@ impl ReportCommand {
             | ReportChange::Record { .. } => Ok(()),
         }
     }
-
-    pub(crate) fn estimated_size(&self) -> usize {
-        let size = |rules: &ReportRules| 128 + rules.units.len() * 34 + rules.by.len();
-        match &self.change {
-            ReportChange::Put { title, corpora: CorpusSelection::All, rules, .. } => 64 + title.len() + size(rules),
-            ReportChange::Put { title, corpora: CorpusSelection::Named(names), rules, .. } => {
-                64 + title.len() + names.len() * 66 + size(rules)
-            }
-            ReportChange::Activate { rules } => size(rules),
-            ReportChange::Record { .. } => 256,
-            ReportChange::Deactivate | ReportChange::Refresh | ReportChange::Finish | ReportChange::Delete => 0,
-        }
-    }
 }
 
 impl Command {

@@ -77,16 +77,6 @@ impl HeldReview {
         let is_valid = is_within_limits(&self.rules) && is_within_limits(&self.losses);
         if is_valid { Ok(()) } else { Err("the review of the held revision is too large".to_owned()) }
     }
-
-    /// Estimates the encoded size in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Upper bound on the encoded field names, numbers and digest of the review, a rule or a file.
-        const FIXED_BYTES: usize = 96;
-        let rules = || self.rules.iter().chain(&self.losses);
-        let names = rules().map(|rule| FIXED_BYTES + rule.name_bytes());
-        let files = rules().flat_map(|rule| &rule.files).map(|file| FIXED_BYTES + file.path.len() + file.member.len());
-        FIXED_BYTES + names.chain(files).sum::<usize>()
-    }
 }
 
 /// Sorts `rules` and cuts them to the limits. Returns the number of rules that were dropped.

@@ -89,12 +89,4 @@ impl TokenCommand {
         }
         check_user(owner)
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        match self {
-            Self::Create { name, owner, .. } => name.len() + owner.len(),
-            Self::Revoke { .. } => 0,
-        }
-    }
 }

@@ -34,10 +34,6 @@ impl UnitChanges {
         units.sort();
         Ok(push)
     }
-
-    pub(crate) fn estimated_size(&self) -> usize {
-        96 + self.removed.len() * 34 + self.push.estimated_size()
-    }
 }
 
 impl Command {

@@ -43,12 +43,15 @@ pub(super) fn limit_texts(state: &State, command: &mut Command) {
 /// Removes results from the end of a scan's report until it fits in `max_bytes`, or only one is left.
 ///
 /// Their rulesets become pending again without a failure. A rejected report would be as large after every retry.
-pub(super) fn limit_results(command: &mut Command, max_bytes: usize) {
+///
+/// Returns the encoded size of the remaining command, so that the caller need not measure it again. Other commands are
+/// only measured.
+pub(super) fn limit_results(command: &mut Command, max_bytes: usize) -> usize {
     loop {
-        let bytes = command.estimated_size();
-        let Command::SettleAttempt { results, .. } = &mut *command else { return };
+        let bytes = command.encoded_size();
+        let Command::SettleAttempt { results, .. } = &mut *command else { return bytes };
         if bytes <= max_bytes || results.len() <= 1 {
-            return;
+            return bytes;
         }
         // The results have similar sizes, because they describe the same files.
         let fitting = results.len() * max_bytes / bytes;
@@ -125,10 +128,11 @@ mod tests {
                 results: (0..rulesets).map(result).collect(),
             }
         };
-        for (max_bytes, kept) in [(settle(10).estimated_size(), 10), (settle(4).estimated_size(), 4), (1, 1)] {
+        for (max_bytes, kept) in [(settle(10).encoded_size(), 10), (settle(4).encoded_size(), 4), (1, 1)] {
             let mut command = settle(10);
-            limit_results(&mut command, max_bytes);
+            let bytes = limit_results(&mut command, max_bytes);
             assert_eq!(command, settle(kept));
+            assert_eq!(bytes, command.encoded_size());
         }
     }
 

@@ -39,9 +39,10 @@ use crate::{
 const MAX_QUEUE: usize = 65_536;
 /// Maximum number of commands per entry. Amortizes the cost of consensus while keeping entries quick to send.
 const MAX_COMMANDS: usize = 1024;
-/// Approximate maximum size of a Raft log entry. An entry must fit in one replication message.
+/// Maximum encoded size of the queued commands in one Raft log entry, unless it has only one. Grants and audit records
+/// come on top. An entry must fit in one replication message.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
-/// Maximum size of a single command, so that its log entry fits in one replication message.
+/// Maximum encoded size of a single command, so that its log entry fits in one replication message.
 const MAX_COMMAND_BYTES: usize = 24 << 20;
 
 pub(crate) struct LeaderState {
@@ -86,7 +87,7 @@ impl LeaderState {
             drop(reply.send(Err(Error::Overloaded))); // the caller may have disconnected
             return;
         }
-        if command.estimated_size() > MAX_COMMAND_BYTES {
+        if command.encoded_size() > MAX_COMMAND_BYTES {
             drop(reply.send(Err(Error::TooLarge)));
             return;
         }
@@ -342,7 +343,7 @@ impl LeaderState {
         let wire::Request { number, credits: _, cost_ms, command } = request;
         let applied = view.last_applied().map_or(0, |id| id.index);
         let checked = command.and_then(|(lease, mut command)| {
-            archives::limit_results(&mut command, MAX_COMMAND_BYTES);
+            let bytes = archives::limit_results(&mut command, MAX_COMMAND_BYTES);
             // Reject leases that do not exist yet. Lease IDs are predictable, and this ID could be granted to another
             // worker before the command is applied.
             if lease.index > view.read(|state| state.lease_index(applied)) {
@@ -350,7 +351,7 @@ impl LeaderState {
             }
             view.read(|state| match state.lease(lease).map(|lease| lease.session) {
                 Some(owner) if owner != from.session => Err(format!("lease {lease} belongs to session {owner}")),
-                _ if command.estimated_size() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
+                _ if bytes > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
                 _ if self.planning.is_premature(state, &command) => Err(Rejection::WrongWork.to_string()),
                 // If the lease has ended, the state machine rejects the command when it is applied.
                 _ => {
@@ -482,8 +483,9 @@ impl LeaderState {
         let mut bytes = 0;
         while batch.commands.len() < MAX_COMMANDS
             && let Some((command, origin)) = self.queue.pop_front_if(|(command, _)| {
-                bytes += command.estimated_size();
-                bytes <= MAX_ENTRY_BYTES || bytes == command.estimated_size()
+                bytes += command.encoded_size();
+                // The first command always fits, or one above the entry's limit would block the queue.
+                bytes <= MAX_ENTRY_BYTES || batch.commands.is_empty()
             })
         {
             batch.push(command, origin);

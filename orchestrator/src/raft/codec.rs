@@ -26,26 +26,35 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 pub(crate) struct Packed<T>(pub(crate) T);
 
 impl<T: Serialize> codeq::Encode for Packed<T> {
-    fn encode<W: io::Write>(&self, mut writer: W) -> Result<usize, io::Error> {
-        let bytes = encode(&self.0)?;
-        writer.write_all(&(bytes.len() as u64).to_be_bytes())?;
-        writer.write_all(&bytes)?;
-        Ok(8 + bytes.len())
+    fn encode<W: io::Write>(&self, writer: W) -> Result<usize, io::Error> {
+        write_record(writer, &encode(&self.0)?)
     }
 }
 
 impl<T: DeserializeOwned> codeq::Decode for Packed<T> {
-    fn decode<R: io::Read>(mut reader: R) -> Result<Self, io::Error> {
-        let mut length = [0; 8];
-        reader.read_exact(&mut length)?;
-        let length = u64::from_be_bytes(length);
-        if length > MAX_RECORD_BYTES {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("invalid record length of {length} bytes")));
-        }
-        let mut bytes = Vec::new();
-        if reader.take(length).read_to_end(&mut bytes)? as u64 != length {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        decode(&bytes).map(Self)
+    fn decode<R: io::Read>(reader: R) -> Result<Self, io::Error> {
+        decode(&read_record(reader)?).map(Self)
     }
+}
+
+/// Writes an encoded value after its length, and returns the number of bytes written.
+pub(super) fn write_record(mut writer: impl io::Write, bytes: &[u8]) -> io::Result<usize> {
+    writer.write_all(&(bytes.len() as u64).to_be_bytes())?;
+    writer.write_all(bytes)?;
+    Ok(8 + bytes.len())
+}
+
+/// Reads the encoded value that [`write_record`] wrote.
+pub(super) fn read_record(mut reader: impl Read) -> io::Result<Vec<u8>> {
+    let mut length = [0; 8];
+    reader.read_exact(&mut length)?;
+    let length = u64::from_be_bytes(length);
+    if length > MAX_RECORD_BYTES {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("invalid record length of {length} bytes")));
+    }
+    let mut bytes = Vec::new();
+    if reader.take(length).read_to_end(&mut bytes)? as u64 != length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(bytes)
 }

@@ -16,7 +16,7 @@ use std::{
 };
 
 use openraft::{
-    EntryPayload, LogState, RaftLogReader,
+    LogState, RaftLogReader,
     entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
     vote::RaftLeaderId as _,
@@ -24,7 +24,7 @@ use openraft::{
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter};
 use tokio::sync::oneshot;
 
-use super::{AuditedCommand, Entry, LogEntry, LogId, Payload, Term, TypeConfig, Vote, codec::Packed, shared::Shared};
+use super::{Entry, LogId, Term, TypeConfig, Vote, codec::Packed, shared::Shared, stored_payload::StoredPayload};
 
 /// Maximum size of one log file in bytes. It sets the granularity of purges, which delete whole files. It also affects
 /// memory use, because the entries of the open file stay in memory.
@@ -32,7 +32,7 @@ const FILE_BYTES: usize = 16 << 20;
 /// Size of the cache of recent entries, which saves disk reads during replication. It holds only a few seconds of
 /// entries at peak load, because a purge blocks Raft while it frees the cached entries.
 const CACHE_BYTES: usize = 32 << 20;
-/// Approximate maximum size of one read. A read returns at least one entry.
+/// Maximum size of one read in memory, which also bounds its encoding. A read returns at least one entry.
 const READ_BYTES: usize = 8 << 20;
 /// Time that a log flush waits for more writes to batch.
 ///
@@ -45,7 +45,7 @@ pub(crate) struct WalTypes;
 
 impl raft_log::Types for WalTypes {
     type LogId = Packed<LogId>;
-    type LogPayload = Packed<Payload>;
+    type LogPayload = StoredPayload;
     type Vote = Packed<Vote>;
     type Callback = Flushed;
     type UserData = Packed<()>;
@@ -55,7 +55,7 @@ impl raft_log::Types for WalTypes {
     }
 
     fn payload_size(payload: &Self::LogPayload) -> u64 {
-        size_of_payload(&payload.0) as u64
+        payload.memory_size() as u64
     }
 }
 
@@ -147,12 +147,12 @@ impl LogStore {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for read in log.read(start, end) {
-            let (id, payload) = read?;
-            bytes += size_of_payload(&payload.0);
+            let (id, stored) = read?;
+            bytes += stored.memory_size();
             if bytes > READ_BYTES && !entries.is_empty() {
                 break;
             }
-            entries.push(Entry::new(id.0, payload.0));
+            entries.push(Entry::new(id.0, stored.payload));
         }
         Ok(entries)
     }
@@ -189,7 +189,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = bounds(&range);
         let log = self.log()?;
-        log.read(start, end).map(|read| read.map(|(id, payload)| Entry::new(id.0, payload.0))).collect()
+        log.read(start, end).map(|read| read.map(|(id, stored)| Entry::new(id.0, stored.payload))).collect()
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
@@ -243,7 +243,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut log = self.log()?;
         for entry in entries {
-            let record = log.append([(Packed(entry.log_id), Packed(entry.payload))])?;
+            let record = log.append([(Packed(entry.log_id), StoredPayload::new(entry.payload))])?;
             self.appended_bytes.fetch_add(record.size, Ordering::Relaxed);
         }
         self.request_sync(&mut log, Recipient::Append(callback))
@@ -277,26 +277,14 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-/// Estimates a payload's size in memory and on disk, without encoding it.
-fn size_of_payload(payload: &Payload) -> usize {
-    match payload {
-        EntryPayload::Normal(LogEntry { at: _, commands, actions }) => {
-            let actions =
-                actions.iter().map(|AuditedCommand { action, .. }| 256 + action.caller.len() + action.about.len());
-            64 + commands.iter().map(scheduling::Command::estimated_size).chain(actions).sum::<usize>()
-        }
-        EntryPayload::Blank | EntryPayload::Membership(_) => 256,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use openraft::type_config::TypeConfigExt as _;
+    use openraft::{EntryPayload, type_config::TypeConfigExt as _};
     use scheduling::Command;
     use types::Timestamp;
 
     use super::*;
-    use crate::testing::fixtures::log_with;
+    use crate::{raft::LogEntry, testing::fixtures::log_with};
 
     fn entries(count: usize) -> Vec<Entry> {
         let commands = vec![Command::OpenSession { worker: "w".repeat(200) }];
@@ -320,6 +308,47 @@ mod tests {
             log.append([entry], IOFlushed::signal(flushed)).await.unwrap();
             acknowledged.await.unwrap().unwrap();
             assert!(bytes_in(dir.path()) > before + 200);
+        }
+    }
+
+    /// Returns the commands in the logs that earlier releases wrote.
+    fn released_commands() -> Vec<Command> {
+        let mut commands = Vec::new();
+        for release in std::fs::read_dir(testkit::package_path("testdata")).unwrap() {
+            let wal = release.unwrap().path().join("r-00_000_000_000_000_000_000.wal");
+            if !wal.exists() {
+                continue; // the script that records them
+            }
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::copy(&wal, dir.path().join(wal.file_name().unwrap())).unwrap();
+            for entry in LogStore::open(dir.path()).unwrap().read_batch(0, u64::MAX).unwrap() {
+                if let EntryPayload::Normal(entry) = entry.payload {
+                    commands.extend(entry.commands);
+                }
+            }
+        }
+        commands
+    }
+
+    /// The leader limits commands and entries by that size, and an oversized entry cannot be replicated.
+    #[test]
+    fn encoded_size_of_a_command_equals_the_bytes_that_the_log_stores() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = LogStore::open(dir.path()).unwrap();
+        // Every index in this range takes the same number of bytes.
+        let mut indexes = 1 << 16..1 << 32;
+        let first_id = entries(1)[0].log_id;
+        let mut stored_bytes = |commands| {
+            let id = LogId { index: indexes.next().unwrap(), ..first_id };
+            let payload = EntryPayload::Normal(LogEntry { at: Timestamp(1), commands, actions: Vec::new() });
+            let mut log = store.log().unwrap();
+            log.append([(Packed(id), StoredPayload::new(payload))]).unwrap().size
+        };
+        let empty = stored_bytes(Vec::new());
+        let commands = released_commands();
+        assert!(commands.len() > 500, "only {} commands", commands.len());
+        for command in commands {
+            assert_eq!(command.encoded_size() as u64, stored_bytes(vec![command.clone()]) - empty, "{command:?}");
         }
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod network;
 pub(crate) mod quorum;
 mod shared;
 pub mod snapshot;
+mod stored_payload;
 pub(crate) mod wire;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -148,7 +149,7 @@ pub fn config(cluster_id: &str, keep_log_entries: u64) -> Result<Arc<openraft::C
 
 #[cfg(test)]
 mod tests {
-    use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, Tenant};
+    use types::{Name, Tenant};
 
     use super::*;
 
@@ -157,39 +158,6 @@ mod tests {
     struct LegacyEntry {
         at: Timestamp,
         commands: Vec<Command>,
-    }
-
-    /// Checks that a command's estimated size is close to its encoded size. Replication messages are split by the
-    /// estimate, and an oversized message cannot be delivered.
-    #[test]
-    fn command_weight_approximates_encoded_size() {
-        let (tenant, name) = (Tenant::default(), Name::new("things").unwrap());
-        let patterns = vec!["*".repeat(256); 64];
-        let spec = CorpusSpec {
-            url: "file:///things".to_owned(),
-            max_file_bytes: 1,
-            listing_interval_ms: 1,
-            datasets: vec![name.clone(); 16],
-            include: patterns.clone(),
-            exclude: patterns,
-            ..CorpusSpec::default()
-        };
-        let units = (0..1_000_u32).map(|number| Digest::of(&number.to_le_bytes())).collect();
-        let ruleset = Command::PutRuleset {
-            key: RulesetKey { tenant: tenant.clone(), name: name.clone() },
-            digest: Digest::of(b""),
-            units,
-            corpora: CorpusSelection::All,
-            source_bytes: 1,
-            priority: scheduling::Priority::default(),
-            engine: types::Engine::Libyara,
-            conventions: types::Conventions::Dragnet,
-            by: None,
-        };
-        for command in [Command::PutCorpus { key: CorpusKey { tenant, name }, spec }, ruleset] {
-            let (bytes, weight) = (codec::encode(&command).unwrap().len(), command.estimated_size());
-            assert!(bytes <= weight && weight <= bytes * 5 / 4, "{bytes} bytes weigh {weight}");
-        }
     }
 
     #[test]

@@ -35,13 +35,6 @@ impl AccessCommand {
         self.facts().iter().try_for_each(Fact::check)
     }
 
-    /// Estimates the encoded size of the command's facts, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Maximum size of a fact's field names, kind, tenant and times.
-        const FIXED_BYTES: usize = 160;
-        self.facts().iter().map(|fact| FIXED_BYTES + fact.subject.len() + fact.detail.len()).sum()
-    }
-
     fn facts(&self) -> &[Fact] {
         match self {
             Self::Merge { facts } => facts,

@@ -94,24 +94,4 @@ impl AlertCommand {
             Self::Delete { .. } | Self::Replay { .. } | Self::Gone { .. } => Ok(()),
         }
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        /// Estimated size of the encoded field names and numeric fields.
-        const FIXED_BYTES: usize = 256;
-        let variable = match self {
-            Self::Put { spec, by, .. } => {
-                let DestinationSpec { origin, sealed, filter, ca_pem, web_url, header_names, role_arn, .. } = &**spec;
-                let texts = filter.rules.iter().chain(&filter.tags).chain(ca_pem).chain(web_url).chain([origin, by]);
-                let names = filter.rulesets.len() + filter.corpora.len();
-                texts.chain(header_names).chain(role_arn).map(|text| 5 + text.len()).sum::<usize>()
-                    + names * 65
-                    + sealed.as_bytes().len()
-            }
-            Self::Approve { origin, by, .. } => origin.len() + by.len(),
-            Self::Progress(progress) => progress.tallies.as_ref().map_or(0, Tallies::estimated_size),
-            Self::Delete { .. } | Self::Replay { .. } | Self::Gone { .. } => 0,
-        };
-        FIXED_BYTES + variable
-    }
 }

@@ -108,12 +108,6 @@ impl Tallies {
         if fits { Ok(()) } else { Err("the tallies of held-back alerts are too large".to_owned()) }
     }
 
-    /// Estimates the encoded size in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        let names: usize = self.rule_names().map(|name| 12 + name.len()).sum();
-        self.windows.len() * 128 + self.hunts.len() * 224 + names + self.authors_bytes()
-    }
-
     fn rule_names(&self) -> impl Iterator<Item = &String> {
         self.windows.keys().map(|key| &key.rule).chain(self.hunts.values().flat_map(|hunt| hunt.rules.keys()))
     }

@@ -58,6 +58,9 @@ impl TriageEntry {
     }
 
     /// Returns the entry's relative size in memory, in the unit of [`OutboxEntry`](super::OutboxEntry).
+    ///
+    /// The weight is stored, and decides which entries a full outbox drops. It uses a fixed formula instead of the
+    /// encoded size, which a new field would change: members on different releases must drop the same entries.
     pub(crate) fn weight(&self) -> u64 {
         let changes = self.changes.iter().map(TriageChange::estimated_size).sum::<usize>() as u64;
         let origin = self.origin.as_ref().map_or(0, |origin| 150 + origin.files.len() * 2);

@@ -88,20 +88,3 @@ impl MoveStep {
         }
     }
 }
-
-impl CellCommand {
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        match self {
-            Self::JoinSite { site_id, cell: _ } => site_id.len(),
-            Self::ClaimTenant { allowed_prefixes, .. } | Self::SetAllowedPrefixes { allowed_prefixes, .. } => {
-                allowed_prefixes.iter().flatten().map(|url| 4 + url.len()).sum()
-            }
-            Self::Stage { manifest, chunks, .. } => {
-                let digests = manifest.as_ref().map_or(0, |manifest| manifest.chunks.len());
-                digests * 34 + chunks.iter().map(|chunk| 5 + chunk.bytes().len()).sum::<usize>()
-            }
-            Self::Advance { .. } | Self::SuspendTenants | Self::SetHeld { .. } => 0,
-        }
-    }
-}

@@ -53,14 +53,3 @@ impl MergedResult {
         Self { ruleset, matched: 0, findings: 0, rule_failures: 0 }
     }
 }
-
-impl CompactionCommand {
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        match self {
-            Self::Settle { result: CompactionResult::Done { results, .. }, .. } => results.len() * 64,
-            Self::Settle { result: CompactionResult::Failed { reason }, .. } => reason.len(),
-            Self::Expire { corpora, .. } => corpora.len() * 5,
-        }
-    }
-}

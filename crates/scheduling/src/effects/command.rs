@@ -77,16 +77,6 @@ impl EffectsCommand {
             EffectsChange::Acknowledge { by, .. } => check_user(by),
         }
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        let variable = match &self.change {
-            EffectsChange::Compared { differences, .. } => differences.iter().map(Difference::estimated_size).sum(),
-            EffectsChange::Rules { changes, .. } => changes.as_ref().map_or(0, RuleChanges::estimated_size),
-            EffectsChange::Acknowledge { by, .. } => by.len(),
-        };
-        128 + variable
-    }
 }
 
 impl Difference {
@@ -101,10 +91,5 @@ impl Difference {
     fn is_valid(&self) -> bool {
         self.before.iter().chain(&self.after).all(|object| object.lease.index < MAX_LEASE_FLOOR)
             && self.summaries().all(FindingSummary::is_valid)
-    }
-
-    fn estimated_size(&self) -> usize {
-        let summaries: usize = self.summaries().map(FindingSummary::estimated_size).sum();
-        600 + self.ended.len() * 100 + self.returned.len() * 24 + summaries
     }
 }

@@ -173,10 +173,6 @@ impl RuleChanges {
             |names: &[String]| names.len() <= MAX_RULE_NAMES && names.iter().all(|it| it.len() <= MAX_RULE_BYTES);
         self.kinds().into_iter().all(|kind| fits(&kind.names))
     }
-
-    pub(super) fn estimated_size(&self) -> usize {
-        128 + self.kinds().into_iter().flat_map(|kind| &kind.names).map(|name| 2 + name.len()).sum::<usize>()
-    }
 }
 
 impl RuleNames {
@@ -202,10 +198,6 @@ impl FindingSummary {
         self.rule.len() <= MAX_RULE_BYTES
             && self.path.len() <= MAX_PATH_BYTES
             && self.member.as_ref().is_none_or(|member| member.len() <= MAX_MEMBER_BYTES)
-    }
-
-    pub(super) fn estimated_size(&self) -> usize {
-        200 + self.rule.len() + self.path.len() + self.member.as_ref().map_or(0, String::len)
     }
 }
 

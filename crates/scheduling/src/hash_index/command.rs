@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::SegmentOrdinal;
 
-use super::{HashIndex, HashRun, IndexedSegment, Lacking, RunMerge};
+use super::{HashIndex, HashRun, IndexedSegment, RunMerge};
 use crate::Corpus;
 
 /// A change to a corpus's hash index. The parts that no longer apply are ignored.
@@ -41,23 +41,6 @@ pub enum HashIndexCommand {
     Discard {
         ids: Vec<u64>,
     },
-}
-
-impl HashIndexCommand {
-    pub(crate) fn estimated_size(&self) -> usize {
-        match self {
-            Self::BeginBuild { segments, .. } => segments.len() * 5,
-            Self::FinishBuild { segments, .. } => {
-                let size = |(_, record): &(SegmentOrdinal, IndexedSegment)| {
-                    let files = if let Lacking::Files(files) = &record.lacking { files.len() } else { 0 };
-                    80 + record.counts.len() * 9 + files * 3
-                };
-                segments.iter().map(size).sum()
-            }
-            Self::BeginMerge { merge: RunMerge { sources: ids, .. }, .. } | Self::Discard { ids } => ids.len() * 9,
-            Self::FinishMerge { .. } | Self::Uncover { .. } => 0,
-        }
-    }
 }
 
 impl Corpus {

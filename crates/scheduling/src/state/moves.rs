@@ -100,6 +100,8 @@ impl State {
                 let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
                 let rows =
                     corpora.map(|(id, corpus)| corpus.segment_count() as usize * (1 + self.coverage_of(id).count()));
+                // These sizes are estimated from counts, not measured. Measuring would encode the tenant's tables for
+                // each check, and a new field would make members on different releases compute different deadlines.
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64
                     + self.chains.get(tenant).map_or(0, |it| it.estimated_size()) as u64
                     + self.policy(tenant).map_or(0, |it| policy::estimated_size(it)) as u64;

@@ -9,7 +9,7 @@ mod chunks;
 mod objects;
 mod staging;
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use types::{Digest, Engine, FindingPolicy, Name, Tenant, Timestamp};
@@ -119,9 +119,7 @@ impl TenantState {
 
     /// Returns the total size of [`Self::to_chunks`], without keeping the encoding in memory.
     pub(crate) fn encoded_len(&self) -> usize {
-        let mut counter = ByteCounter(0);
-        rmp_serde::encode::write_named(&mut counter, &self.0).expect("a state can be encoded in memory");
-        counter.0
+        crate::encoding::encoded_size(&self.0)
     }
 
     /// Decodes and validates the state that `manifest` describes. The callback `chunk` looks up a chunk by its digest.
@@ -154,20 +152,6 @@ impl TenantState {
     /// cell, so equal states give equal results.
     pub fn receipts(&self) -> Vec<HuntView> {
         self.to_scratch_state().hunts().collect()
-    }
-}
-
-/// A writer that only counts its input.
-struct ByteCounter(usize);
-
-impl io::Write for ByteCounter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

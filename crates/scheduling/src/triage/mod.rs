@@ -100,6 +100,8 @@ pub struct TriageChange {
 
 impl TriageChange {
     /// Estimates the encoded size in bytes.
+    ///
+    /// Do not change the formula: replicas derive the weight of an outbox entry from it.
     pub(crate) fn estimated_size(&self) -> usize {
         100 + self.decision.text_bytes() + self.findings.len() * 18 + self.alerts.len() * 37
     }
@@ -109,11 +111,6 @@ impl SetTriage {
     /// Checks the sizes of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         check_sizes(&self.findings, self.note.as_deref(), &self.user)
-    }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        self.findings.len() * 18 + self.note.as_ref().map_or(0, String::len) + self.user.len()
     }
 }
 
@@ -129,12 +126,6 @@ impl UpdateTriage {
             (true, true) => Err("a request that forgets findings cannot also set a state, note or assignee".to_owned()),
             (true, false) | (false, true) => Ok(()),
         }
-    }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        let text: usize = self.note.iter().chain(&self.assignee).map(String::len).sum();
-        self.findings.len() * 18 + text + self.user.len()
     }
 }
 

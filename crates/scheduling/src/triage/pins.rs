@@ -87,11 +87,6 @@ impl PinFindings {
         }
         Ok(())
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        self.findings.iter().map(|(_, pin)| 20 + estimated_size(pin)).sum()
-    }
 }
 
 impl Pins {

@@ -49,21 +49,4 @@ impl VerdictCommand {
             Self::Release { .. } | Self::Withdraw { .. } | Self::Dataset { .. } => GATES_FORMAT,
         }
     }
-
-    /// Estimates the encoded size of the command's variable-length fields, in bytes.
-    pub(crate) fn estimated_size(&self) -> usize {
-        let size = |sets: [&RoaringBitmap; 3]| 128 + sets.iter().map(|it| it.serialized_size()).sum::<usize>();
-        match self {
-            Self::Decide { segments, .. } => segments
-                .iter()
-                .map(|(_, it)| size([&it.pending, &it.matched, &it.incomplete]) + it.released.serialized_size())
-                .sum(),
-            Self::Delivered { handled, .. } => {
-                handled.iter().map(|it| size([&it.delivered, &it.held_back, &it.failed])).sum()
-            }
-            Self::Release { by, reason, .. } => by.len() + reason.len(),
-            Self::Withdraw { .. } => 0,
-            Self::Dataset { version, .. } => version.len(),
-        }
-    }
 }

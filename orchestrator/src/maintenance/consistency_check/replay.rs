@@ -24,7 +24,7 @@ const MAX_EXAMPLES: usize = 20;
 pub(super) struct Limits {
     /// Maximum number of rows in the reference model.
     pub(super) rows: u64,
-    /// Limit on the estimated size of the log commands that are loaded at once (a window).
+    /// Limit on the estimated memory of the log commands that are loaded at once (a window).
     pub(super) window_bytes: usize,
 }
 
@@ -136,7 +136,9 @@ impl Replay {
                 if (is_sliced && has_merge) || !commands().all(SliceCheck::can_follow) {
                     return Ok(Window { barrier: entry, ..window });
                 }
-                bytes += size_of::<LogEntry>() + commands().map(Command::estimated_size).sum::<usize>();
+                // A small command takes several times its encoded size in memory, so its own size counts too.
+                let sizes = commands().map(|command| size_of::<Command>() + command.encoded_size());
+                bytes += size_of::<LogEntry>() + sizes.sum::<usize>();
                 window.entries.push(entry);
                 next += 1;
             }

@@ -19,8 +19,8 @@ fn compact_push_is_small_and_has_the_effect_of_the_full_one() {
     let (mut scenario, _, id) = Scenario::with_segments(1);
     scenario.commit(list(0..1_000));
     let compact = list(2..1_003).compact_push(&scenario.state).unwrap();
-    let bytes = rmp_serde::to_vec_named(&compact).unwrap().len();
-    assert!(bytes < 500 && bytes <= compact.estimated_size(), "{bytes}");
+    let bytes = compact.encoded_size();
+    assert!(bytes < 500, "{bytes}");
 
     let stamp = Stamp { index: 1_000, at: scenario.now(), first_slot: 0 };
     let (mut expected, mut model) = (scenario.state.clone(), Model::from_state(&scenario.state));

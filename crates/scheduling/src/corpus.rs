@@ -336,10 +336,10 @@ impl Corpus {
         }
     }
 
-    /// Returns whether any of the corpus's settings or state require log format 11.
-    pub(crate) fn needs_scale_format(&self) -> bool {
+    /// Returns whether the corpus has state, other than its settings, that needs [`SCALE_FORMAT`](crate::SCALE_FORMAT).
+    pub(crate) fn has_scale_state(&self) -> bool {
         let is_plain = self.dropped.is_empty() && self.expiry.is_empty() && is_default(&self.compaction);
-        self.spec.has_scale_settings() || !is_plain || !is_default(&self.discovery) || !is_default(&self.index)
+        !is_plain || !is_default(&self.discovery) || !is_default(&self.index)
     }
 
     /// Reverses [`Self::exported`].

@@ -151,10 +151,6 @@ impl Feed {
         self.blocked.as_ref()?.review.as_deref()
     }
 
-    pub(crate) fn needs_options_format(&self) -> bool {
-        self.spec.has_rule_options() || self.review().is_some_and(HeldReview::has_losses)
-    }
-
     /// Returns the report of the applied revision, if there is one.
     pub fn report(&self) -> Option<&FeedReport> {
         self.applied.as_ref()?.report.as_deref()

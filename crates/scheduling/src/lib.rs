@@ -41,6 +41,7 @@ mod event;
 mod feed;
 mod findings_journal;
 mod findings_list;
+mod format;
 mod gone_times;
 mod hash_index;
 mod identities;

@@ -61,6 +61,9 @@ pub(super) fn limit_results(command: &mut Command, max_bytes: usize) -> usize {
 
 /// Removes the searched and skipped bytes and the packed programs from a scan's results until every member can read
 /// them. Both were added in the same log format.
+///
+/// Older fields are removed earlier, in [`crate::cluster::log_version`], as soon as a message arrives. That needs only
+/// the members' negotiated format, whereas these fields wait until the state has recorded theirs.
 pub(super) fn downgrade(state: &State, command: &mut Command) {
     let Command::SettleAttempt { results, .. } = command else { return };
     if state.format() >= scheduling::EVIDENCE_FORMAT {

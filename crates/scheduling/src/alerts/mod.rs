@@ -123,10 +123,6 @@ impl Destination {
     pub fn is_active(&self) -> bool {
         self.is_approved() && !self.spec.paused && self.gone_at.is_none()
     }
-
-    pub(crate) fn needs_delivery_format(&self) -> bool {
-        self.gone_at.is_some() || !self.spec.header_names.is_empty()
-    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -78,9 +78,9 @@ impl Alerts {
         self.verdicts.get(destination).copied().unwrap_or_default()
     }
 
-    /// Returns whether storing the state requires [`VERDICTS_FORMAT`](crate::VERDICTS_FORMAT).
-    pub(crate) fn uses_verdicts(&self) -> bool {
-        !self.verdicts.is_empty() || self.destinations.values().any(|it| it.spec.receives_verdicts())
+    /// Returns whether the state has any record of verdicts for its destinations.
+    pub(crate) fn has_verdicts(&self) -> bool {
+        !self.verdicts.is_empty()
     }
 
     /// Returns whether any destination receives triage changes.
@@ -88,9 +88,9 @@ impl Alerts {
         self.destinations.values().any(|destination| destination.spec.triage)
     }
 
-    /// Returns whether storing the state requires [`TRIAGE_EVENTS_FORMAT`](super::TRIAGE_EVENTS_FORMAT).
-    pub(crate) fn uses_triage_events(&self) -> bool {
-        self.wants_triage() || self.outbox.triage_entries().next().is_some()
+    /// Returns whether the outbox has triage events.
+    pub(crate) fn has_triage_events(&self) -> bool {
+        self.outbox.triage_entries().next().is_some()
     }
 
     /// Returns the findings objects that must be kept for alerts, possibly with duplicates. Each comes with its

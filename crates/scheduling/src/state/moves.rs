@@ -6,10 +6,9 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{State, cell::conflict, malformed};
 use crate::{
-    ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
-    LARGE_MOVES_FORMAT, LIFECYCLE_FORMAT, MAX_CHUNK_BYTES, MoveStep, Phase, RECOVERY_FORMAT, Rejection, SCALE_FORMAT,
-    Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy,
-    transfer::StagingLimits,
+    CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError, LARGE_MOVES_FORMAT,
+    LIFECYCLE_FORMAT, MAX_CHUNK_BYTES, MoveStep, Phase, Rejection, Staging, Stamp, StateManifest, TRIAGE_FORMAT,
+    Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR, policy, transfer::StagingLimits,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 128 MiB.
@@ -40,15 +39,7 @@ impl State {
         if format <= self.format {
             return None;
         }
-        match format {
-            TRIAGE_FORMAT => Some(Command::EnableTriage),
-            ALERTS_FORMAT => Some(Command::EnableAlerts),
-            SCALE_FORMAT => Some(Command::EnableScale),
-            RECOVERY_FORMAT => Some(Command::EnableRecovery),
-            13 => Some(Command::EnableFormat13),
-            15 => Some(Command::EnableFormat15),
-            _ => None,
-        }
+        Command::enabling(format)
     }
 
     /// Returns whether the state that `manifest` describes may fit only once [`LARGE_MOVES_FORMAT`] is enabled.

@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Name, SegmentOrdinal, Timestamp};
 
-use super::{GATES_FORMAT, SegmentVerdicts, VERDICTS_FORMAT};
+use super::SegmentVerdicts;
 
 /// A change to a corpus's [`Verdicts`](super::Verdicts). An outdated command has no effect, and is not rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,15 +38,4 @@ pub struct VerdictCounts {
     pub held_back: u64,
     pub failed: u64,
     pub last_delivered_at: Option<Timestamp>,
-}
-
-impl VerdictCommand {
-    /// Returns the log format that introduced the command.
-    pub(crate) fn format(&self) -> u32 {
-        match self {
-            Self::Decide { segments, .. } if segments.iter().any(|(_, it)| !it.released.is_empty()) => GATES_FORMAT,
-            Self::Decide { .. } | Self::Delivered { .. } => VERDICTS_FORMAT,
-            Self::Release { .. } | Self::Withdraw { .. } | Self::Dataset { .. } => GATES_FORMAT,
-        }
-    }
 }

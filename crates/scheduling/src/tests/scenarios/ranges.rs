@@ -182,5 +182,5 @@ fn plain_listing_records_nothing_new() {
     scenario.append_segments(&job, &[3]);
     scenario.wait_ms(500);
     scenario.finish_listing(&job);
-    assert!(!scenario.stored(corpus).needs_scale_format());
+    assert!(!scenario.stored(corpus).has_scale_state());
 }

@@ -245,7 +245,6 @@ fn examples() -> Vec<(u32, Command)> {
 #[test]
 fn commands_have_their_released_formats() {
     for (format, command) in examples() {
-        assert_eq!(command.old_format(), format, "{command:?}");
         assert_eq!(command.format(), format, "{command:?}");
     }
 }

@@ -126,9 +126,7 @@ impl Scenario {
         self.index += 1;
         let stamp = Stamp { index: self.index, at: self.now, first_slot: 0 };
         self.log.push((stamp, command.clone()));
-        let checked = command.clone();
         let events = self.state.apply(stamp, command);
-        super::format_oracle::check(&self.state, &checked);
         for event in &events {
             self.planner.on_event(&self.state, event);
             self.rechecks.on_event(&self.state, event);

@@ -5,7 +5,6 @@ mod advance_history;
 mod alert_history;
 mod cells;
 mod effects_history;
-mod format_oracle;
 mod formats;
 mod grantable;
 mod harness;

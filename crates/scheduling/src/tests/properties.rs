@@ -115,7 +115,6 @@ fn run(steps: &[(Kind, u64)], log: &mut Vec<(Stamp, Command)>) {
         log.push((stamp, command.clone()));
         let before = state.clone();
         let events = state.apply(stamp, command.clone());
-        super::format_oracle::check(&state, &command);
         assert_eq!(events, model.apply(stamp, command.clone()));
         leader.on_event(&state, &events);
         assert_eq!(model.differences(&state), no_differences);

@@ -63,6 +63,7 @@ mod retire;
 mod rewrites;
 mod rocksdb_import;
 mod router;
+mod rule_digest;
 mod rule_losses;
 mod rule_tests;
 mod rule_versions;

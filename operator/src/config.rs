@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use crd::{Access, CommonMetadata};
 use service::MetricsAuthArgs;
 
-use crate::{controllers::ruleset, fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
+use crate::{fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
 
 /// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Sites, Corpora, YaraRulesets,
 /// AlertDestinations, Credentials and SuppressionLists.
@@ -166,13 +166,6 @@ pub enum Task {
     },
     /// List the fail points that DRAGNET_FAIL_POINTS accepts
     FailPoints,
-    /// Compile or split the rules on standard input; runs as a child process so that rules cannot crash the operator
-    #[command(hide = true)]
-    CheckRules {
-        task: ruleset::Task,
-        /// Memory limit, in MiB
-        mebibytes: Option<u64>,
-    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 fn main() -> ExitCode {
     scanner::reset_sigchld();
-    let mut args = Args::parse();
-    // Handle this subcommand before starting the async runtime, because the runtime's threads would count against the
-    // child's memory limit.
-    if let Some(Task::CheckRules { task, mebibytes }) = args.task {
-        return ruleset::child(task, mebibytes);
+    // Do this before starting the async runtime. Only a process with one thread can enter the sandbox, and further
+    // threads would count against its memory limit.
+    if let Some(code) = ruleset::run_if_child() {
+        return code;
     }
+    let mut args = Args::parse();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return telemetry::init(&args.telemetry).fail(exit::FAILURE, &error),
@@ -29,7 +29,7 @@ fn main() -> ExitCode {
             fail_point::ALL.iter().for_each(|(name, description)| println!("{name:<24}{description}"));
             return ExitCode::SUCCESS;
         }
-        Some(Task::CheckRules { .. }) | None => {}
+        None => {}
     }
     let guard = runtime.enter(); // The span exporter's connection needs the runtime.
     let telemetry = telemetry::init_traced(&args.telemetry, "operator");

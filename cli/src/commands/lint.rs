@@ -143,7 +143,7 @@ fn validate(object: &Value) -> Result<Option<Vec<String>>> {
         // Sources in ConfigMaps cannot be checked here, and may contain valid rules.
         let has_others = sources.len() < list("sources").len();
         let skipped = scanner::compiler::skip_invalid(engine, &sources, &definitions)?;
-        if has_others || sources.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
+        if has_others || rules::keep_valid(&sources, &skipped, Vec::new(), str::to_owned).is_ok() {
             return Ok(Some(validation_errors));
         }
     }

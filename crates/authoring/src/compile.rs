@@ -150,17 +150,16 @@ fn check_skipping_invalid(
     loader: &mut RuleLoader,
     skip_invalid: impl FnOnce(&[LoadedSource]) -> Result<Vec<rules::Skipped>, compiler::Error>,
 ) -> Result<Checked, Error> {
-    let (loaded, mut errors) = loader.valid_sources()?;
-    let (mut sources, mut warnings) = (Vec::new(), Vec::new());
-    for (source, skipped) in loaded.iter().zip(skip_invalid(&loaded)?) {
-        sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
-        errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
-        warnings.push(skipped.warnings);
-    }
-    if !errors.is_empty() && sources.iter().all(|source| source.rules().next().is_none()) {
-        errors.truncate(rules::MAX_PROBLEMS);
-        return Err(Error::Rules(CompileErrors { problems: errors, valid_sources: None }));
-    }
+    let (loaded, load_errors) = loader.valid_sources()?;
+    let skipped = skip_invalid(&loaded)?;
+    let sources = match rules::keep_valid(&loaded, &skipped, load_errors, |file| loader.relative(file)) {
+        Ok(sources) => sources,
+        Err(mut problems) => {
+            problems.truncate(rules::MAX_PROBLEMS);
+            return Err(Error::Rules(CompileErrors { problems, valid_sources: None }));
+        }
+    };
+    let warnings = skipped.into_iter().map(|skipped| skipped.warnings).collect();
     Ok(Checked { sources, warnings: engine::summarize(warnings).unwrap_or_else(|problems| problems) })
 }
 

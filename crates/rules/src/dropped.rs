@@ -44,11 +44,6 @@ impl Dropped {
 }
 
 impl Skipped {
-    /// Returns whether any rule of the source remains.
-    pub fn keeps_any_rule(&self, source: &LoadedSource) -> bool {
-        source.without(&self.dropped, str::to_owned).rules().next().is_some()
-    }
-
     /// Drops a whole source, for a problem that cannot be traced to a statement.
     pub fn whole_source(source: &LoadedSource, problem: Problem) -> Self {
         let whole = Dropped { range: 0..source.text.len(), rule: None, whole_file: true, problem };
@@ -56,6 +51,32 @@ impl Skipped {
         let rules = rules.map(|rule| Dropped::with_reason(source, &rule, "its file is skipped"));
         Self { dropped: [whole].into_iter().chain(rules).collect(), warnings: Vec::new() }
     }
+}
+
+/// Removes the invalid statements from a ruleset. If that leaves no rule, rejects it and returns every error.
+///
+/// `skipped` has the compiler's result for each of `sources`. `load_errors` are those of the files that
+/// [`RuleLoader::valid_sources`](crate::RuleLoader::valid_sources) excluded. For `file_name`, see
+/// [`LoadedSource::without`].
+///
+/// A ruleset without rules would replace the running version and end its findings, so it must not be the result of
+/// errors. Sources that had neither rules nor errors are accepted, as they are when nothing may be skipped.
+pub fn keep_valid(
+    sources: &[LoadedSource],
+    skipped: &[Skipped],
+    load_errors: Vec<Problem>,
+    file_name: impl Fn(&str) -> String,
+) -> Result<Vec<LoadedSource>, Vec<Problem>> {
+    let mut remaining = Vec::new();
+    for (source, skipped) in sources.iter().zip(skipped) {
+        remaining.push(source.without(&skipped.dropped, &file_name));
+    }
+    if remaining.iter().any(|source| source.rules().next().is_some()) {
+        return Ok(remaining);
+    }
+    let mut errors = load_errors;
+    errors.extend(skipped.iter().flat_map(|skipped| &skipped.dropped).map(|dropped| dropped.problem.clone()));
+    if errors.is_empty() { Ok(remaining) } else { Err(errors) }
 }
 
 impl LoadedSource {

@@ -82,7 +82,7 @@ pub use definition::{DefinedValue, Definition, DefinitionError, substitute_varia
 pub use delta::{Disabled, Owners, Program, all_owners, has_enabled_rules, program, program_using, program_without};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
 pub use directory::{SymlinkPolicy, is_list_path, is_other_rule_path, is_rule_path, is_visible_path};
-pub use dropped::{Dropped, PLACEHOLDER, Skipped};
+pub use dropped::{Dropped, PLACEHOLDER, Skipped, keep_valid};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use excerpt::excerpt;
 pub use hash_list::{HashFragments, HashList, HashListError, MAX_LIST_HASHES, SkipReason, SkippedLines};

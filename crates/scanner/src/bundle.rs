@@ -12,7 +12,7 @@ use crate::{
     wire::operation::{SELECT_LISTS, UNPACK_RULES},
 };
 
-const STEP_LIMITS: Limits = Limits { time: Duration::from_secs(60), memory_bytes: 2 << 30 };
+const STEP_LIMITS: Limits = Limits::new(Duration::from_secs(60));
 
 /// The content of files, by relative path.
 pub type Contents = BTreeMap<PathBuf, Vec<u8>>;

@@ -14,6 +14,7 @@ mod spare;
 use std::{
     io::{BufReader, stdin, stdout},
     mem::ManuallyDrop,
+    path::Path,
     process::ExitCode,
     time::Duration,
 };
@@ -38,6 +39,9 @@ pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 const SPARE: &str = "spare";
 /// Default memory limit of a compiler process that a server starts.
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
+/// Default limit on the size of a compiler process's response. This is enough for millions of errors, and limits the
+/// output of a compromised compiler.
+const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -71,12 +75,19 @@ pub struct Limits {
     /// The time after which the process is killed.
     pub time: Duration,
     pub memory_bytes: u64,
+    /// The maximum size of the encoded response. A process that sends more counts as crashed.
+    pub response_bytes: u64,
 }
 
 impl Limits {
+    /// Returns limits of `time`, 2 GiB of memory and a response of 512 MiB.
+    pub const fn new(time: Duration) -> Self {
+        Self { time, memory_bytes: MEMORY_LIMIT_BYTES, response_bytes: MAX_RESPONSE_BYTES }
+    }
+
     /// Returns the limits for `bytes` bytes of rules: 30 s plus 1 s per MiB, and 2 GiB of memory.
     pub fn for_rules(bytes: usize) -> Self {
-        Self { time: Duration::from_secs(30 + (bytes as u64 >> 20)), memory_bytes: MEMORY_LIMIT_BYTES }
+        Self::new(Duration::from_secs(30 + (bytes as u64 >> 20)))
     }
 }
 
@@ -100,7 +111,7 @@ pub fn check_each(
 ///
 /// Returns the rules, or the reason why they cannot be used.
 pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<bundle::Compiled, String>, Error> {
-    call_limited(BUNDLE, bundle, Limits { time: time_limit, memory_bytes: MEMORY_LIMIT_BYTES })
+    call_limited(BUNDLE, bundle, Limits::new(time_limit))
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
@@ -226,6 +237,22 @@ pub fn call_limited<Q: Serialize, A: DeserializeOwned>(
     Process::start(operation, Some(limits))?.call(request)
 }
 
+/// Like [`call_limited`], but starts `program`, and kills the process if the future is dropped.
+///
+/// A call of [`call_limited`] on a blocking thread cannot be cancelled. Its process would keep its memory after the
+/// caller's deadline, and delay the shutdown of the runtime.
+pub async fn call_cancellable<Q, A>(program: &Path, operation: &str, request: Q, limits: Limits) -> Result<A, Error>
+where
+    Q: Serialize + Send + 'static,
+    A: DeserializeOwned + Send + 'static,
+{
+    // Start the process before the first `await`, so that it never exists without the guard.
+    let process = Process::start_program(program, operation, Some(limits))?;
+    let _guard = process.cancel_on_drop();
+    let response = tokio::task::spawn_blocking(move || process.call(&request)).await;
+    response.map_err(|error| Error::Io(error.into()))?
+}
+
 /// Runs this process as a compiler and returns its exit code. In the sandbox, it calls `dispatch` with the name of the
 /// [operation](crate::wire::operation).
 pub fn serve(operation: &str, memory_limit: Option<&str>, dispatch: fn(&str) -> ExitCode) -> ExitCode {
@@ -273,9 +300,47 @@ fn write_response<A: Serialize>(response: Response<A>) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
+    use std::{
+        os::unix::process::ExitStatusExt as _,
+        path::PathBuf,
+        process::{Command, ExitStatus},
+    };
 
     use super::*;
+
+    /// Creates a program that ignores its arguments. A shell writes the file, because it could not be executed while
+    /// another test's child process had inherited a descriptor for writing it.
+    fn program(dir: &Path, command: &str) -> PathBuf {
+        let write = format!("printf '#!/bin/sh\\nexec {command}\\n' > program && chmod +x program");
+        assert!(Command::new("sh").args(["-c", &write]).current_dir(dir).status().unwrap().success());
+        dir.join("program")
+    }
+
+    const AN_HOUR: Limits = Limits::new(Duration::from_secs(3600));
+
+    #[test]
+    fn cancelled_call_ends_its_process() {
+        let dir = tempfile::tempdir().unwrap();
+        let program = program(dir.path(), "sleep 3600");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        runtime.block_on(async {
+            let call = call_cancellable::<_, ()>(&program, CHECK, (), AN_HOUR);
+            tokio::time::timeout(Duration::from_millis(50), call).await.unwrap_err();
+        });
+        // Dropping a runtime waits for its blocking threads, and one of them waits for the process.
+        let shutdown = std::thread::spawn(move || drop(runtime));
+        testkit::eventually("the runtime has shut down", || shutdown.is_finished());
+    }
+
+    #[tokio::test]
+    async fn process_that_sends_too_much_or_closes_its_output_is_ended() {
+        for command in ["yes", "sleep 3600 >&-"] {
+            let dir = tempfile::tempdir().unwrap();
+            let limits = Limits { response_bytes: 1 << 10, ..AN_HOUR };
+            let result = call_cancellable::<_, ()>(&program(dir.path(), command), CHECK, (), limits).await;
+            assert!(matches!(result, Err(Error::Crashed { .. })), "{command}: {result:?}");
+        }
+    }
 
     #[test]
     fn timeouts_and_kills_are_not_crashes() {

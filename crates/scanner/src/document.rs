@@ -19,7 +19,7 @@ use crate::{
     wire::operation::{OPEN_LIST, READ},
 };
 
-const SANDBOX_LIMITS: compiler::Limits = compiler::Limits { time: Duration::from_secs(60), memory_bytes: 2 << 30 };
+const SANDBOX_LIMITS: compiler::Limits = compiler::Limits::new(Duration::from_secs(60));
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -186,8 +186,11 @@ fn truncate_warning(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use futures::poll;
     use serde_json::json;
+    use tokio::runtime::Builder;
 
     use super::*;
     use crate::controllers::ruleset::webhook_probe::invalid_spec;
@@ -216,8 +219,16 @@ mod tests {
         assert!(reviewer.review(request(), Duration::ZERO).await.allowed, "rules are admitted without a compiler");
     }
 
-    #[tokio::test]
-    async fn request_over_the_concurrency_limit_is_admitted_at_once() {
+    #[test]
+    fn request_over_the_concurrency_limit_is_admitted_at_once() {
+        let runtime = Builder::new_current_thread().enable_time().max_blocking_threads(1).build().unwrap();
+        // Occupy the only blocking thread, so that no check can read its compiler's response.
+        let (_release, released) = mpsc::channel::<()>();
+        runtime.spawn_blocking(move || released.recv());
+        runtime.block_on(exceed_the_concurrency_limit());
+    }
+
+    async fn exceed_the_concurrency_limit() {
         let reviewer = Reviewer::new(Arc::new(Compiler::new("/bin/false".into(), None)));
         let time_limit = Duration::from_secs(3600);
         let mut checks: Vec<_> =

@@ -1,18 +1,14 @@
 //! Tests of the webhook over real TLS, with requests as an API server sends them.
 
-use std::{
-    io::Write as _,
-    process::{Command, Stdio},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use jiff::Timestamp;
 use operator::{
-    controllers::ruleset::{CHILD_ARGUMENT, Compiler},
+    controllers::ruleset::{CHECK_OPERATION, Compiler},
     webhook::{Reviewer, Server, TlsConfigSender, issue, serve},
 };
+use scanner::compiler::{self, Limits};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -196,26 +192,29 @@ async fn rules_are_checked_with_the_engine_of_the_spec() {
     assert!(message(&response).contains("spec.sources[0] (web.yar), line 1"), "{response}");
 }
 
-#[test]
-fn compiler_respects_its_memory_limit() {
+/// A part of the compiler's response.
+#[derive(Debug, serde::Deserialize)]
+struct Report {
+    problems: Vec<rules::Problem>,
+}
+
+#[tokio::test]
+async fn compiler_respects_its_memory_limit() {
     let rule =
         |number: u32| format!("rule r{number} {{ strings: $a = \"text {number:06}\" xor wide ascii condition: $a }}\n");
     let rules: String = (0..1500).map(rule).collect();
-    let compile = |mebibytes: &str| {
-        let mut compiler = Command::new(env!("CARGO_BIN_EXE_operator"));
-        compiler.args([CHILD_ARGUMENT, "compile", mebibytes]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut compiler = compiler.stderr(Stdio::null()).spawn().unwrap();
-        let request = json!({
-            "sources": [{ "namespace": "web", "text": rules }],
-            "options": { "variables": [], "skip_invalid": false, "engine": "libyara", "conventions": "dragnet" },
-        });
-        let request = request.to_string();
-        compiler.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();
-        let output = compiler.wait_with_output().unwrap();
-        output.status.success().then(|| serde_json::from_slice::<Value>(&output.stdout).unwrap())
+    let request = json!([
+        [{ "namespace": "web", "text": rules }],
+        { "variables": [], "skip_invalid": false, "engine": "libyara", "conventions": "dragnet" },
+    ]);
+    let compile = |mebibytes: u64| {
+        let limits = Limits { memory_bytes: mebibytes << 20, ..Limits::new(Duration::from_secs(120)) };
+        let program = Path::new(env!("CARGO_BIN_EXE_operator"));
+        compiler::call_cancellable::<_, Report>(program, CHECK_OPERATION, request.clone(), limits)
     };
-    assert_eq!(compile("4096").unwrap()["problems"], json!([]));
-    assert_eq!(compile("48"), None, "only the child process should fail");
+    assert_eq!(compile(4096).await.unwrap().problems, []);
+    let error = compile(48).await.unwrap_err();
+    assert!(error.is_crash(), "{error}");
 }
 
 #[tokio::test]

@@ -93,15 +93,15 @@ fn check_skipping_invalid(
     definitions: &[Definition],
     damage: &mut Damage,
 ) -> Result<Vec<LoadedSource>, String> {
-    let (loaded, mut errors) = loader.valid_sources().map_err(describe_load_error)?;
-    let mut sources = Vec::new();
-    for (source, skipped) in loaded.iter().zip(engine::skip_invalid(engine, &loaded, definitions)) {
-        sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
-        skipped.dropped.iter().for_each(|dropped| damage.add(source, dropped));
-        errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
+    let (loaded, load_errors) = loader.valid_sources().map_err(describe_load_error)?;
+    let skipped = engine::skip_invalid(engine, &loaded, definitions);
+    for (source, skipped) in loaded.iter().zip(&skipped) {
+        for dropped in &skipped.dropped {
+            damage.add(source, dropped);
+        }
     }
-    let is_empty = sources.iter().all(|source| source.rules().next().is_none());
-    if is_empty && !errors.is_empty() { Err(describe_errors(&errors)) } else { Ok(sources) }
+    rules::keep_valid(&loaded, &skipped, load_errors, |file| loader.relative(file))
+        .map_err(|errors| describe_errors(&errors))
 }
 
 fn describe_load_error(error: LoadError) -> String {

@@ -5,6 +5,7 @@
 use std::{
     io::{self, BufReader, BufWriter, PipeReader, PipeWriter, Read as _, Write},
     os::unix::process::ExitStatusExt as _,
+    path::Path,
     sync::mpsc::{RecvTimeoutError, sync_channel},
     thread,
     time::Duration,
@@ -12,15 +13,12 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Error, Limits, SUBCOMMAND};
-use crate::child::{Child, THIS_PROGRAM};
+use super::{Error, Limits, MAX_RESPONSE_BYTES, SUBCOMMAND};
+use crate::child::{Child, KillSwitch, THIS_PROGRAM};
 
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
 /// Capacity of each pipe. It holds several buffers, so that the writer need not wait for every read.
 const PIPE_BYTES: usize = 4 * BUFFER_BYTES;
-/// Maximum size of a compiler process's response. This is enough for millions of errors, and limits the output of a
-/// compromised compiler.
-const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 /// The result of an operation, or the reason why the process could not enter its sandbox.
 pub(super) type Response<A> = Result<A, String>;
@@ -30,7 +28,7 @@ pub(crate) struct Process {
     child: KillOnDrop,
     input: PipeWriter,
     output: PipeReader,
-    time_limit: Option<Duration>,
+    limits: Option<Limits>,
     /// Whether the process is reaped in the background. Only a server lives long enough for that.
     was_spare: bool,
 }
@@ -44,34 +42,48 @@ impl Drop for KillOnDrop {
     }
 }
 
+/// Kills a process when dropped, also while another thread is blocked in [`Process::call`].
+pub(super) struct CancelOnDrop(KillSwitch);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.kill();
+    }
+}
+
 impl Process {
     /// Starts a process without waiting for it to load. The kernel kills it when the calling thread exits.
     pub(crate) fn start(operation: &str, limits: Option<Limits>) -> Result<Self, Error> {
+        Self::start_program(THIS_PROGRAM.as_ref(), operation, limits)
+    }
+
+    /// Like [`Self::start`], but runs `program` instead of this program.
+    pub(super) fn start_program(program: &Path, operation: &str, limits: Option<Limits>) -> Result<Self, Error> {
         let mut arguments = vec![SUBCOMMAND.to_owned(), operation.to_owned()];
         arguments.extend(limits.map(|limits| limits.memory_bytes.to_string()));
         let ((child_input, input), (output, child_output)) = (pipe()?, pipe()?);
         let stdio = [Some(child_input.into()), Some(child_output.into()), None];
-        let child = Child::spawn(THIS_PROGRAM.as_ref(), "dragnet", &arguments, stdio).map_err(Error::Start)?;
-        Ok(Self {
-            child: KillOnDrop(child),
-            input,
-            output,
-            time_limit: limits.map(|limits| limits.time),
-            was_spare: false,
-        })
+        let child = Child::spawn(program, "dragnet", &arguments, stdio).map_err(Error::Start)?;
+        Ok(Self { child: KillOnDrop(child), input, output, limits, was_spare: false })
+    }
+
+    pub(super) fn cancel_on_drop(&self) -> CancelOnDrop {
+        CancelOnDrop(self.child.0.kill_switch())
     }
 
     /// Sends a spare process the arguments that it was started without. Returns `None` if it has exited.
     pub(super) fn assign(mut self, operation: &str, limits: Limits) -> Option<Self> {
         let line = format!("{operation} {}\n", limits.memory_bytes);
         self.input.write_all(line.as_bytes()).ok()?;
-        Some(Self { time_limit: Some(limits.time), was_spare: true, ..self })
+        Some(Self { limits: Some(limits), was_spare: true, ..self })
     }
 
     /// Sends `request`, and blocks until the process has responded. Then ends the process. The time limit starts now.
     pub(crate) fn call<Q: Serialize, A: DeserializeOwned>(self, request: &Q) -> Result<A, Error> {
-        let Self { mut child, input, output, time_limit, was_spare } = self;
-        let exchange = || (send(input, request), receive::<A>(output));
+        let Self { mut child, input, output, limits, was_spare } = self;
+        let time_limit = limits.map(|limits| limits.time);
+        let max_bytes = limits.map_or(MAX_RESPONSE_BYTES, |limits| limits.response_bytes);
+        let exchange = || (send(input, request), receive::<A>(output, max_bytes));
         let (sent, response) = with_timeout(&mut child.0, time_limit, exchange)?;
         let invalid = match response {
             Ok(response) => {
@@ -84,6 +96,9 @@ impl Process {
             }
             Err(error) => error,
         };
+        // The time limit no longer applies, so a process that closed its output and kept running must not be awaited.
+        // One that is exiting keeps its status.
+        child.0.kill();
         let status = child.0.wait().map_err(Error::Io)?;
         // A failed write means that the process has exited. Its status has the reason.
         match sent {
@@ -113,8 +128,8 @@ pub(super) fn send(pipe: impl Write, message: &impl Serialize) -> Result<(), Err
 }
 
 /// Decodes a response. If it is invalid, reads the output to its end, so that the process can exit.
-fn receive<A: DeserializeOwned>(output: PipeReader) -> Result<Response<A>, Error> {
-    let mut output = BufReader::with_capacity(BUFFER_BYTES, output.take(MAX_RESPONSE_BYTES));
+fn receive<A: DeserializeOwned>(output: PipeReader, max_bytes: u64) -> Result<Response<A>, Error> {
+    let mut output = BufReader::with_capacity(BUFFER_BYTES, output.take(max_bytes));
     let response: Result<Response<A>, _> = rmp_serde::from_read(&mut output);
     if response.is_err() {
         io::copy(&mut output, &mut io::sink()).map_err(Error::Io)?;
@@ -148,7 +163,7 @@ mod tests {
     fn transfer<A: DeserializeOwned>(message: Response<Vec<String>>) -> Result<Response<A>, Error> {
         let (reader, writer) = pipe().unwrap();
         let sender = thread::spawn(move || send(writer, &message));
-        let received = receive(reader);
+        let received = receive(reader, MAX_RESPONSE_BYTES);
         sender.join().unwrap().unwrap();
         received
     }

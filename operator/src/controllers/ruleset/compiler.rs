@@ -9,20 +9,13 @@
 //! A child is sandboxed like a scanner and cannot open files, such as the operator's token. If the sandbox is
 //! unavailable, no rules are compiled.
 
-use std::{
-    collections::BTreeMap,
-    io::{Read as _, Write as _, stdin, stdout},
-    path::PathBuf,
-    process::{ExitCode, Stdio},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 
-use clap::ValueEnum;
 use rules::{Definition, Dropped, LoadedSource, Problem, Severity};
-use serde::{Deserialize, Serialize};
+use scanner::compiler::{self, Limits};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use telemetry::exit;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    process::Command,
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
@@ -33,9 +26,10 @@ use super::{
     options::CompileOptions,
 };
 
-/// Operator subcommand that runs the compiler child process. Its arguments are the [`Task`] and the memory limit in
-/// MiB.
-pub const CHILD_ARGUMENT: &str = "check-rules";
+/// The operation of a compiler process that checks whether the rules compile.
+pub const CHECK_OPERATION: &str = "operator-check";
+/// The operation of a compiler process that splits the sources into rules that can run separately.
+const SPLIT_OPERATION: &str = "operator-split";
 /// Timeout of a compiler child process. Compiling 10,000 rules takes only seconds.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent compiler processes. Each uses up to two cores, and several hundred MB for very large
@@ -43,25 +37,12 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_CHILDREN: u32 = 2;
 /// Part of the container's memory that is reserved for the operator itself.
 const RESERVED_MIB: u64 = 128;
-/// Maximum size of a compiler process's output: the gRPC message limit minus 64 KiB for the message's other fields.
-/// Even the largest valid rulesets fit.
-const MAX_OUTPUT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (64 << 10);
+/// Maximum size of an artifact as JSON: the gRPC message limit minus 64 KiB for the message's other fields. Even the
+/// largest valid rulesets fit.
+const MAX_ARTIFACT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (64 << 10);
 /// Maximum time that a reconcile waits for another compilation in the same namespace. The reconcile is then requeued,
 /// so that it does not hold up other namespaces.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Exit code of a compiler process that rejected the rules. The process writes the reason to stdout.
-const EXIT_REJECTED: u8 = 3;
-/// Exit code of a compiler process that could not be sandboxed. The process writes the reason to stdout.
-const EXIT_NO_SANDBOX: u8 = 4;
-
-/// The task that a compiler child process performs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Task {
-    /// Check whether the rules compile
-    Compile,
-    /// Split the sources into rules that can run separately
-    Split,
-}
 
 /// The compiler's result. If `problems` is not empty, the rules must not be used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,21 +70,14 @@ impl CompileReport {
 }
 
 /// The input of a compiler child process.
-#[derive(Debug, Serialize, Deserialize)]
-struct Request<S> {
-    sources: S,
-    options: CompileOptions,
-}
+type Request = (Vec<RulesetSource>, CompileOptions);
 
 /// A failure to get a result from the compiler.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("failed to start the rule compiler")]
-    Start(#[source] std::io::Error),
-    #[error("failed to communicate with the rule compiler")]
-    Io(#[source] std::io::Error),
-    #[error("the compiler sent an invalid response")]
-    InvalidResponse(#[source] serde_json::Error),
+    /// The compiler could not be started, or its response could not be read.
+    #[error(transparent)]
+    Process(compiler::Error),
     /// The compiler crashed, most likely because of these rules.
     #[error("the compiler crashed on these rules ({status}){}", memory_hint(*.memory_mib))]
     Crashed { status: String, memory_mib: Option<u64> },
@@ -116,6 +90,17 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Converts the failure of a process that had `memory_mib` of memory.
+    fn from_process(error: compiler::Error, memory_mib: Option<u64>) -> Self {
+        use compiler::Error::{Crashed, Decode, Encode, Io, Refused, Start, TimedOut};
+        match error {
+            Crashed { status } => Self::Crashed { status, memory_mib },
+            Refused { reason } => Self::NoSandbox { cause: reason },
+            TimedOut { limit } => Self::Timeout { after: limit },
+            Start(_) | Io(_) | Encode(_) | Decode(_) => Self::Process(error),
+        }
+    }
+
     /// Returns whether the compiler crashed.
     pub(crate) fn is_crash(&self) -> bool {
         matches!(self, Self::Crashed { .. })
@@ -125,7 +110,7 @@ impl Error {
     pub(crate) fn is_caused_by_rules(&self) -> bool {
         match self {
             Self::Crashed { .. } | Self::Rejected { .. } | Self::Timeout { .. } => true,
-            Self::Start(_) | Self::Io(_) | Self::InvalidResponse(_) | Self::NoSandbox { .. } => false,
+            Self::Process(_) | Self::NoSandbox { .. } => false,
         }
     }
 }
@@ -159,8 +144,8 @@ pub struct Compiler {
 }
 
 impl Compiler {
-    /// Creates a compiler that runs `program`, the operator's own executable, with [`CHILD_ARGUMENT`]. `container_mib`
-    /// is the container's memory limit.
+    /// Creates a compiler that runs `program`, the operator's own executable, which calls [`run_if_child`].
+    /// `container_mib` is the container's memory limit.
     pub fn new(program: PathBuf, container_mib: Option<u64>) -> Self {
         let memory_mib = container_mib.map(|all| all.saturating_sub(RESERVED_MIB).max(RESERVED_MIB));
         Self {
@@ -182,11 +167,11 @@ impl Compiler {
         sources: &[RulesetSource],
         options: &CompileOptions,
     ) -> Result<CompileReport, Error> {
-        let output = self.run(Task::Compile, sources, options).await?;
-        serde_json::from_slice(&output.bytes).map_err(Error::InvalidResponse)
+        let (report, _permits) = self.run(CHECK_OPERATION, sources, options).await?;
+        Ok(report)
     }
 
-    /// Checks the rules with a timeout that includes the wait for other checks.
+    /// Checks the rules with a timeout that includes the wait for other checks and the retry.
     pub(crate) async fn check_with_timeout(
         &self,
         time_limit: Duration,
@@ -198,16 +183,22 @@ impl Compiler {
 
     /// Returns the ruleset artifact as JSON. The sources must compile; see [`remove_dropped`].
     pub(crate) async fn split(&self, sources: &[RulesetSource], options: &CompileOptions) -> Result<Output<'_>, Error> {
-        self.run(Task::Split, sources, options).await
+        let (json, permits) = self.run::<Result<String, String>>(SPLIT_OPERATION, sources, options).await?;
+        let json = json.map_err(|cause| Error::Rejected { cause })?;
+        Ok(Output { bytes: json.into_bytes(), _permits: permits })
     }
 
-    async fn run(&self, task: Task, sources: &[RulesetSource], options: &CompileOptions) -> Result<Output<'_>, Error> {
-        let request = Request { sources, options: options.clone() };
-        let request = serde_json::to_vec(&request).expect("strings always serialize to JSON");
+    /// Runs `operation` with one share of the memory, and again with all of it if the process crashes.
+    async fn run<A: DeserializeOwned + Send + 'static>(
+        &self,
+        operation: &str,
+        sources: &[RulesetSource],
+        options: &CompileOptions,
+    ) -> Result<(A, SemaphorePermit<'_>), Error> {
         let shared = self.memory_mib.map(|all| all / u64::from(MAX_CHILDREN));
-        match self.run_limited(1, task, &request, shared).await {
+        match self.run_limited(1, shared, operation, sources, options).await {
             Err(Error::Crashed { .. }) if self.memory_mib.is_some() => {
-                self.run_limited(MAX_CHILDREN, task, &request, self.memory_mib).await
+                self.run_limited(MAX_CHILDREN, self.memory_mib, operation, sources, options).await
             }
             result => result,
         }
@@ -215,104 +206,71 @@ impl Compiler {
 
     /// Runs one compiler child process. Time spent waiting for other rulesets' compilations does not count towards the
     /// timeout.
-    async fn run_limited(
+    ///
+    /// Dropping the future returns the permits, so it must also kill the process whose memory they stand for.
+    async fn run_limited<A: DeserializeOwned + Send + 'static>(
         &self,
         permits: u32,
-        task: Task,
-        request: &[u8],
         memory_mib: Option<u64>,
-    ) -> Result<Output<'_>, Error> {
+        operation: &str,
+        sources: &[RulesetSource],
+        options: &CompileOptions,
+    ) -> Result<(A, SemaphorePermit<'_>), Error> {
         let permits = self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
-        let result = timeout(COMPILE_TIMEOUT, self.child(task, request, memory_mib)).await;
-        let bytes = result.unwrap_or(Err(Error::Timeout { after: COMPILE_TIMEOUT }))?;
-        Ok(Output { bytes, _permits: permits })
-    }
-
-    async fn child(&self, task: Task, request: &[u8], memory_mib: Option<u64>) -> Result<Vec<u8>, Error> {
-        let task = task.to_possible_value().expect("no task is hidden");
-        let mut child = Command::new(&self.program)
-            .args([CHILD_ARGUMENT, task.get_name()])
-            .args(memory_mib.map(|mib| mib.to_string()))
-            .env_clear()
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(Error::Start)?;
-        let mut to_child = child.stdin.take().expect("stdin was piped");
-        let from_child = child.stdout.take().expect("stdout was piped");
-        let mut output = Vec::new();
-        // If the child dies early, its exit status is more useful than the broken pipe.
-        let send = async {
-            let _ = to_child.write_all(request).await;
-            drop(to_child);
+        let limits = Limits {
+            time: COMPILE_TIMEOUT,
+            memory_bytes: memory_mib.map_or(u64::MAX, |mib| mib << 20),
+            // `split` reports an oversized artifact itself. This limit also holds for a compromised process.
+            response_bytes: protocol::MAX_MESSAGE_BYTES as u64,
         };
-        let received = async { from_child.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut output).await };
-        let ((), received) = tokio::join!(send, received);
-        let status = child.wait().await.map_err(Error::Io)?;
-        if received.map_err(Error::Io)? > MAX_OUTPUT_BYTES {
-            let cause = "the split rules exceed the Orchestrator's size limit; divide them among several YaraRulesets";
-            return Err(Error::Rejected { cause: cause.to_owned() });
-        }
-        match status.code() {
-            Some(0) => Ok(output),
-            Some(code) if code == i32::from(EXIT_REJECTED) => {
-                Err(Error::Rejected { cause: String::from_utf8_lossy(&output).into_owned() })
-            }
-            Some(code) if code == i32::from(EXIT_NO_SANDBOX) => {
-                Err(Error::NoSandbox { cause: String::from_utf8_lossy(&output).into_owned() })
-            }
-            _ => Err(Error::Crashed { status: status.to_string(), memory_mib }),
+        let request: Request = (sources.to_vec(), options.clone());
+        match compiler::call_cancellable(&self.program, operation, request, limits).await {
+            Ok(response) => Ok((response, permits)),
+            Err(error) => Err(Error::from_process(error, memory_mib)),
         }
     }
 }
 
-/// Runs the child: reads the sources as JSON from stdin, and writes the result as JSON to stdout.
-pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
-    if let Err(error) = scanner::compiler::enter_sandbox(memory_mib.map_or(u64::MAX, |mib| mib << 20)) {
-        let _ = stdout().write_all(error.to_string().as_bytes());
-        return ExitCode::from(EXIT_NO_SANDBOX);
-    }
-    let mut request = Vec::new();
-    if stdin().read_to_end(&mut request).is_err() {
-        return ExitCode::FAILURE;
-    }
-    let Ok(parsed) = serde_json::from_slice::<Request<Vec<RulesetSource>>>(&request) else { return ExitCode::FAILURE };
-    drop(request);
-    let Request { sources, options } = parsed;
-    let Ok(definitions) = options.definitions() else { return ExitCode::FAILURE };
-    let (code, output) = match task {
-        Task::Compile => {
-            let report = compile(options.engine, options.conventions, sources, &definitions, options.skip_invalid);
-            // Detect out-of-memory errors. libyara reports them as errors in the rules, but a retry with more memory
-            // may succeed.
-            let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
-            if report.problems.iter().chain(&report.skipped).any(is_out_of_memory) {
-                return ExitCode::FAILURE;
-            }
-            (0, serde_json::to_vec(&report).expect("strings and numbers always serialize to JSON"))
-        }
-        Task::Split => split(options.engine, options.conventions, sources, &definitions),
-    };
-    match stdout().write_all(&output) {
-        Ok(()) => ExitCode::from(code),
-        Err(_) => ExitCode::FAILURE,
-    }
+/// Runs this process as a child of [`Compiler`] if it was started as one. Otherwise returns `None`.
+pub fn run_if_child() -> Option<ExitCode> {
+    compiler::serve_if_child(CHECK_OPERATION, serve_check)
+        .or_else(|| compiler::serve_if_child(SPLIT_OPERATION, serve_split))
 }
 
+fn serve_check((sources, options): Request) -> CompileReport {
+    let definitions = options.definitions().expect("`from_spec` has checked the variables");
+    let report = compile(options.engine, options.conventions, sources, &definitions, options.skip_invalid);
+    // libyara reports a lack of memory as an error in the rules. Crash instead, so that the operator retries with more
+    // memory, and does not reject or skip a valid rule.
+    let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
+    if report.problems.iter().chain(&report.skipped).any(is_out_of_memory) {
+        exit::now(exit::FAILURE);
+    }
+    report
+}
+
+fn serve_split((sources, options): Request) -> Result<String, String> {
+    let definitions = options.definitions().expect("`from_spec` has checked the variables");
+    split(options.engine, options.conventions, sources, &definitions, MAX_ARTIFACT_BYTES)
+}
+
+/// Returns the artifact as JSON of at most `max_bytes`, or the reason why the Orchestrator would reject it.
 fn split(
     engine: Engine,
     conventions: Conventions,
     mut sources: Vec<RulesetSource>,
     definitions: &[Definition],
-) -> (u8, Vec<u8>) {
+    max_bytes: usize,
+) -> Result<String, String> {
     rules::substitute_variables(&mut sources, definitions);
     let artifact = rules::with_conventions(rules::split_for(engine, sources), conventions);
-    match artifact.validate() {
-        Ok(()) => (0, serde_json::to_vec(&artifact).expect("strings and numbers always serialize to JSON")),
-        Err(error) => (EXIT_REJECTED, error.to_string().into_bytes()),
+    artifact.validate().map_err(|error| error.to_string())?;
+    let json = serde_json::to_string(&artifact).expect("strings and numbers always serialize to JSON");
+    if json.len() > max_bytes {
+        let cause = "the split rules exceed the Orchestrator's size limit; divide them among several YaraRulesets";
+        return Err(cause.to_owned());
     }
+    Ok(json)
 }
 
 fn compile(
@@ -325,12 +283,15 @@ fn compile(
     let loaded: Vec<_> = sources.iter().map(LoadedSource::from_source).collect();
     let skipped = if skip_invalid { engine::skip_invalid(engine, &loaded, definitions) } else { Vec::new() };
     let mut dropped = BTreeMap::new();
-    let found = if loaded.iter().zip(&skipped).any(|(source, skipped)| skipped.keeps_any_rule(source)) {
+    // The remaining text is not kept. A push reads the sources again, so the digest must come from `remove_dropped`.
+    let can_skip = skip_invalid && rules::keep_valid(&loaded, &skipped, Vec::new(), str::to_owned).is_ok();
+    let found = if can_skip {
         let (parts, warnings): (Vec<_>, Vec<_>) = skipped.into_iter().map(|it| (it.dropped, it.warnings)).unzip();
         let namespaces = sources.iter().map(|source| source.namespace.clone());
         dropped.extend(namespaces.zip(parts).filter(|(_, parts)| !parts.is_empty()));
         warnings
     } else {
+        // If no rule is left, the errors are those of a ruleset without `skipInvalid`.
         engine::check_each(engine, &loaded, definitions)
     };
     drop(loaded);
@@ -433,8 +394,8 @@ mod tests {
     fn changing_the_engine_changes_the_digest_of_the_pushed_rules() {
         let sources = vec![source("rule a { condition: filesize > 3 }")];
         let digests = Engine::ALL.map(|engine| {
-            let pushed: RulesetArtifact =
-                serde_json::from_slice(&split(engine, Conventions::Thor, sources.clone(), &[]).1).unwrap();
+            let json = split(engine, Conventions::Thor, sources.clone(), &[], MAX_ARTIFACT_BYTES).unwrap();
+            let pushed: RulesetArtifact = serde_json::from_str(&json).unwrap();
             let report = compile(engine, Conventions::Thor, sources.clone(), &[], false);
             assert_eq!((pushed.engine, Some(pushed.digest())), (engine, report.digest));
             pushed.digest()
@@ -484,14 +445,20 @@ mod tests {
         assert_eq!((report.digest, pushed.digest()), (Some(expected), expected));
     }
 
-    #[tokio::test]
-    async fn oversized_output_is_rejected() {
-        // `yes` writes endless output, whatever its arguments.
-        let rejected = Compiler::new("/usr/bin/yes".into(), None)
-            .split(&[source("x")], &CompileOptions::default())
-            .await
-            .unwrap_err();
-        assert!(matches!(rejected, Error::Rejected { .. }) && rejected.is_caused_by_rules(), "{rejected}");
+    #[test]
+    fn oversized_artifact_is_rejected() {
+        let sources = vec![source("rule a { condition: true }")];
+        let split_within = |max_bytes| split(Engine::Libyara, Conventions::Dragnet, sources.clone(), &[], max_bytes);
+        let bytes = split_within(usize::MAX).unwrap().len();
+        assert_eq!(split_within(bytes).unwrap().len(), bytes);
+        assert!(split_within(bytes - 1).unwrap_err().contains("divide them among several YaraRulesets"));
+    }
+
+    #[test]
+    fn missing_sandbox_is_not_blamed_on_the_rules() {
+        let error = Error::from_process(compiler::Error::Refused { reason: "no seccomp".to_owned() }, None);
+        assert_eq!(error.to_string(), "rules cannot be compiled without the sandbox: no seccomp");
+        assert!(!error.is_caused_by_rules());
     }
 
     #[tokio::test]
@@ -509,6 +476,9 @@ mod tests {
             .check(&[source("x")], &CompileOptions::default())
             .await
             .unwrap_err();
-        assert!(matches!(missing, Error::Start(_)) && !missing.is_caused_by_rules(), "{missing}");
+        assert!(
+            matches!(missing, Error::Process(compiler::Error::Start(_))) && !missing.is_caused_by_rules(),
+            "{missing}"
+        );
     }
 }

@@ -22,7 +22,7 @@ pub(crate) mod status;
 pub(crate) mod webhook_probe;
 
 pub(crate) use compile_cache::CompileCache;
-pub use compiler::{CHILD_ARGUMENT, Compiler, Task, child};
+pub use compiler::{CHECK_OPERATION, Compiler, run_if_child};
 pub(crate) use controller::{Shared, run};
 pub(crate) use feed::{SentFeeds, is_below};
 pub(crate) use options::CompileOptions;

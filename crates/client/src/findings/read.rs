@@ -1,12 +1,12 @@
 //! Reads findings. The leader lists the committed objects, and this module fetches and decodes them.
 
-use std::{collections::BTreeSet, fmt, ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, fmt, ops::ControlFlow, str::FromStr, sync::Arc};
 
 use findings::{Finding, FindingId, HostPatterns, Matcher, Presence};
 use protocol::v1;
 use types::{Digest, Name, Timestamp, lifecycle::EndReason};
 
-use super::{Glob, Interest, ObjectReader, Outlines, Pass, SkippedObjects};
+use super::{Interest, ObjectReader, Outlines, Pass, SkippedObjects};
 use crate::{Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
@@ -32,6 +32,28 @@ pub struct Filter {
     /// A cache that spares fetching the objects in which nothing is selected. The fetched objects are added to it.
     pub outlines: Option<Arc<dyn Outlines>>,
     pub interest: Option<Arc<dyn Interest>>,
+}
+
+/// A pattern of rule names; see [`types::matches_pattern`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Glob(String);
+
+impl FromStr for Glob {
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl Glob {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        types::matches_pattern(self.0.as_bytes(), name.as_bytes())
+    }
 }
 
 /// The result of applying a [`Filter`] to one finding.

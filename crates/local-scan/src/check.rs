@@ -23,10 +23,14 @@ impl Options<'_> {
 
     fn settings(&self) -> CompilerSettings<'_> {
         let Self { variables, patterns_per_rule, strict_escape } = self;
-        let identity = (engine::engine_version(), engine::module_names(), patterns_per_rule, strict_escape);
+        let patterns_per_rule = patterns_per_rule.map_or_else(|| "default".to_owned(), |limit| limit.to_string());
+        let escapes = if *strict_escape { "strict" } else { "lenient" };
+        let mut identity = vec![engine::engine_version(), patterns_per_rule.as_str(), escapes];
+        identity.extend(engine::module_names());
         CompilerSettings {
-            identity: Digest::of(format!("{identity:?}").as_bytes()),
-            variables: variables.iter().map(|(name, value)| (name.as_str(), format!("{value:?}"))).collect(),
+            identity: Digest::of_parts(identity.into_iter().map(str::as_bytes)),
+            // Variables are not part of the identity, so that a new value invalidates only the rules that use it.
+            variables: variables.iter().map(|(name, value)| (name.as_str(), encode_variable(value))).collect(),
         }
     }
 
@@ -101,8 +105,24 @@ fn cache_valid<'a>(
 /// Returns a digest of everything other than a source that affects YARA-X's results for it.
 fn yara_x_identity(definitions: &[Definition]) -> Digest {
     // Dragnet's own version selects the modules and the wording of the warnings.
-    let versions = (engine::version_of(Engine::YaraX), env!("CARGO_PKG_VERSION"));
-    Digest::of(format!("{:?}", (Engine::YaraX, versions, engine::variables(definitions))).as_bytes())
+    let mut parts = vec![Engine::YaraX.name(), engine::version_of(Engine::YaraX), env!("CARGO_PKG_VERSION")];
+    let variables = engine::variables(definitions);
+    let values: Vec<_> = variables.iter().map(|(_, value)| encode_variable(value)).collect();
+    for ((name, _), value) in variables.iter().zip(&values) {
+        parts.extend([name.as_str(), value.as_str()]);
+    }
+    Digest::of_parts(parts.into_iter().map(str::as_bytes))
+}
+
+/// Encodes the type and the value of a variable for a cache key.
+fn encode_variable(variable: &Variable) -> String {
+    match variable {
+        Variable::Integer(number) => format!("integer {number}"),
+        Variable::Float(number) => format!("float {number}"),
+        Variable::Boolean(value) => format!("boolean {value}"),
+        // The text need not be UTF-8, and a lossy conversion would give different values the same key.
+        Variable::Text(text) => format!("text {}", text.as_bytes().escape_ascii()),
+    }
 }
 
 /// Fills in missing results by calling `compile` with the sources that have no result yet.
@@ -136,4 +156,51 @@ fn warnings_as_problems(
     let checked = analyzer.check_and_lint(&texts, &options.settings(), |excerpts| options.warnings(excerpts));
     let checked = sources.iter().zip(checked);
     checked.map(|(source, (warnings, lints))| Some(engine::describe_warnings(source, &warnings?, lints))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_option_changes_the_identity() {
+        let plain = Options { variables: &[], patterns_per_rule: None, strict_escape: false };
+        let all = [
+            plain,
+            Options { patterns_per_rule: Some(0), ..plain },
+            Options { patterns_per_rule: Some(1), ..plain },
+            Options { strict_escape: true, ..plain },
+        ];
+        let identities = BTreeSet::from(all.map(|options| options.settings().identity));
+        assert_eq!(identities.len(), all.len());
+    }
+
+    #[test]
+    fn variable_is_encoded_with_its_type_and_value() {
+        for (value, expected) in [
+            (Variable::Integer(1), "integer 1"),
+            (Variable::Float(1.0), "float 1"),
+            (Variable::Float(-0.25), "float -0.25"),
+            (Variable::Boolean(true), "boolean true"),
+            (Variable::Text(c"1".to_owned()), "text 1"),
+            (Variable::Text(c"\xff".to_owned()), r"text \xff"),
+            (Variable::Text(cr"\xff".to_owned()), r"text \\xff"),
+        ] {
+            let variables = [("level".to_owned(), value)];
+            let options = Options { variables: &variables, patterns_per_rule: None, strict_escape: false };
+            assert_eq!(options.settings().variables["level"], expected);
+        }
+    }
+
+    #[test]
+    fn each_definition_changes_the_identity_of_yara_x() {
+        let all = ["", "a=1", "a=2", "b=1", "a=1.0", "a=true", "a=x", "a=1 b=1"];
+        let identities = BTreeSet::from(all.map(|texts| {
+            let definitions: Vec<Definition> = texts.split_whitespace().map(|text| text.parse().unwrap()).collect();
+            yara_x_identity(&definitions)
+        }));
+        assert_eq!(identities.len(), all.len());
+    }
 }

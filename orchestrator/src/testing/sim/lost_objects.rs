@@ -279,7 +279,7 @@ impl Contents {
             append.gone.push(v1::SegmentFiles { ordinal: segment.0, files });
         }
         for files in new.into_iter().collect::<Vec<_>>().chunks(FILES_PER_SEGMENT) {
-            let manifest = Digest::of(format!("{lease} {files:?}").as_bytes());
+            let manifest = Digest::of(&rmp_serde::to_vec(&(lease, files)).unwrap());
             self.objects.insert(keys::manifest(&manifest), files.to_vec());
             let (manifest, files) = (manifest.as_bytes().to_vec(), u32::try_from(files.len()).unwrap());
             append.segments.push(v1::Segment { ordinal: 0, manifest, files, bytes: files.into() });

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use auth::identity::Identity;
 use authoring::catalog::FindingCounts;
 use client::{
     Cluster,
@@ -112,7 +113,7 @@ struct Listing {
     retry: Timer,
     /// A timer for each user who recently read findings. Until it expires, that user's further reads add no audit
     /// records.
-    readers: HashMap<String, Timer>,
+    readers: HashMap<Identity, Timer>,
 }
 
 /// A summary of the cluster's state, compared between polls to detect new results. It changes whenever a findings
@@ -186,17 +187,17 @@ impl TenantCache {
     /// indexer and the active hunts.
     pub(super) async fn refresh(&self, scope: &Scope) -> Result<(Arc<Indexer>, Arc<[v1::Hunt]>), ApiError> {
         let listing = &mut *self.listing.lock().await;
-        let reader = format!("{:?}", scope.identity());
+        let reader = scope.identity();
         let has_listed = listing.check.is_due() && self.check(scope, listing).await?;
         let indexer = listing.indexer.clone().expect("the first check opens the index");
-        if listing.readers.get(&reader).is_none_or(Timer::is_due) {
+        if listing.readers.get(reader).is_none_or(Timer::is_due) {
             // Make a listing request only so that the leader audits this user's read. The leader writes the audit
             // record before it responds, so the response can be dropped.
             if !has_listed {
                 findings::Listing::with_kept(scope.cluster(), indexer.index.cursor()).await?;
             }
             listing.readers.retain(|_, timer| !timer.is_due());
-            listing.readers.insert(reader, Timer::after(SLOW_INTERVAL));
+            listing.readers.insert(reader.clone(), Timer::after(SLOW_INTERVAL));
         }
 
         listing.task.try_join_next().transpose()?;

@@ -62,7 +62,9 @@ fn count<T>(items: &[T]) -> u32 {
 impl Contents {
     /// Writes a manifest in which every file is 1 byte long.
     pub(super) fn write_manifest(&mut self, lease: LeaseId, files: Vec<File>) -> v1::Segment {
-        let (manifest, count) = (Digest::of(format!("{lease} {files:?}").as_bytes()), count(&files));
+        let listed: Vec<_> = files.iter().map(|File { key, version }| (key, version)).collect();
+        let manifest = Digest::of(&rmp_serde::to_vec(&(lease, listed)).unwrap());
+        let count = count(&files);
         self.manifests.insert(manifest, files);
         v1::Segment { ordinal: 0, manifest: manifest.as_bytes().to_vec(), files: count, bytes: count.into() }
     }

@@ -5,42 +5,24 @@ use std::{collections::BTreeSet, env, fs, path::PathBuf};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let services = [
-        "worker",
-        "scan",
-        "cluster",
-        "raft",
-        "tables",
-        "on_demand",
-        "files",
-        "retention",
-        "receipts",
-        "storage",
-        "approvals",
-        "batch",
-        "cell",
-        "site",
-        "triage",
-        "tokens",
-        "users",
-        "rules",
-        "alerts",
-        "feeds",
-        "discovery",
-        "search",
-        "policy",
-        "reports",
-        "queries",
-    ]
-    .map(|name| format!("proto/dragnet/v1/{name}.proto"));
-    let descriptors = protox::compile(services, ["proto"])?;
+    let mut files = Vec::new();
+    for entry in fs::read_dir("proto/dragnet/v1")? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "proto") {
+            files.push(path);
+        }
+    }
+    // The order of a directory's entries must not affect the generated code.
+    files.sort();
+    let descriptors = protox::compile(files, ["proto"])?;
     let methods = descriptors.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
     let unary_methods = methods.clone().filter(|rpc| !rpc.client_streaming() && !rpc.server_streaming()).count();
     let messages = methods.flat_map(|rpc| [rpc.input_type(), rpc.output_type()]);
     let messages: BTreeSet<&str> = messages.map(|name| name.trim_start_matches(".dragnet.v1.")).collect();
     let out_dir = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out_dir.join("rpc_messages.rs"), format!("impl_rpc_message!({});", Vec::from_iter(messages).join(" ")))?;
-    fs::write(out_dir.join("schema.rs"), schema(&DescriptorPool::from_file_descriptor_set(descriptors.clone())?))?;
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
+    fs::write(out_dir.join("schema.rs"), schema(&pool))?;
 
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
@@ -52,6 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let code = redirect_unary_calls(&fs::read_to_string(&generated)?);
     let redirected = code.matches("crate::unary::").count();
     assert_eq!(redirected, 2 * unary_methods, "tonic generates different code; update redirect_unary_calls");
+    fs::write(out_dir.join("rpcs.rs"), rpc_impls(&pool, &code))?;
     fs::write(generated, code)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())
@@ -76,6 +59,29 @@ fn redirect_unary_calls(code: &str) -> String {
             code + NEW_CODEC + part
         }
     })
+}
+
+/// Returns the implementations of `Rpc` for `src/rpc.rs`. Panics if a path differs from the one in `tonic_code`.
+///
+/// Two RPCs with the same request type get conflicting implementations, which do not compile.
+fn rpc_impls(pool: &DescriptorPool, tonic_code: &str) -> String {
+    let mut code = String::new();
+    // Raft's RPCs share one request type, which carries openraft's own encoding.
+    for service in pool.services().filter(|service| service.name() != "Raft") {
+        for method in service.methods() {
+            if method.is_client_streaming() || method.is_server_streaming() {
+                continue;
+            }
+            let path = format!("\"/{}/{}\"", service.full_name(), method.name());
+            assert!(tonic_code.contains(&path), "tonic does not serve {path}");
+            code += &format!(
+                "impl Rpc for v1::{} {{ type Response = v1::{}; const PATH: &'static str = {path}; }}\n",
+                method.input().name(),
+                method.output().name()
+            );
+        }
+    }
+    code
 }
 
 /// Returns the tables of `src/schema.rs`.

@@ -1,7 +1,6 @@
 //! `dragnet approval`: the locations in which analysts may add corpora.
 
 use std::{
-    future::Future,
     path::{self, Path, PathBuf},
     time::Duration,
 };
@@ -9,13 +8,9 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 use client::site::require_all_cells;
-use protocol::{
-    Channel,
-    client::Error as CallError,
-    v1::{self, approvals_client::ApprovalsClient},
-};
+use protocol::{Rpc, client::Error as CallError, v1};
 use serde_json::json;
-use tonic::{Code, Response, Status};
+use tonic::Code;
 
 use super::{Context, corpus};
 use crate::render::{Align, Table, one_line, utc};
@@ -66,7 +61,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
     let url = resolve_url(location)?;
     let request = v1::ApproveRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
-    let response = call(ctx, request, async |mut client, request| client.approve(request).await).await;
+    let response = call(ctx, request).await;
     let v1::ApproveResponse { resumed } = response.context("failed to approve the location")?;
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "url": url, "approved": true, "resumed": resumed }));
@@ -91,7 +86,7 @@ async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
         false => resolve_url(location).unwrap_or(literal_url),
     };
     let request = v1::RevokeRequest { tenant: ctx.cluster.tenant().to_string(), url: url.clone() };
-    let response = call(ctx, request, async |mut client, request| client.revoke(request).await).await;
+    let response = call(ctx, request).await;
     let v1::RevokeResponse { suspended, still_within } = response.context("failed to revoke the approval")?;
     let still_within = Some(still_within).filter(|url| !url.is_empty());
     if ctx.out.is_json() {
@@ -139,7 +134,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
 
 async fn fetch_approvals(ctx: &Context) -> Result<Vec<v1::Approval>> {
     let request = v1::ListApprovalsRequest { tenant: ctx.cluster.tenant().to_string() };
-    let response = call(ctx, request, async |mut client, request| client.list_approvals(request).await).await;
+    let response = call(ctx, request).await;
     Ok(response.context("failed to list approvals")?.approvals)
 }
 
@@ -148,20 +143,9 @@ fn resolve_url(location: &Path) -> Result<String> {
     corpus::bucket_url(location).map_or_else(|| corpus::file_url(&corpus::resolve_dir(location)?), Ok)
 }
 
-async fn call<Request: Clone + Sync, Reply, Fut>(
-    ctx: &Context,
-    request: Request,
-    method: impl Fn(ApprovalsClient<Channel>, Request) -> Fut + Sync,
-) -> Result<Reply>
-where
-    Reply: Send + 'static,
-    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-{
-    let response = ctx.cluster.call(TIMEOUT, |channel| {
-        let client = ApprovalsClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-        method(client, request.clone())
-    });
-    match response.await {
+/// Sends a request of the `Approvals` service to the leader.
+async fn call<R: Rpc>(ctx: &Context, request: R) -> Result<R::Response> {
+    match ctx.cluster.send(TIMEOUT, request).await {
         Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => {
             bail!("the leader runs a release that does not support approvals; upgrade every orchestrator first")
         }

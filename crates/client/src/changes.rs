@@ -1,12 +1,9 @@
 //! Notifies the cluster of changed files in a corpus that accepts webhook events.
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, MAX_CHANGES, MAX_KEY_BYTES,
-    v1::{self, discovery_client::DiscoveryClient},
-};
+use protocol::{MAX_CHANGES, MAX_KEY_BYTES, v1};
 
-use crate::{Cluster, Result};
+use crate::{Cluster, Result, call::TIMEOUT};
 
 /// Approximate maximum size of one call. The cluster rejects requests above 1 MiB.
 const MAX_CALL_BYTES: usize = 768 << 10;
@@ -77,9 +74,7 @@ impl Cluster {
     pub fn listed_webhook_corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Key>>> {
         Box::pin(async move {
             let request = v1::ListCorporaRequest::default();
-            let response = self
-                .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
-                .await?;
+            let response = self.call("list corpora", self.request_timeout(), request).await?;
             let is_wanted = |corpus: &v1::Corpus| {
                 let source = corpus.features.as_ref().and_then(|features| features.events.as_ref());
                 source.is_some_and(|source| source.kind() == v1::EventSourceKind::Webhook)
@@ -95,8 +90,7 @@ impl Cluster {
         request: v1::NotifyChangesRequest,
     ) -> Result<v1::NotifyChangesResponse> {
         let operation = format!("report changes to corpus {}", corpus.name);
-        let call = async |channel: Channel, request| DiscoveryClient::new(channel).notify_changes(request).await;
-        self.call_new_service(&operation, v1::NotifyChangesRequest { corpus: Some(corpus), ..request }, call).await
+        self.call(&operation, TIMEOUT, v1::NotifyChangesRequest { corpus: Some(corpus), ..request }).await
     }
 }
 

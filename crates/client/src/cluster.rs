@@ -7,7 +7,7 @@ use protocol::{
     CELL_METADATA, Channel, MAX_MESSAGE_BYTES,
     client::{LeaderClient, SearchLimits, not_leader},
     dialer::Dialer,
-    v1::{self, cluster_client::ClusterClient, receipts_client::ReceiptsClient, scan_client::ScanClient},
+    v1::{self, receipts_client::ReceiptsClient, scan_client::ScanClient},
 };
 use tonic::{Response, Status, Streaming};
 use types::{Name, Tenant, Timestamp};
@@ -127,7 +127,7 @@ impl Cluster {
     pub fn put_corpus(&self, request: v1::PutCorpusRequest) -> BoxFuture<'_, Result<v1::PutCorpusResponse>> {
         Box::pin(async move {
             let operation = format!("add corpus {}", request.key.as_ref().map_or("", |key| &key.name));
-            self.call_leader(&operation, request, async |mut client, request| client.put_corpus(request).await).await
+            self.call(&operation, self.request_timeout(), request).await
         })
     }
 
@@ -135,9 +135,7 @@ impl Cluster {
     pub fn corpora(&self) -> BoxFuture<'_, Result<Vec<v1::Corpus>>> {
         Box::pin(async move {
             let request = v1::ListCorporaRequest { tenant: self.tenant.to_string() };
-            let response = self
-                .call_leader("list corpora", request, async |mut client, request| client.list_corpora(request).await)
-                .await?;
+            let response = self.call("list corpora", self.request_timeout(), request).await?;
             Ok(response.corpora)
         })
     }
@@ -146,19 +144,15 @@ impl Cluster {
     pub fn delete_corpus<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::DeleteCorpusResponse>> {
         Box::pin(async move {
             let request = v1::DeleteCorpusRequest { key: Some(self.key(name)) };
-            self.call_leader(&format!("remove corpus {name}"), request, async |mut client, request| {
-                client.delete_corpus(request).await
-            })
-            .await
+            self.call(&format!("remove corpus {name}"), self.request_timeout(), request).await
         })
     }
 
     /// Pushes a ruleset, which creates a new version if its sources changed.
     pub fn put_ruleset(&self, request: v1::PutRulesetRequest) -> BoxFuture<'_, Result<v1::PutRulesetResponse>> {
         Box::pin(async move {
-            let call = async |mut client: ScanClient<Channel>, request| client.put_ruleset(request).await;
             let time_limit = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
-            self.call_leader_with_timeout(time_limit, "push the ruleset", request, call).await
+            self.call("push the ruleset", time_limit, request).await
         })
     }
 
@@ -178,21 +172,16 @@ impl Cluster {
 
     async fn list_rulesets(&self, with_left_out: String) -> Result<Vec<v1::Ruleset>> {
         // To list the skipped rules, the leader reads the whole ruleset from object storage.
-        let time_limit =
-            if with_left_out.is_empty() { self.dialer.timeout(REQUEST_TIMEOUT) } else { READ_RULESET_TIMEOUT };
+        let time_limit = if with_left_out.is_empty() { self.request_timeout() } else { READ_RULESET_TIMEOUT };
         let request = v1::ListRulesetsRequest { tenant: self.tenant.to_string(), with_left_out };
-        let call = async |mut client: ScanClient<Channel>, request| client.list_rulesets(request).await;
-        Ok(self.call_leader_with_timeout(time_limit, "list rulesets", request, call).await?.rulesets)
+        Ok(self.call("list rulesets", time_limit, request).await?.rulesets)
     }
 
     /// Pauses, resumes or retires a ruleset.
     pub fn set_ruleset_state<'a>(&'a self, name: &'a Name, state: v1::RulesetState) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let request = v1::SetRulesetStateRequest { key: Some(self.key(name)), state: state.into() };
-            self.call_leader(&format!("change the state of ruleset {name}"), request, async |mut client, request| {
-                client.set_ruleset_state(request).await
-            })
-            .await?;
+            self.call(&format!("change the state of ruleset {name}"), self.request_timeout(), request).await?;
             Ok(())
         })
     }
@@ -212,13 +201,9 @@ impl Cluster {
                 answered_before_ms: 0,
             };
             // The leader first queries the other members, with a timeout of 5 s each.
-            let (time_limit, operation) = (REQUEST_TIMEOUT * 3, format!("request a rescan with {ruleset}"));
-            let response = self
-                .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
-                    client.hunt_again(request).await
-                })
-                .await;
-            match response {
+            let time_limit = REQUEST_TIMEOUT * 3;
+            let operation = format!("request a rescan with {ruleset}");
+            match self.call(&operation, time_limit, request).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
                 response => Ok(response?.segments),
             }
@@ -234,9 +219,7 @@ impl Cluster {
     pub(crate) fn list_hunts(&self, request: v1::ListHuntsRequest) -> BoxFuture<'_, Result<Vec<v1::Hunt>>> {
         Box::pin(async move {
             let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), ..request };
-            let response = self
-                .call_leader("list hunts", request, async |mut client, request| client.list_hunts(request).await)
-                .await?;
+            let response = self.call("list hunts", self.request_timeout(), request).await?;
             Ok(response.hunts)
         })
     }
@@ -246,8 +229,10 @@ impl Cluster {
         request: v1::ListFindingsRequest,
     ) -> Result<Streaming<v1::FindingsObject>> {
         let request = v1::ListFindingsRequest { knows_stored_version: true, ..request };
-        self.call_leader("list findings", request, async |mut client, request| client.list_findings(request).await)
-            .await
+        self.open_stream("list findings", self.request_timeout(), request, async |mut client, request| {
+            client.list_findings(request).await
+        })
+        .await
     }
 
     /// Reads a findings object through the leader. The leader must have listed the object.
@@ -273,9 +258,12 @@ impl Cluster {
                 object: Some(v1::FindingsRef { version: object.key_version(), lease: object.lease }),
             };
             let mut chunks = self
-                .call_leader("read findings through the leader", request, async |mut client, request| {
-                    client.read_findings(request).await
-                })
+                .open_stream(
+                    "read findings through the leader",
+                    self.request_timeout(),
+                    request,
+                    async |mut client, request| client.read_findings(request).await,
+                )
                 .await?;
             let (mut object, mut version) = (ChunkBuffer::default(), 0);
             while let Some(message) = next_message(&mut chunks).await? {
@@ -299,7 +287,9 @@ impl Cluster {
                 ..Default::default()
             };
             let mut pages: Streaming<v1::ListSegmentsResponse> = self
-                .call_leader("list segments", request, async |mut client, request| client.list_segments(request).await)
+                .open_stream("list segments", self.request_timeout(), request, async |mut client, request| {
+                    client.list_segments(request).await
+                })
                 .await?;
             let mut being_read: Vec<u32> = Vec::new();
             while let Some(page) = next_message(&mut pages).await? {
@@ -318,7 +308,7 @@ impl Cluster {
     ) -> BoxFuture<'_, Result<Streaming<v1::SegmentExceptions>>> {
         Box::pin(async move {
             let request = v1::ListExceptionsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
-            self.call_leader("list exceptions", request, async |mut client, request| {
+            self.open_stream("list exceptions", self.request_timeout(), request, async |mut client, request| {
                 client.list_exceptions(request).await
             })
             .await
@@ -331,7 +321,7 @@ impl Cluster {
         request: v1::ReadExceptionsRequest,
     ) -> BoxFuture<'_, Result<Streaming<v1::ReadExceptionsResponse>>> {
         Box::pin(async move {
-            let response = self.call(self.dialer.timeout(REQUEST_TIMEOUT), |channel| {
+            let response = self.call_with(self.request_timeout(), |channel| {
                 let mut client = ReceiptsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let request = request.clone();
                 async move { client.read_exceptions(request).await }
@@ -344,11 +334,9 @@ impl Cluster {
     /// its response is treated as a redirect to the leader.
     pub fn find_leader(&self, time_limit: Duration) -> BoxFuture<'_, Result<v1::StatusResponse>> {
         Box::pin(async move {
-            let probe = |channel| async move {
-                let status = ClusterClient::new(channel)
-                    .status(v1::StatusRequest { brief: true, ..Default::default() })
-                    .await?
-                    .into_inner();
+            let probe = |channel: Channel| async move {
+                let request = v1::StatusRequest { brief: true, ..Default::default() };
+                let status = channel.send(request).await?.into_inner();
                 if status.is_from_leader() {
                     return Ok(status);
                 }
@@ -369,15 +357,15 @@ impl Cluster {
     /// Returns the brief status of the leader that serves the tenant, once that leader knows the cluster's time.
     pub(crate) fn brief_leader_status(&self, operation: &'static str) -> BoxFuture<'_, Result<v1::StatusResponse>> {
         Box::pin(async move {
-            let request = || v1::StatusRequest { brief: true, tenant: self.tenant.to_string(), ..Default::default() };
-            let probe = |channel| async {
-                let status = ClusterClient::new(channel).status(request()).await?.into_inner();
+            let probe = |channel: Channel| async move {
+                let request = v1::StatusRequest { brief: true, tenant: self.tenant.to_string(), ..Default::default() };
+                let status = channel.send(request).await?.into_inner();
                 if status.is_from_leader() && (status.cluster_time_ms > 0 || status.clock.is_none()) {
                     return Ok(status);
                 }
                 Err(not_leader(Some(status.leader_address.as_str()).filter(|address| !address.is_empty())))
             };
-            self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await.map_err(Error::request(operation))
+            self.leader.call(self.request_timeout(), probe).await.map_err(Error::request(operation))
         })
     }
 
@@ -385,9 +373,8 @@ impl Cluster {
     /// router, returns the status of the tenant's cell.
     pub fn leader_status(&self) -> BoxFuture<'_, Result<v1::StatusResponse>> {
         Box::pin(async move {
-            let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string(), without_digests: true };
-            let probe = |channel| async { ClusterClient::new(channel).status(request()).await };
-            let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
+            let request = v1::StatusRequest { brief: false, tenant: self.tenant.to_string(), without_digests: true };
+            let response = self.leader.send(self.request_timeout(), request).await;
             Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())
         })
     }
@@ -401,7 +388,7 @@ impl Cluster {
     pub fn audit_with_cell(&self, index: u64) -> BoxFuture<'_, Result<(Option<String>, Streaming<v1::AuditRecord>)>> {
         Box::pin(async move {
             let request = v1::ListAuditRequest { tenant: String::new(), after_index: index };
-            self.call_leader("read the audit log", request, async |mut client, request| {
+            self.open_stream("read the audit log", self.request_timeout(), request, async |mut client, request| {
                 let response = client.list_audit(request).await?;
                 let cell =
                     response.metadata().get(CELL_METADATA).and_then(|cell| cell.to_str().ok()).map(str::to_owned);
@@ -416,24 +403,16 @@ impl Cluster {
         HuntWatch::new(self)
     }
 
-    pub(crate) async fn call_leader<Request, Reply, Fut>(
-        &self,
-        operation: &str,
-        request: Request,
-        call: impl Fn(ScanClient<Channel>, Request) -> Fut + Sync,
-    ) -> Result<Reply>
-    where
-        Request: Clone + Sync,
-        Reply: Send + 'static,
-        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-    {
-        self.call_leader_with_timeout(self.dialer.timeout(REQUEST_TIMEOUT), operation, request, call).await
+    /// Returns the timeout of an ordinary request.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.dialer.timeout(REQUEST_TIMEOUT)
     }
 
-    pub(crate) async fn call_leader_with_timeout<Request, Reply, Fut>(
+    /// Opens a stream of the `Scan` service on the leader.
+    pub(crate) async fn open_stream<Request, Reply, Fut>(
         &self,
-        time_limit: Duration,
         operation: &str,
+        time_limit: Duration,
         request: Request,
         call: impl Fn(ScanClient<Channel>, Request) -> Fut + Sync,
     ) -> Result<Reply>
@@ -442,7 +421,7 @@ impl Cluster {
         Reply: Send + 'static,
         Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
     {
-        let response = self.call(time_limit, |channel| {
+        let response = self.call_with(time_limit, |channel| {
             let client = ScanClient::new(channel)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -463,7 +442,7 @@ mod tests {
             .with_notice_handler(move |notice| sender.send(format!("{notice:?}")).unwrap());
         let failures = std::sync::Mutex::new(vec![protocol::client::failing("the bucket is down"); 3]);
         let call = |_| std::future::ready(failures.lock().unwrap().pop().map_or(Ok(()), Err));
-        cluster.call(PUSH_TIMEOUT, call).await.unwrap();
+        cluster.call_with(PUSH_TIMEOUT, call).await.unwrap();
         assert_eq!(Vec::from_iter(notices.try_iter()), [r#"Retrying { cause: "the bucket is down" }"#]);
     }
 

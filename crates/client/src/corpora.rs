@@ -2,9 +2,9 @@
 
 use futures::future::BoxFuture;
 use protocol::{
-    Channel, ConvertError,
+    ConvertError,
     corpus_settings::{self, Change},
-    v1::{self, scan_client::ScanClient},
+    v1,
 };
 use serde::Serialize;
 use types::{ArchivePatch, CorpusPatch, CorpusSpec, Name};
@@ -150,8 +150,7 @@ impl Cluster {
     /// Calls `UpdateCorpus`. Returns `None` if the cluster's release lacks it.
     async fn send_patch(&self, name: &Name, patch: &CorpusPatch) -> Result<Option<v1::Corpus>> {
         let request = v1::UpdateCorpusRequest { key: Some(self.key(name)), ..patch.clone().into() };
-        let call = async |mut client: ScanClient<Channel>, request| client.update_corpus(request).await;
-        match self.call_leader(&format!("change corpus {name}"), request, call).await {
+        match self.call(&format!("change corpus {name}"), self.request_timeout(), request).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => Ok(None),
             response => Ok(Some(response?.corpus.ok_or_else(ConvertError::missing("corpus"))?)),
         }

@@ -1,13 +1,10 @@
 //! Sets the severity of those rules of a ruleset that state none.
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel,
-    v1::{self, policy_client::PolicyClient},
-};
+use protocol::v1;
 use types::{DefaultSeverity, Name, Severity};
 
-use crate::{Cluster, ErrorKind, Result, policy::Policy};
+use crate::{Cluster, ErrorKind, Result, call::TIMEOUT, policy::Policy};
 
 /// A change to a ruleset's default severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,8 +31,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let request = v1::SetDefaultSeverityRequest::new(self.key(ruleset), severity, false);
-            let call = async |channel: Channel, request| PolicyClient::new(channel).set_default_severity(request).await;
-            match self.call_new_service(&format!("set the default severity of {ruleset}"), request, call).await {
+            match self.call(&format!("set the default severity of {ruleset}"), TIMEOUT, request).await {
                 // A release without default severities has none to clear.
                 Err(error) if severity.is_none() && error.kind() == ErrorKind::Unsupported => Ok(false),
                 response => Ok(response?.changed),

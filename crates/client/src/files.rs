@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::{
-    ConvertError, MAX_MESSAGE_BYTES,
-    client::Error as CallError,
+    ConvertError,
     v1::{self, files_client::FilesClient},
 };
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 use types::{Digest, FileStrings};
 
-use crate::{Cluster, Error, ErrorKind, Result, locate::member_sha256, next_message};
+use crate::{Cluster, Error, ErrorKind, Result, call::new_rpc_error, locate::member_sha256, next_message};
 
 /// Timeout for the first response. The leader's own timeouts add up to 110 s.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
@@ -26,12 +25,7 @@ impl Cluster {
         Box::pin(async move {
             let tenant = self.tenant().to_string();
             let request = v1::InspectFileRequest { tenant, file: Some(file), inspection: Some(inspection) };
-            let response = self.call(READ_TIMEOUT, |channel| {
-                let mut client = FilesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let request = request.clone();
-                async move { client.inspect(request).await }
-            });
-            Ok(response.await.map_err(failure("read the file"))?.into_inner())
+            self.call("read the file", READ_TIMEOUT, request).await
         })
     }
 
@@ -70,11 +64,7 @@ impl Cluster {
     async fn read_content(&self, file: v1::StoredFile, range: v1::ContentRange) -> Result<v1::InspectFileResponse> {
         let tenant = self.tenant().to_string();
         let request = v1::ReadContentRequest { tenant, file: Some(file), range: Some(range) };
-        let response = self.call(READ_TIMEOUT, |channel| {
-            let request = request.clone();
-            async move { FilesClient::new(channel).read(request).await }
-        });
-        Ok(response.await.map_err(failure("read the file"))?.into_inner())
+        self.call("read the file", READ_TIMEOUT, request).await
     }
 
     /// Starts to download a stored file. A worker is reserved until the download ends or is dropped.
@@ -99,24 +89,15 @@ impl Cluster {
     ) -> BoxFuture<'_, Result<Download>> {
         Box::pin(async move {
             let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file, member };
-            let response = self.call(READ_TIMEOUT, |channel| {
+            let response = self.call_with(READ_TIMEOUT, |channel| {
                 let request = request.clone();
                 async move { FilesClient::new(channel).download(request).await }
             });
-            let mut chunks = response.await.map_err(failure("download the file"))?.into_inner();
+            let mut chunks = response.await.map_err(new_rpc_error("download the file"))?.into_inner();
             let v1::FileChunk { size, data } =
                 next_message(&mut chunks).await?.ok_or(Error::Interrupted { source: None })?;
             Ok(Download { size, received: data.len() as u64, first: Some(data), chunks })
         })
-    }
-}
-
-fn failure(operation: &str) -> impl FnOnce(CallError) -> Error {
-    move |error| match error {
-        CallError::Rejected(status) if status.code() == Code::Unimplemented => {
-            Error::Unsupported { operation: operation.to_owned() }
-        }
-        error => Error::request(operation)(error),
     }
 }
 

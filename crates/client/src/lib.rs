@@ -25,6 +25,7 @@
 pub mod alerts;
 pub mod attention;
 pub mod bulk_overrides;
+mod call;
 pub mod certificates;
 mod changes;
 mod cluster;
@@ -46,7 +47,6 @@ pub mod locate;
 pub mod look_up;
 mod members;
 pub mod names;
-mod new_service;
 mod notice;
 mod outbound;
 pub mod overrides;

@@ -3,13 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, OverrideChanges,
-    v1::{self, policy_client::PolicyClient},
-};
+use protocol::{OverrideChanges, v1};
 use types::{Name, OverrideSpec, RuleOverride, RuleRef, RulesetKey, Severity};
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Result, call::TIMEOUT};
 
 /// A change to one part of a rule's override. The other part is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +53,7 @@ impl Cluster {
                 }
             }
             let request = v1::SetOverridesRequest::from(&changes);
-            let call = async |channel: Channel, request| PolicyClient::new(channel).set_overrides(request).await;
-            Ok(self.call_new_service(&format!("override rules of {ruleset}"), request, call).await?.changed)
+            Ok(self.call(&format!("override rules of {ruleset}"), TIMEOUT, request).await?.changed)
         })
     }
 

@@ -4,14 +4,11 @@ use std::sync::Arc;
 
 use findings::{HostPatterns, Matcher};
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
-    v1::{self, policy_client::PolicyClient},
-};
+use protocol::v1;
 use service::task::blocking;
 use types::{FindingPolicy, Overrides, Suppression, SuppressionId, SuppressionTarget, Timestamp, check_reason};
 
-use crate::{Cluster, Error, ErrorKind, Result};
+use crate::{Cluster, Error, ErrorKind, Result, call::TIMEOUT};
 
 /// A tenant's suppressions, rule overrides and host patterns at one point in time. Cheap to clone. The default is empty.
 #[derive(Clone, Debug, Default)]
@@ -85,10 +82,7 @@ impl Cluster {
             known_digest: known.digest.clone(),
             only_suppression: only.map(|id| id.to_string()).unwrap_or_default(),
         };
-        let call = async |channel: Channel, request| {
-            PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
-        };
-        let response = match self.call_new_service("read suppressions and rule overrides", request, call).await {
+        let response = match self.call("read suppressions and rule overrides", TIMEOUT, request).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(Policy::default()),
             response => response?,
         };
@@ -111,8 +105,7 @@ impl Cluster {
                 reason: reason.to_owned(),
                 expires_at_ms: expires_at.map(|time| time.0),
             };
-            let call = async |channel: Channel, request| PolicyClient::new(channel).put_suppression(request).await;
-            Ok(Suppression::try_from(self.call_new_service("add the suppression", request, call).await?)?)
+            Ok(Suppression::try_from(self.call("add the suppression", TIMEOUT, request).await?)?)
         })
     }
 
@@ -135,8 +128,7 @@ impl Cluster {
     pub fn delete_suppression(&self, id: SuppressionId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let request = v1::DeleteSuppressionRequest { tenant: self.tenant().to_string(), id: id.to_string() };
-            let call = async |channel: Channel, request| PolicyClient::new(channel).delete_suppression(request).await;
-            self.call_new_service(&format!("remove suppression {id}"), request, call).await?;
+            self.call(&format!("remove suppression {id}"), TIMEOUT, request).await?;
             Ok(())
         })
     }

@@ -3,14 +3,10 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel,
-    client::Error as CallError,
-    v1::{self, on_demand_client::OnDemandClient},
-};
+use protocol::{client::Error as CallError, v1};
 use tokio::time::{sleep, timeout};
 
-use crate::{Cluster, Result, cluster::REQUEST_TIMEOUT};
+use crate::{Cluster, Result, call::TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -19,8 +15,7 @@ impl Cluster {
     pub fn pool(&self, wake: bool) -> BoxFuture<'_, Result<v1::GetPoolResponse>> {
         Box::pin(async move {
             let request = v1::GetPoolRequest { tenant: self.tenant().to_string(), wake };
-            let call = async |channel: Channel, request| OnDemandClient::new(channel).get_pool(request).await;
-            self.call_new_service("check the worker pool", request, call).await
+            self.call("check the worker pool", TIMEOUT, request).await
         })
     }
 
@@ -32,13 +27,10 @@ impl Cluster {
     }
 
     async fn poll_while_starting(&self) {
-        let get_pool = |channel: Channel| {
-            let request = v1::GetPoolRequest { tenant: self.tenant().to_string(), wake: true };
-            async move { OnDemandClient::new(channel).get_pool(request).await }
-        };
         loop {
             sleep(POLL_INTERVAL).await;
-            let response = self.leader().call(self.dialer().timeout(REQUEST_TIMEOUT), get_pool).await;
+            let request = v1::GetPoolRequest { tenant: self.tenant().to_string(), wake: true };
+            let response = self.leader().send(self.request_timeout(), request).await;
             match response.map(|pool| pool.into_inner().state()).ok() {
                 Some(v1::PoolState::Starting) => {}
                 Some(_) => return,
@@ -128,7 +120,7 @@ mod tests {
         let server = Server::builder().add_service(OnDemandServer::new(pool));
         let server = Box::pin(server.serve_with_incoming(TcpIncoming::from(listener)));
         let responses = Mutex::new(responses.into_iter());
-        let call = Box::pin(cluster.call(REQUEST_TIMEOUT, |_| {
+        let call = Box::pin(cluster.call_with(cluster.request_timeout(), |_| {
             log.lock().unwrap().push("call");
             ready(responses.lock().unwrap().next().unwrap())
         }));

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::{
-    MAX_MESSAGE_BYTES,
-    v1::{self, rules_client::RulesClient},
-};
+use protocol::v1;
 use serde::Serialize;
 use types::Name;
 use utoipa::ToSchema;
@@ -15,7 +12,6 @@ use crate::{
     Cluster, Result,
     cluster::REQUEST_TIMEOUT,
     names::key_name,
-    rules::message,
     text::{count, plural},
 };
 
@@ -79,12 +75,8 @@ impl Cluster {
         Box::pin(async move {
             let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
             let request = v1::EstimateReadsRequest { key: Some(self.key(ruleset)), wait_ms };
-            let response = self.call(REQUEST_TIMEOUT + wait, |channel| {
-                let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let request = request.clone();
-                async move { client.estimate_reads(request).await }
-            });
-            let v1::EstimateReadsResponse { version, corpora } = message("estimate the reads", response.await)?;
+            let v1::EstimateReadsResponse { version, corpora } =
+                self.call("estimate the reads", REQUEST_TIMEOUT + wait, request).await?;
             Ok(Reads { version, corpora: corpora.into_iter().map(CorpusReads::from).collect() })
         })
     }
@@ -101,11 +93,8 @@ impl Cluster {
         Box::pin(async move {
             let (version, corpus) = (version.unwrap_or(0), corpus.map(Name::to_string).unwrap_or_default());
             let request = v1::ApproveReadsRequest { key: Some(self.key(ruleset)), version, corpus };
-            let response = self.call(REQUEST_TIMEOUT, |channel| {
-                let (mut client, request) = (RulesClient::new(channel), request.clone());
-                async move { client.approve_reads(request).await }
-            });
-            let v1::ApproveReadsResponse { version } = message("approve the held rules", response.await)?;
+            let v1::ApproveReadsResponse { version } =
+                self.call("approve the held rules", REQUEST_TIMEOUT, request).await?;
             Ok(version)
         })
     }

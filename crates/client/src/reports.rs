@@ -9,17 +9,20 @@ use protocol::{
 };
 use types::Name;
 
-use crate::{Cluster, Error, Result, cluster::PUSH_TIMEOUT, new_service::TIMEOUT, next_message};
+use crate::{
+    Cluster, Error, Result,
+    call::{TIMEOUT, new_rpc_error},
+    cluster::PUSH_TIMEOUT,
+    next_message,
+    site::require_all_cells,
+};
 
 impl Cluster {
     /// Creates a report, or refreshes it if it exists.
     pub fn put_report(&self, request: v1::PutReportRequest) -> BoxFuture<'_, Result<v1::Report>> {
         Box::pin(async move {
             let timeout = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
-            let call = |channel, request: v1::PutReportRequest| async move {
-                ReportsClient::new(channel).put_report(request).await
-            };
-            self.call_new_service_with_timeout(timeout, "create the report", request, call).await
+            self.call("create the report", timeout, request).await
         })
     }
 
@@ -27,10 +30,7 @@ impl Cluster {
     pub fn reports(&self) -> BoxFuture<'_, Result<Vec<v1::Report>>> {
         Box::pin(async move {
             let request = v1::ListReportsRequest { tenant: self.tenant().to_string() };
-            let call = |channel, request: v1::ListReportsRequest| async move {
-                ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_reports(request).await
-            };
-            let response: v1::ListReportsResponse = self.call_new_service("list the reports", request, call).await?;
+            let response = self.call("list the reports", TIMEOUT, request).await?;
             Ok(response.reports)
         })
     }
@@ -39,10 +39,7 @@ impl Cluster {
     pub fn report<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::GetReportResponse>> {
         Box::pin(async move {
             let request = v1::GetReportRequest { key: Some(self.key(name)) };
-            let call = |channel, request: v1::GetReportRequest| async move {
-                ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_report(request).await
-            };
-            self.call_new_service("open the report", request, call).await
+            self.call("open the report", TIMEOUT, request).await
         })
     }
 
@@ -74,13 +71,15 @@ impl Cluster {
         Box::pin(async move {
             let timeout = TIMEOUT + Duration::from_millis(request.wait_ms.into());
             let request = v1::ReadReportHitsRequest { tenant: self.tenant().to_string(), ..request };
-            let call = |channel, request: v1::ReadReportHitsRequest| async move {
-                ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_report_hits(request).await
+            let open = |channel| {
+                let mut client = ReportsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.read_report_hits(request).await }
             };
-            let response = self.call_new_service_with_timeout(timeout, "read the hits of reports", request, call).await;
+            let response = self.call_with(timeout, open).await.map_err(new_rpc_error("read the hits of reports"));
             let mut messages = match response {
                 Err(Error::Unsupported { .. }) => return Ok(false),
-                response => response?,
+                response => require_all_cells(response?)?,
             };
             loop {
                 let message: v1::ReportHits =
@@ -103,11 +102,7 @@ impl Cluster {
         Box::pin(async move {
             let timeout = PUSH_TIMEOUT + protocol::ruleset_allowance(artifact.len());
             let request = v1::ChangeReportRequest { key: Some(self.key(name)), action: action.into(), artifact };
-            let call = |channel, request: v1::ChangeReportRequest| async move {
-                ReportsClient::new(channel).change_report(request).await
-            };
-            let response: v1::ChangeReportResponse =
-                self.call_new_service_with_timeout(timeout, "change the report", request, call).await?;
+            let response = self.call("change the report", timeout, request).await?;
             Ok(response.report)
         })
     }

@@ -3,13 +3,9 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::{
-    MAX_MESSAGE_BYTES,
-    coverage::Subject,
-    v1::{self, rules_client::RulesClient},
-};
+use protocol::{coverage::Subject, v1};
 
-use crate::{Cluster, Error, Result, rules::message};
+use crate::{Cluster, Error, Result};
 
 /// Time added to a rule test's time limit to get the request timeout.
 ///
@@ -45,12 +41,7 @@ impl Cluster {
         if lists_files(&request) {
             time_limit += LISTED_FILES_TIMEOUT;
         }
-        let response = self.call(time_limit, |channel| {
-            let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let request = request.clone();
-            async move { client.test(request).await }
-        });
-        let mut response: v1::TestRulesResponse = message("test the rules", response.await)?;
+        let mut response = self.call("test the rules", time_limit, request.clone()).await?;
         if response.chosen.len() != request.files.len() {
             return Err(Error::Unsupported { operation: "test the rules on chosen files".to_owned() });
         }

@@ -1,17 +1,13 @@
 //! Requests for editing rules: reading a version, and saving a draft.
 
 use futures::future::BoxFuture;
-use protocol::{
-    client::Error as CallError,
-    v1::{self, rules_client::RulesClient},
-};
+use protocol::v1;
 use service::task::blocking;
-use tonic::Response;
 use types::{Name, RulesetArtifact};
 
 use crate::{
-    Cluster, Error, ErrorKind, Result,
-    cluster::{PUSH_TIMEOUT, REQUEST_TIMEOUT},
+    Cluster, Error, Result,
+    cluster::PUSH_TIMEOUT,
     stream::{ChunkBuffer, next_message},
 };
 
@@ -44,9 +40,9 @@ impl Cluster {
     pub fn unit_costs<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Vec<v1::UnitCost>>> {
         Box::pin(async move {
             let request = v1::ReadRulesetRequest { key: Some(self.key(name)), ..Default::default() };
-            let (time_limit, operation) = (self.dialer().timeout(REQUEST_TIMEOUT), format!("read the costs of {name}"));
+            let operation = format!("read the costs of {name}");
             let mut messages = self
-                .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
+                .open_stream(&operation, self.request_timeout(), request, async |mut client, request| {
                     client.read_ruleset(request).await
                 })
                 .await?;
@@ -62,9 +58,9 @@ impl Cluster {
         held: bool,
     ) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
         let request = v1::ReadRulesetRequest { key: Some(self.key(name)), version, held };
-        let (time_limit, operation) = (self.dialer().timeout(REQUEST_TIMEOUT), format!("read ruleset {name}"));
+        let operation = format!("read ruleset {name}");
         let mut messages = self
-            .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
+            .open_stream(&operation, self.request_timeout(), request, async |mut client, request| {
                 client.read_ruleset(request).await
             })
             .await?;
@@ -83,11 +79,8 @@ impl Cluster {
     /// Pushes an edited ruleset. Fails if the ruleset has changed since `request.base_version`.
     pub fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> BoxFuture<'_, Result<v1::PutRulesetResponse>> {
         Box::pin(async move {
-            let response = self.call(PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len()), |channel| {
-                let (mut client, request) = (RulesClient::new(channel), request.clone());
-                async move { client.save(request).await }
-            });
-            message("save the ruleset", response.await)
+            let time_limit = PUSH_TIMEOUT + protocol::ruleset_allowance(request.artifact.len());
+            self.call("save the ruleset", time_limit, request).await
         })
     }
 }
@@ -95,15 +88,4 @@ impl Cluster {
 pub(crate) async fn decode_artifact(ruleset: &Name, bytes: Vec<u8>) -> Result<RulesetArtifact> {
     let artifact = blocking(move || serde_json::from_slice::<RulesetArtifact>(&bytes)).await;
     artifact.map_err(|source| Error::DecodeRuleset { ruleset: ruleset.clone(), source })
-}
-
-/// Extracts the message from a response. Returns `Error::Unsupported` if the leader's release does not implement the
-/// call.
-pub(crate) fn message<T>(operation: &str, response: Result<Response<T>, CallError>) -> Result<T> {
-    match response.map_err(Error::request(operation)) {
-        Err(error) if error.kind() == ErrorKind::Unsupported => {
-            Err(Error::Unsupported { operation: operation.to_owned() })
-        }
-        response => Ok(response?.into_inner()),
-    }
 }

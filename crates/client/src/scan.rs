@@ -100,7 +100,7 @@ impl Cluster {
         content: Content,
     ) -> BoxFuture<'_, Result<v1::ScanFileResponse, CallError>> {
         Box::pin(async move {
-            let response = self.call(SCAN_TIMEOUT, |channel| {
+            let response = self.call_with(SCAN_TIMEOUT, |channel| {
                 let mut client = OnDemandClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let request = request(parameters.clone(), content.clone());
                 async move { client.scan_file(request).await }

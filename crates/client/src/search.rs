@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::{
-    MAX_MESSAGE_BYTES,
     coverage::Subject,
     search::{MIN_PATTERN_BYTES, PatternError},
-    v1::{self, search_client::SearchClient},
+    v1,
 };
 
 use crate::{
@@ -46,11 +45,8 @@ impl Cluster {
             let pattern = request.pattern.clone().unwrap_or_default();
             let mut progress = Progress::resume(&request.cursor, pattern.digest())?;
             let request = v1::SearchRequest { cursor: progress.next.clone(), reads_gaps: true, ..request };
-            let find = |channel, request: v1::SearchRequest| async move {
-                SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).find(request).await
-            };
-            let page = self.call_new_service_with_timeout(PAGE_TIMEOUT, "search the files", request.clone(), find);
-            let mut page: v1::SearchResponse = page.await.map_err(|error| explain_older_release(error, &pattern))?;
+            let page = self.call("search the files", PAGE_TIMEOUT, request.clone());
+            let mut page = page.await.map_err(|error| explain_older_release(error, &pattern))?;
             // Release 0.4 reports no gaps, and ignores the plain form.
             let refanged = protocol::non_empty(pattern.refanged.clone()).filter(|_| page.gaps.is_some());
             if let Some(gaps) = page.gaps.take() {

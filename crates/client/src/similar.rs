@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::{
-    ConvertError,
-    v1::{self, search_client::SearchClient},
-};
+use protocol::{ConvertError, v1};
 use types::Digest;
 
 use crate::{
@@ -62,11 +59,7 @@ impl Cluster {
         Box::pin(async move {
             let strings = request.strings.len();
             let timeout = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
-            let count = |channel, request: v1::CountStringsRequest| async move {
-                SearchClient::new(channel).count_strings(request).await
-            };
-            let response: v1::CountStringsResponse =
-                self.call_new_service_with_timeout(timeout, OPERATION, request, count).await?;
+            let response = self.call(OPERATION, timeout, request).await?;
             if response.samples.iter().any(|sample| sample.sampled_files > 0 && sample.string_counts.len() != strings) {
                 return Err(ConvertError::Missing { field: "string_counts" }.into());
             }

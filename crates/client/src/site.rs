@@ -21,7 +21,13 @@ const MOVE_BACKOFF: Duration = Duration::from_millis(100);
 impl Cluster {
     /// Runs an idempotent, tenant-level `call` against the leader. Retries the call while the tenant is being cut over
     /// to another cell, and waits for a worker that is starting. `time_limit` applies to each attempt.
-    pub async fn call<T, Fut>(&self, time_limit: Duration, call: impl Fn(Channel) -> Fut + Sync) -> Result<T, CallError>
+    ///
+    /// This is for streams, and for attempts that make several calls. [`Cluster::send`] sends one unary request.
+    pub async fn call_with<T, Fut>(
+        &self,
+        time_limit: Duration,
+        call: impl Fn(Channel) -> Fut + Sync,
+    ) -> Result<T, CallError>
     where
         T: Send + 'static,
         Fut: Future<Output = Result<T, Status>> + Send,
@@ -91,7 +97,7 @@ mod tests {
     async fn call(responses: Vec<Result<u32, Status>>) -> Result<u32> {
         let (cluster, responses) =
             (Cluster::new(vec!["127.0.0.1:1".to_owned()], Default::default()), Mutex::new(responses.into_iter()));
-        let response = cluster.call(MOVE_TIMEOUT, |_| ready(responses.lock().unwrap().next().unwrap())).await;
+        let response = cluster.call_with(MOVE_TIMEOUT, |_| ready(responses.lock().unwrap().next().unwrap())).await;
         response.map_err(Error::request("list hunts"))
     }
 

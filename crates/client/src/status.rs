@@ -7,7 +7,7 @@ use protocol::{
     DOMAIN_METADATA,
     client::{is_retryable, missing_cells},
     dialer::Dialer,
-    v1::{self, cluster_client::ClusterClient},
+    v1,
 };
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -33,10 +33,10 @@ pub fn member_status<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, 
 /// Like [`member_status`], for an address that may be a router's.
 pub fn status_report<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, Result<StatusReport>> {
     Box::pin(async move {
-        let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
+        let channel = dialer.channel(address).map_err(Error::request("connect"))?;
         let time_limit = dialer.timeout(STATUS_TIMEOUT);
         let response =
-            timeout(time_limit, client.status(v1::StatusRequest { brief: false, ..Default::default() })).await;
+            timeout(time_limit, channel.send(v1::StatusRequest { brief: false, ..Default::default() })).await;
         match response.map_err(|_| Error::Timeout(time_limit))? {
             Ok(response) => {
                 Ok(StatusReport { missing_cells: missing_cells(response.metadata()), status: response.into_inner() })
@@ -52,9 +52,8 @@ pub fn status_report<'a>(dialer: &'a Dialer, address: &'a str) -> BoxFuture<'a, 
 /// Returns a member's status without its sessions and backlog.
 pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
     let channel = dialer.channel(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let mut client = ClusterClient::new(channel);
     let response =
-        timeout(dialer.timeout(STATUS_TIMEOUT), client.status(v1::StatusRequest { brief: true, ..Default::default() }))
+        timeout(dialer.timeout(STATUS_TIMEOUT), channel.send(v1::StatusRequest { brief: true, ..Default::default() }))
             .await;
     Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")))?.into_inner())
 }
@@ -71,8 +70,8 @@ pub fn required_trust_domain(addresses: &[String]) -> BoxFuture<'_, Option<Strin
 
 /// Returns one member's trust domain if that member requires a client certificate. Fails if the member is unreachable.
 async fn probe_trust_domain(address: &str) -> Result<Option<String>, ()> {
-    let mut client = ClusterClient::new(Dialer::default().channel(address).map_err(drop)?);
-    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, ..Default::default() }))
+    let channel = Dialer::default().channel(address).map_err(drop)?;
+    match timeout(STATUS_TIMEOUT, channel.send(v1::StatusRequest { brief: true, ..Default::default() }))
         .await
         .map_err(drop)?
     {

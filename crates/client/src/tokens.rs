@@ -9,15 +9,11 @@ use auth::{
     managed::{TOKEN_PREFIX, token_text},
 };
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, ConvertError, INGEST_ROLE, VERDICT_ROLE,
-    client::Error as CallError,
-    v1::{self, tokens_client::TokensClient},
-};
+use protocol::{ConvertError, INGEST_ROLE, VERDICT_ROLE, client::Error as CallError, v1};
 
 use types::{Digest, Tenant, Timestamp};
 
-use crate::{Cluster, Error, ErrorKind, Result};
+use crate::{Cluster, Error, ErrorKind, Result, call::TIMEOUT};
 
 /// The error message with which releases that lack ingest-only tokens reject [`INGEST_ROLE`].
 const UNKNOWN_ROLE: &str = "a token's role must be viewer, analyst, curator or admin";
@@ -104,8 +100,7 @@ impl Cluster {
             role: role.to_owned(),
             lifetime_ms: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX),
         };
-        let call = async |channel: Channel, request| TokensClient::new(channel).create_token(request).await;
-        let token = self.call_new_service("create the token", request, call).await?.token;
+        let token = self.call("create the token", TIMEOUT, request).await?.token;
         Ok((secret, parse_token(token.ok_or_else(ConvertError::missing("token"))?)?))
     }
 
@@ -113,8 +108,7 @@ impl Cluster {
     pub fn tokens(&self) -> BoxFuture<'_, Result<Vec<Token>>> {
         Box::pin(async move {
             let request = v1::ListTokensRequest { tenant: self.tenant().to_string() };
-            let call = async |channel: Channel, request| TokensClient::new(channel).list_tokens(request).await;
-            self.call_new_service("list tokens", request, call).await?.tokens.into_iter().map(parse_token).collect()
+            self.call("list tokens", TIMEOUT, request).await?.tokens.into_iter().map(parse_token).collect()
         })
     }
 
@@ -122,8 +116,7 @@ impl Cluster {
     pub fn revoke_token<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let request = v1::RevokeTokenRequest { tenant: self.tenant().to_string(), id: id.to_owned() };
-            let call = async |channel: Channel, request| TokensClient::new(channel).revoke_token(request).await;
-            self.call_new_service("revoke the token", request, call).await.map(drop)
+            self.call("revoke the token", TIMEOUT, request).await.map(drop)
         })
     }
 
@@ -140,8 +133,7 @@ impl Cluster {
                 enforces_ingest_only: true,
                 enforces_verdict_only: true,
             };
-            let call = async |channel: Channel, request| TokensClient::new(channel).look_up_token(request).await;
-            match self.call_new_service("look up the token", request, call).await {
+            match self.call("look up the token", TIMEOUT, request).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => Ok(TokenStatus::Unknown),
                 response => parse_status(response?),
             }
@@ -168,8 +160,7 @@ impl Cluster {
         Box::pin(async move {
             let tenant = tenant.map(ToString::to_string).unwrap_or_default();
             let request = v1::RecordRefusalsRequest { tenant, refusals };
-            let call = async |channel: Channel, request| TokensClient::new(channel).record_refusals(request).await;
-            self.call_new_service("record the refused requests", request, call).await.map(drop)
+            self.call("record the refused requests", TIMEOUT, request).await.map(drop)
         })
     }
 }

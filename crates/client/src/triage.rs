@@ -5,18 +5,23 @@ use std::{fmt, str::FromStr};
 use findings::FindingId;
 use futures::future::BoxFuture;
 use protocol::{
-    Channel, ConvertError, MAX_MESSAGE_BYTES,
+    ConvertError, MAX_MESSAGE_BYTES,
     v1::{self, triage_client::TriageClient},
 };
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use types::{
     Timestamp,
     lifecycle::{Chain, Link},
 };
-use utoipa::ToSchema;
 
-use crate::{Cluster, Error, ErrorKind, Result, next_message};
+use crate::{
+    Cluster, Error, ErrorKind, Result,
+    call::{TIMEOUT, new_rpc_error},
+    next_message,
+    site::require_all_cells,
+};
 
 /// Maximum number of findings in one call to the cluster.
 pub const MAX_FINDINGS_PER_CALL: usize = 10_000;
@@ -135,8 +140,7 @@ impl Cluster {
                 note: note.map(str::to_owned),
                 object_hints: object_hints.to_vec(),
             };
-            let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
-            self.call_new_service("triage the findings", request, call).await?;
+            self.call("triage the findings", TIMEOUT, request).await?;
         }
         Ok(())
     }
@@ -186,8 +190,7 @@ impl Cluster {
         for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
             let tenant = self.tenant().to_string();
             let request = v1::UpdateTriageRequest { tenant, findings: concat(batch), ..change.clone() };
-            let call = async |channel: Channel, request| TriageClient::new(channel).update_triage(request).await;
-            self.call_new_service("triage the findings", request, call).await?;
+            self.call("triage the findings", TIMEOUT, request).await?;
         }
         Ok(())
     }
@@ -197,8 +200,7 @@ impl Cluster {
         Box::pin(async move {
             let request =
                 v1::GetTriageHistoryRequest { tenant: self.tenant().to_string(), finding: concat(&[finding]) };
-            let call = async |channel: Channel, request| TriageClient::new(channel).get_triage_history(request).await;
-            let response = self.call_new_service("read the history of the finding", request, call).await?;
+            let response = self.call("read the history of the finding", TIMEOUT, request).await?;
             let decisions: Result<Vec<_>> =
                 response.decisions.into_iter().map(|wire| Ok(parse_decision(wire)?.0)).collect();
             let chain = response.chain.map(Chain::try_from).transpose()?;
@@ -217,14 +219,17 @@ impl Cluster {
     pub fn triage_changes_of<'a>(&'a self, tenant: &'a str, cursor: &'a str) -> BoxFuture<'a, Result<TriageChanges>> {
         Box::pin(async move {
             let request = v1::ReadTriageRequest { tenant: tenant.to_owned(), cursor: cursor.to_owned() };
-            let call = async |channel: Channel, request| {
-                TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
+            let open = |channel| {
+                let mut client = TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.read_triage(request).await }
             };
-            let mut messages = match self.call_new_service("read triage decisions", request, call).await {
+            let response = self.call_with(TIMEOUT, open).await.map_err(new_rpc_error("read triage decisions"));
+            let mut messages = match response {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
                     return Ok(TriageChanges { is_full: true, ..TriageChanges::default() });
                 }
-                messages => messages?,
+                response => require_all_cells(response?)?,
             };
             let (mut decisions, mut earlier, mut chains) = (Vec::new(), Vec::new(), Vec::new());
             loop {

@@ -1,13 +1,10 @@
 //! Removes and restores users, and records logins in the cluster so that all web servers agree on them.
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
-    v1::{self, users_client::UsersClient},
-};
+use protocol::v1;
 use types::{Name, Tenant};
 
-use crate::{Cluster, ErrorKind, Result};
+use crate::{Cluster, ErrorKind, Result, call::TIMEOUT};
 
 impl Cluster {
     /// Ends a user's sessions and tokens, and rejects the user's certificates. If `tenant` is `None`, the removal
@@ -19,8 +16,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<v1::RemoveUserResponse>> {
         Box::pin(async move {
             let request = v1::RemoveUserRequest { tenant: scope(tenant), name: name.to_string() };
-            let call = async |channel: Channel, request| UsersClient::new(channel).remove_user(request).await;
-            self.call_new_service(&format!("remove user {name}"), request, call).await
+            self.call(&format!("remove user {name}"), TIMEOUT, request).await
         })
     }
 
@@ -32,8 +28,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<v1::RestoreUserResponse>> {
         Box::pin(async move {
             let request = v1::RestoreUserRequest { tenant: scope(tenant), name: name.to_string() };
-            let call = async |channel: Channel, request| UsersClient::new(channel).restore_user(request).await;
-            self.call_new_service(&format!("restore user {name}"), request, call).await
+            self.call(&format!("restore user {name}"), TIMEOUT, request).await
         })
     }
 
@@ -41,10 +36,7 @@ impl Cluster {
     pub fn users<'a>(&'a self, tenant: Option<&'a Tenant>) -> BoxFuture<'a, Result<v1::ListUsersResponse>> {
         Box::pin(async move {
             let request = v1::ListUsersRequest { tenant: scope(tenant) };
-            let call = async |channel: Channel, request| {
-                UsersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_users(request).await
-            };
-            self.call_new_service("list users", request, call).await
+            self.call("list users", TIMEOUT, request).await
         })
     }
 
@@ -53,10 +45,7 @@ impl Cluster {
     pub fn assignees(&self) -> BoxFuture<'_, Result<Vec<String>>> {
         Box::pin(async move {
             let request = v1::ListAssigneesRequest { tenant: self.tenant().to_string() };
-            let call = async |channel: Channel, request| {
-                UsersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_assignees(request).await
-            };
-            let response = if_supported(self.call_new_service("list assignees", request, call).await)?;
+            let response = if_supported(self.call("list assignees", TIMEOUT, request).await)?;
             Ok(response.unwrap_or_default().names)
         })
     }
@@ -65,18 +54,12 @@ impl Cluster {
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.
     pub fn start_login(&self, request: v1::StartLoginRequest) -> BoxFuture<'_, Result<Option<v1::StartLoginResponse>>> {
-        Box::pin(async move {
-            let call = async |channel: Channel, request| UsersClient::new(channel).start_login(request).await;
-            if_supported(self.call_new_service("record the login", request, call).await)
-        })
+        Box::pin(async move { if_supported(self.call("record the login", TIMEOUT, request).await) })
     }
 
     /// Checks whether a session has ended. The required role and `None` are as in [`Cluster::start_login`].
     pub fn check_login(&self, request: v1::CheckLoginRequest) -> BoxFuture<'_, Result<Option<v1::CheckLoginResponse>>> {
-        Box::pin(async move {
-            let call = async |channel: Channel, request| UsersClient::new(channel).check_login(request).await;
-            if_supported(self.call_new_service("check the session", request, call).await)
-        })
+        Box::pin(async move { if_supported(self.call("check the session", TIMEOUT, request).await) })
     }
 
     /// Records logouts, used links and roles. The required role and `None` are as in [`Cluster::start_login`].
@@ -84,10 +67,7 @@ impl Cluster {
         &self,
         request: v1::RecordAccessRequest,
     ) -> BoxFuture<'_, Result<Option<v1::RecordAccessResponse>>> {
-        Box::pin(async move {
-            let call = async |channel: Channel, request| UsersClient::new(channel).record_access(request).await;
-            if_supported(self.call_new_service("update the access ledger", request, call).await)
-        })
+        Box::pin(async move { if_supported(self.call("update the access ledger", TIMEOUT, request).await) })
     }
 }
 

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, non_empty,
-    v1::{self, search_client::SearchClient},
-};
+use protocol::{non_empty, v1};
 use serde::Serialize;
 use tokio::time::Instant;
 use types::{Digest, FileVerdict, Name};
@@ -15,7 +12,7 @@ use utoipa::{
     openapi::{Object, ObjectBuilder, Type},
 };
 
-use crate::{Cluster, Result};
+use crate::{Cluster, Result, call::TIMEOUT};
 
 /// Identifies one version of a file. Each value that is set must equal the scanned version's.
 #[derive(Clone, Debug, Default)]
@@ -84,8 +81,7 @@ impl Cluster {
             let started = Instant::now();
             loop {
                 request.wait_ms = u64::try_from(wait.saturating_sub(started.elapsed()).as_millis()).unwrap_or(u64::MAX);
-                let call = async |channel: Channel, request| SearchClient::new(channel).get_verdict(request).await;
-                let answer = answer(corpus, self.call_new_service("get the verdict", request.clone(), call).await?);
+                let answer = answer(corpus, self.call("get the verdict", TIMEOUT, request.clone()).await?);
                 if answer.verdict != FileVerdict::Pending || started.elapsed() >= wait {
                     return Ok(answer);
                 }
@@ -114,8 +110,7 @@ impl Cluster {
 
     fn change_release(&self, operation: &'static str, request: v1::ReleaseFileRequest) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let call = async |channel: Channel, request| SearchClient::new(channel).release_file(request).await;
-            let response: v1::ReleaseFileResponse = self.call_new_service(operation, request, call).await?;
+            let response = self.call(operation, TIMEOUT, request).await?;
             Ok(response.changed)
         })
     }
@@ -127,8 +122,7 @@ impl Cluster {
             loop {
                 let after = all.last().map(|last| last.sha256.clone()).unwrap_or_default();
                 let request = v1::ListReleasesRequest { corpus: Some(self.key(corpus)), after };
-                let call = async |channel: Channel, request| SearchClient::new(channel).list_releases(request).await;
-                let page: v1::ListReleasesResponse = self.call_new_service("list the releases", request, call).await?;
+                let page = self.call("list the releases", TIMEOUT, request).await?;
                 if page.releases.is_empty() {
                     return Ok(all);
                 }

@@ -75,12 +75,9 @@ impl<'a> HuntWatch<'a> {
             let time_limit = WATCH_RETRY_TIMEOUT
                 .saturating_sub(disconnected_at.get_or_insert_with(Instant::now).elapsed())
                 .max(REQUEST_TIMEOUT);
-            let watch = self.cluster.call_leader_with_timeout(
-                time_limit,
-                "watch hunts",
-                request,
-                async |mut client, request| client.watch_hunts(request).await,
-            );
+            let watch = self.cluster.open_stream("watch hunts", time_limit, request, async |mut client, request| {
+                client.watch_hunts(request).await
+            });
             match watch.await {
                 Ok(stream) => {
                     (self.stream, self.has_connected) = (Some(stream), true);

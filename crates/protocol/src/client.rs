@@ -14,12 +14,12 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout},
 };
-use tonic::{Code, Status, metadata::MetadataValue};
+use tonic::{Code, Response, Status, metadata::MetadataValue};
 
 pub use crate::cells::{Moved, missing_cells, moved, moved_hint, moving, set_missing_cells};
 use crate::{
     AnyReply, CLUSTER_ID_METADATA, Channel, ErasedCall, FAILING_METADATA, FAILING_PERSISTENT, FAILING_STARTING,
-    LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer, probe::Probe,
+    LEADER_METADATA, NODE_ID_METADATA, Rpc, dialer::Dialer, probe::Probe,
 };
 
 const ROUND_BACKOFF: Duration = Duration::from_millis(150);
@@ -227,6 +227,11 @@ impl LeaderClient {
 
     pub fn addresses(&self) -> &[String] {
         &self.addresses
+    }
+
+    /// Sends an idempotent `request` to the leader, with the retries of [`LeaderClient::call`].
+    pub async fn send<R: Rpc>(&self, deadline: Duration, request: R) -> Result<Response<R::Response>, Error> {
+        self.call(deadline, |channel: Channel| channel.send(request.clone())).await
     }
 
     /// Runs `call` against the leader, retrying until the call succeeds, fails permanently or exceeds `deadline`.

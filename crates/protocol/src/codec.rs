@@ -16,7 +16,7 @@ const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 /// A request or response of an RPC.
 ///
 /// prost's methods are generic over the buffer, so every crate that calls them compiles them again. These are not.
-pub(crate) trait RpcMessage: Sized + Send + Sync + 'static {
+pub trait RpcMessage: Sized + Send + Sync + 'static {
     fn write(self, buffer: &mut EncodeBuf<'_>) -> Result<(), Status>;
     fn read(buffer: &mut DecodeBuf<'_>) -> Result<Option<Self>, Status>;
 }

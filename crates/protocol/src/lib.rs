@@ -30,6 +30,7 @@ pub mod look_up;
 pub mod name_evidence;
 mod outlived_scan;
 pub mod probe;
+mod rpc;
 pub mod schema;
 pub mod search;
 mod secret;
@@ -45,6 +46,7 @@ pub use convert_archives::{problem_from_number, problem_number};
 pub use convert_budget::read_budget_text;
 pub use convert_policy::OverrideChanges;
 pub use erased_call::{AnyReply, ErasedCall};
+pub use rpc::Rpc;
 
 /// Metadata key for the leader's address in a redirect.
 pub const LEADER_METADATA: &str = "dragnet-leader";

@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::{
-    Channel,
-    client::is_transport_error,
-    v1::{self, cluster_client::ClusterClient},
-};
+use crate::{Channel, client::is_transport_error, v1};
 
 /// The result of asking a member for its status.
 #[derive(Debug)]
@@ -23,9 +19,8 @@ pub enum Probe {
 impl Probe {
     /// Requests a member's brief status.
     pub async fn send(channel: Channel, time_limit: Duration) -> Self {
-        let (mut client, request) =
-            (ClusterClient::new(channel), v1::StatusRequest { brief: true, ..Default::default() });
-        match timeout(time_limit, client.status(request)).await {
+        let request = v1::StatusRequest { brief: true, ..Default::default() };
+        match timeout(time_limit, channel.send(request)).await {
             Ok(Ok(response)) => Self::Status(Box::new(response.into_inner())),
             Ok(Err(status)) if !is_transport_error(&status) => Self::Refused,
             Ok(Err(_)) | Err(_) => Self::Silent,

@@ -18,9 +18,41 @@ use tonic::{
     server::{self, UnaryService},
 };
 
-use crate::codec::{RpcMessage, SmallBuffers};
+use crate::{
+    Channel, MAX_MESSAGE_BYTES, Rpc,
+    codec::{RpcMessage, SmallBuffers},
+};
 
-/// Sends `request` to the RPC at `path`.
+/// Sends `request` to its RPC. Fails if the response has more than `max_response_bytes`.
+pub(crate) fn send<R: Rpc>(
+    channel: Channel,
+    request: Request<R>,
+    max_response_bytes: usize,
+) -> PendingResponse<R::Response> {
+    let request = request.map(AnyMessage::new);
+    let response = send_erased(channel, R::PATH, request, codec::<R, R::Response>(), max_response_bytes);
+    Box::pin(async move { Ok(response.await?.map(AnyMessage::downcast)) })
+}
+
+/// Like [`send`], but not generic, so that no other crate compiles tonic's call path.
+fn send_erased(
+    channel: Channel,
+    path: &'static str,
+    request: Request<AnyMessage>,
+    codec: AnyCodec,
+    max_response_bytes: usize,
+) -> PendingResponse<AnyMessage> {
+    Box::pin(async move {
+        let mut client = client::Grpc::new(channel)
+            .max_decoding_message_size(max_response_bytes)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        // tonic's generated clients return the same status.
+        client.ready().await.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+        client.unary(request, PathAndQuery::from_static(path), codec).await
+    })
+}
+
+/// Sends `request` to the RPC at `path`, for a generated client.
 pub(crate) async fn call<T, Out: RpcMessage, In: RpcMessage>(
     client: &mut client::Grpc<T>,
     request: Request<Out>,

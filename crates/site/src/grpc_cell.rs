@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{TryStreamExt as _, stream};
+use futures::{TryFutureExt as _, TryStreamExt as _, stream};
 use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
+    Channel, MAX_MESSAGE_BYTES, Rpc,
     client::{Error, LeaderClient},
     v1::{self, state_part::Part, tenancies_client::TenanciesClient},
 };
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 use crate::{Cell, Reply};
 
@@ -21,16 +21,20 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 /// 4 million objects takes about 15 minutes. Keep-alive pings detect a failed cell much sooner.
 const STATE_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
-type Client = TenanciesClient<Channel>;
-
 pub(crate) struct GrpcCell(pub(crate) Arc<LeaderClient>);
 
 impl GrpcCell {
+    /// Sends a unary request to the cell's leader.
+    fn send<R: Rpc>(&self, limit: Duration, request: R) -> Reply<'_, R::Response> {
+        self.call(limit, request, |channel, request| channel.send(request).map_ok(Response::into_inner))
+    }
+
+    /// Runs `method` against the cell's leader. Each attempt gets a copy of `request`.
     fn call<'a, Request, T, Fut>(
         &'a self,
         limit: Duration,
         request: Request,
-        method: impl Fn(Client, Request) -> Fut + Send + Sync + 'a,
+        method: impl Fn(Channel, Request) -> Fut + Send + Sync + 'a,
     ) -> Reply<'a, T>
     where
         Request: Clone + Send + Sync + 'a,
@@ -38,10 +42,7 @@ impl GrpcCell {
         Fut: Future<Output = Result<T, Status>> + Send + 'a,
     {
         let attempt = move |channel| {
-            let client = Client::new(channel)
-                .max_decoding_message_size(MAX_MESSAGE_BYTES)
-                .max_encoding_message_size(MAX_MESSAGE_BYTES);
-            let response = method(client, request.clone());
+            let response = method(channel, request.clone());
             async move {
                 match response.await {
                     // Hide these errors from `LeaderClient`, which would retry them. The caller must see them, so that
@@ -53,6 +54,13 @@ impl GrpcCell {
         };
         Box::pin(async move { self.0.call(limit, attempt).await.map_err(to_status)? })
     }
+}
+
+/// Returns a client for the streaming RPCs.
+fn stream_client(channel: Channel) -> TenanciesClient<Channel> {
+    TenanciesClient::new(channel)
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn is_storage_failure(status: &Status) -> bool {
@@ -75,47 +83,34 @@ fn to_status(error: Error) -> Status {
 
 impl Cell for GrpcCell {
     fn join_site(&self, request: v1::JoinSiteRequest) -> Reply<'_, ()> {
-        self.call(
-            COMMAND_TIMEOUT,
-            request,
-            |mut client, request| async move { client.join_site(request).await.map(drop) },
-        )
+        Box::pin(self.send(COMMAND_TIMEOUT, request).map_ok(drop))
     }
 
     fn list_tenancies(&self, request: v1::ListTenanciesRequest) -> Reply<'_, v1::ListTenanciesResponse> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
-            Ok(client.list_tenancies(request).await?.into_inner())
-        })
+        self.send(COMMAND_TIMEOUT, request)
     }
 
     fn claim_tenant(&self, request: v1::ClaimTenantRequest) -> Reply<'_, ()> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
-            client.claim_tenant(request).await.map(drop)
-        })
+        Box::pin(self.send(COMMAND_TIMEOUT, request).map_ok(drop))
     }
 
     fn set_allowed_prefixes(&self, request: v1::SetAllowedPrefixesRequest) -> Reply<'_, ()> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
-            client.set_allowed_prefixes(request).await.map(drop)
-        })
+        Box::pin(self.send(COMMAND_TIMEOUT, request).map_ok(drop))
     }
 
     fn advance(&self, request: v1::AdvanceRequest) -> Reply<'_, v1::Tenancy> {
         // This step decodes the state. A retry would first export the state again.
         let limit = if request.step() == v1::MoveStep::Prepare { TRANSFER_TIMEOUT } else { COMMAND_TIMEOUT };
-        self.call(limit, request, |mut client, request| async move {
-            Ok(client.advance(request).await?.into_inner().tenancy.unwrap_or_default())
-        })
+        Box::pin(self.send(limit, request).map_ok(|response| response.tenancy.unwrap_or_default()))
     }
 
     fn sync_access(&self, request: v1::SyncAccessRequest) -> Reply<'_, v1::SyncAccessResponse> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
-            Ok(client.sync_access(request).await?.into_inner())
-        })
+        self.send(COMMAND_TIMEOUT, request)
     }
 
     fn export_state(&self, request: v1::ExportStateRequest) -> Reply<'_, (v1::StateManifest, Vec<Vec<u8>>)> {
-        self.call(STATE_TIMEOUT, request, |mut client, request| async move {
+        self.call(STATE_TIMEOUT, request, |channel, request| async move {
+            let mut client = stream_client(channel);
             let mut parts = client.export_state(request).await?.into_inner();
             let (mut manifest, mut chunks) = (None, Vec::new());
             while let Some(message) = parts.message().await? {
@@ -130,32 +125,31 @@ impl Cell for GrpcCell {
     }
 
     fn import_state(&self, request: v1::ImportStateRequest) -> Reply<'_, v1::ImportStateResponse> {
-        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
-            Ok(client.import_state(request).await?.into_inner())
-        })
+        self.send(COMMAND_TIMEOUT, request)
     }
 
     fn stat_objects(&self, request: v1::StatObjectsRequest) -> Reply<'_, Vec<v1::ObjectStat>> {
-        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
-            Ok(client.stat_objects(request).await?.into_inner().objects)
-        })
+        Box::pin(self.send(TRANSFER_TIMEOUT, request).map_ok(|response| response.objects))
     }
 
     fn list_unnamed_objects(&self, id: v1::MoveId) -> Reply<'_, Vec<v1::ObjectStat>> {
-        self.call(STATE_TIMEOUT, v1::ListUnnamedObjectsRequest { id: Some(id) }, |mut client, request| async move {
+        self.call(STATE_TIMEOUT, v1::ListUnnamedObjectsRequest { id: Some(id) }, |channel, request| async move {
+            let mut client = stream_client(channel);
             client.list_unnamed_objects(request).await?.into_inner().map_ok(|page| page.objects).try_concat().await
         })
     }
 
     fn read_objects(&self, request: v1::ReadObjectsRequest) -> Reply<'_, Vec<v1::ObjectPart>> {
-        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+        self.call(TRANSFER_TIMEOUT, request, |channel, request| async move {
+            let mut client = stream_client(channel);
             client.read_objects(request).await?.into_inner().try_collect().await
         })
     }
 
     fn write_objects(&self, first: v1::WriteObjectsRequest, parts: Vec<v1::ObjectPart>) -> Reply<'_, Vec<String>> {
         // Each attempt copies one part at a time, so a large object is in memory only once.
-        self.call(TRANSFER_TIMEOUT, (first, Arc::new(parts)), |mut client, (first, parts)| async move {
+        self.call(TRANSFER_TIMEOUT, (first, Arc::new(parts)), |channel, (first, parts)| async move {
+            let mut client = stream_client(channel);
             let rest = (0..parts.len())
                 .map(move |index| v1::WriteObjectsRequest { part: Some(parts[index].clone()), ..Default::default() });
             let response = client.write_objects(stream::iter([first].into_iter().chain(rest))).await?;
@@ -164,14 +158,10 @@ impl Cell for GrpcCell {
     }
 
     fn merge_prefilter_misses(&self, misses: v1::PrefilterMisses) -> Reply<'_, v1::PrefilterMisses> {
-        self.call(TRANSFER_TIMEOUT, misses, |mut client, misses| async move {
-            Ok(client.merge_prefilter_misses(misses).await?.into_inner())
-        })
+        self.send(TRANSFER_TIMEOUT, misses)
     }
 
     fn verify_import(&self, request: v1::VerifyImportRequest) -> Reply<'_, v1::VerifyImportResponse> {
-        self.call(STATE_TIMEOUT, request, |mut client, request| async move {
-            Ok(client.verify_import(request).await?.into_inner())
-        })
+        self.send(STATE_TIMEOUT, request)
     }
 }

@@ -3,20 +3,19 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    future::Future,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use crd::{Access, reason};
 use protocol::{
-    ADDRESSEE_METADATA, Channel, MAX_MESSAGE_BYTES, OPERATOR_METADATA,
+    ADDRESSEE_METADATA, Channel, MAX_MESSAGE_BYTES, OPERATOR_METADATA, Rpc,
     client::LeaderClient,
     dialer::Dialer,
     v1::{self, scan_client::ScanClient},
 };
 use tokio::{sync::watch, time::Instant};
-use tonic::{Code, Response, Status, metadata::AsciiMetadataValue};
+use tonic::{Code, Response, metadata::AsciiMetadataValue};
 use types::Lock as _;
 
 use super::{Target, overrides::PolicyCache};
@@ -277,7 +276,7 @@ impl TenantClient {
         let request =
             v1::ListRulesetsRequest { tenant: self.key.namespace.clone(), ..v1::ListRulesetsRequest::default() };
         let requested_at = Instant::now();
-        let response = self.call(request, async |mut client, request| client.list_rulesets(request).await).await?;
+        let response = self.send(self.timeout(), request).await?;
         let named = response.rulesets.into_iter().filter_map(|it| Some((it.key.as_ref()?.name.clone(), it)));
         let rulesets: BTreeMap<_, _> = named.collect();
         let found = rulesets.get(name).cloned();
@@ -307,10 +306,7 @@ impl TenantClient {
             allow_engine_change: true,
             allow_conventions_change: true,
         };
-        let put = async |channel: Channel, request: tonic::Request<v1::PutRulesetRequest>| {
-            ScanClient::new(channel).put_ruleset(request).await
-        };
-        let response = self.send(timeout, request, put).await;
+        let response = self.send(timeout, request).await;
         *self.rulesets.locked() = None;
         response
     }
@@ -318,7 +314,7 @@ impl TenantClient {
     /// Sets the state of a ruleset. A missing ruleset is not an error.
     pub(crate) async fn set_ruleset_state(&self, name: &str, state: v1::RulesetState) -> Result<(), Error> {
         let request = v1::SetRulesetStateRequest { key: Some(self.wire_key(name)), state: state.into() };
-        let response = self.call(request, async |mut client, request| client.set_ruleset_state(request).await).await;
+        let response = self.send(self.timeout(), request).await;
         *self.rulesets.locked() = None;
         match response {
             Ok(v1::SetRulesetStateResponse {}) => Ok(()),
@@ -332,20 +328,20 @@ impl TenantClient {
     pub(crate) async fn rescan(&self, name: &str, answered_before_ms: u64) -> Result<u64, Error> {
         let ruleset = Some(self.wire_key(name));
         let request = v1::HuntAgainRequest { ruleset, answered_before_ms, ..v1::HuntAgainRequest::default() };
-        let response = self.call(request, async |mut client, request| client.hunt_again(request).await).await?;
+        let response = self.send(self.timeout(), request).await?;
         Ok(response.segments)
     }
 
     pub(crate) async fn put_corpus(&self, mut request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse, Error> {
         let name = request.key.take().map(|key| key.name).unwrap_or_default();
         request.key = Some(self.wire_key(&name));
-        self.call(request, async |mut client, request| client.put_corpus(request).await).await
+        self.send(self.timeout(), request).await
     }
 
     /// Deletes a corpus. A missing corpus is not an error.
     pub(crate) async fn delete_corpus(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteCorpusRequest { key: Some(self.wire_key(name)) };
-        let response = self.call(request, async |mut client, request| client.delete_corpus(request).await).await;
+        let response = self.send(self.timeout(), request).await;
         match response {
             Ok(v1::DeleteCorpusResponse { .. }) => Ok(()),
             Err(error) if error.has_code(Code::NotFound) => Ok(()),
@@ -355,7 +351,7 @@ impl TenantClient {
 
     pub(crate) async fn corpora(&self) -> Result<BTreeMap<String, v1::Corpus>, Error> {
         let request = v1::ListCorporaRequest { tenant: self.key.namespace.clone() };
-        let response = self.call(request, async |mut client, request| client.list_corpora(request).await).await?;
+        let response = self.send(self.timeout(), request).await?;
         let named = response.corpora.into_iter().filter_map(|corpus| Some((corpus.key.as_ref()?.name.clone(), corpus)));
         Ok(named.collect())
     }
@@ -372,30 +368,14 @@ impl TenantClient {
             as_viewer: true,
             expedite_caught_up: false,
         };
-        let watch = async |channel: Channel, request: tonic::Request<v1::WatchHuntsRequest>| {
-            ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).watch_hunts(request).await
+        let watch = |channel| {
+            let mut client = ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let request = self.with_metadata(request.clone());
+            async move { client.watch_hunts(request).await }
         };
         // This call ends the period of short timeouts, so it needs time to get past a member that is cut off.
-        self.send(REQUEST_TIMEOUT, request, watch).await
-    }
-
-    async fn call<Message, Reply, Fut>(
-        &self,
-        request: Message,
-        call: impl Fn(ScanClient<Channel>, tonic::Request<Message>) -> Fut + Sync,
-    ) -> Result<Reply, Error>
-    where
-        Message: Clone + Sync,
-        Reply: Send + 'static,
-        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-    {
-        let call = |channel, request| {
-            let client = ScanClient::new(channel)
-                .max_decoding_message_size(MAX_MESSAGE_BYTES)
-                .max_encoding_message_size(MAX_MESSAGE_BYTES);
-            call(client, request)
-        };
-        self.send(self.timeout(), request, call).await
+        let response = self.leader.call(REQUEST_TIMEOUT, watch).await;
+        self.finish_call(response)
     }
 
     /// Returns the timeout of an ordinary request.
@@ -405,31 +385,28 @@ impl TenantClient {
         if failed_recently { SHORT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT }
     }
 
-    /// Sends a request to any service of the leader.
-    pub(super) async fn send<Message, Reply, Fut>(
-        &self,
-        timeout: Duration,
-        request: Message,
-        call: impl Fn(Channel, tonic::Request<Message>) -> Fut + Sync,
-    ) -> Result<Reply, Error>
-    where
-        Message: Clone + Sync,
-        Reply: Send + 'static,
-        Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-    {
-        let response = self.leader.call(timeout, |channel| {
-            let mut request = tonic::Request::new(request.clone());
-            if let Some(addressee) = &self.addressee {
-                request.metadata_mut().insert(ADDRESSEE_METADATA, addressee.clone());
-                request.metadata_mut().insert(OPERATOR_METADATA, AsciiMetadataValue::from_static("true"));
-            }
-            let response = call(channel, request);
-            async move { response.await.map(Response::into_inner) }
-        });
-        let response = response.await;
+    /// Sends an idempotent request to the leader.
+    pub(super) async fn send<R: Rpc>(&self, timeout: Duration, request: R) -> Result<R::Response, Error> {
+        let attempt = |channel: Channel| channel.send_with_metadata(self.with_metadata(request.clone()));
+        let response = self.leader.call(timeout, attempt).await;
+        self.finish_call(response)
+    }
+
+    /// Adds the metadata that identifies the intended cluster and the operator.
+    fn with_metadata<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        if let Some(addressee) = &self.addressee {
+            request.metadata_mut().insert(ADDRESSEE_METADATA, addressee.clone());
+            request.metadata_mut().insert(OPERATOR_METADATA, AsciiMetadataValue::from_static("true"));
+        }
+        request
+    }
+
+    /// Records whether a call reached the leader, for [`Self::timeout`], and returns the call's message.
+    fn finish_call<T>(&self, response: Result<Response<T>, protocol::client::Error>) -> Result<T, Error> {
         let is_unreachable = matches!(response, Err(protocol::client::Error::NoLeader { .. }));
         *self.unreachable_at.locked() = is_unreachable.then(Instant::now);
-        response.map_err(|error| match error {
+        response.map(Response::into_inner).map_err(|error| match error {
             protocol::client::Error::Rejected(status) => {
                 Error::Rejected { code: status.code(), message: status.message().to_owned() }
             }

@@ -1,6 +1,6 @@
 //! The call that reads what the versions of a ruleset gained and ended.
 
-use protocol::v1::{self, rules_client::RulesClient};
+use protocol::v1;
 use tonic::Code;
 
 use super::{Error, TenantClient};
@@ -11,8 +11,7 @@ impl TenantClient {
     pub(crate) async fn version_effects(&self, ruleset: &str) -> Result<Vec<v1::VersionEffects>, Error> {
         let request =
             v1::ListEffectsRequest { tenant: self.key().namespace.clone(), ruleset: ruleset.to_owned(), wait_ms: 0 };
-        let call = async |channel, request| RulesClient::new(channel).list_effects(request).await;
-        match self.send(self.timeout(), request, call).await {
+        match self.send(self.timeout(), request).await {
             Ok(response) => Ok(response.versions),
             Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Ok(Vec::new()),
             Err(error) => Err(error),

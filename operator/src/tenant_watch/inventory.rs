@@ -4,14 +4,8 @@ use std::collections::BTreeSet;
 
 use auth::managed::is_operator;
 use crd::UndeclaredKind as Kind;
-use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
-    v1::{
-        self, alerts_client::AlertsClient, approvals_client::ApprovalsClient, feeds_client::FeedsClient,
-        scan_client::ScanClient,
-    },
-};
-use tonic::{Code, Request};
+use protocol::v1;
+use tonic::Code;
 
 use super::{Error, TenantClient};
 
@@ -70,30 +64,22 @@ impl TenantClient {
 
     async fn approvals_of(&self, tenant: &str) -> Result<Vec<v1::Approval>, Error> {
         let request = v1::ListApprovalsRequest { tenant: tenant.to_owned() };
-        let call = async |channel, request| ApprovalsClient::new(channel).list_approvals(request).await;
-        Ok(or_empty(self.send(self.timeout(), request, call).await)?.approvals)
+        Ok(or_empty(self.send(self.timeout(), request).await)?.approvals)
     }
 
     async fn rulesets_of(&self, tenant: &str) -> Result<Vec<v1::Ruleset>, Error> {
         let request = v1::ListRulesetsRequest { tenant: tenant.to_owned(), ..Default::default() };
-        let call = async |channel: Channel, request: Request<v1::ListRulesetsRequest>| {
-            ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_rulesets(request).await
-        };
-        Ok(self.send(self.timeout(), request, call).await?.rulesets)
+        Ok(self.send(self.timeout(), request).await?.rulesets)
     }
 
     async fn feeds_of(&self, tenant: &str) -> Result<Vec<v1::Feed>, Error> {
         let request = v1::ListFeedsRequest { tenant: tenant.to_owned() };
-        let call = async |channel: Channel, request: Request<v1::ListFeedsRequest>| {
-            FeedsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_feeds(request).await
-        };
-        Ok(or_empty(self.send(self.timeout(), request, call).await)?.feeds)
+        Ok(or_empty(self.send(self.timeout(), request).await)?.feeds)
     }
 
     async fn destinations_of(&self, tenant: &str) -> Result<Vec<v1::Destination>, Error> {
         let request = v1::ListDestinationsRequest { tenant: tenant.to_owned(), knows_s3_tags: true };
-        let call = async |channel, request| AlertsClient::new(channel).list_destinations(request).await;
-        Ok(or_empty(self.send(self.timeout(), request, call).await)?.destinations)
+        Ok(or_empty(self.send(self.timeout(), request).await)?.destinations)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::v1::{self, alerts_client::AlertsClient, feeds_client::FeedsClient};
+use protocol::v1;
 use tonic::Code;
 
 use super::{Error, TenantClient};
@@ -14,8 +14,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 impl TenantClient {
     pub(crate) async fn destination(&self, name: &str) -> Result<Option<v1::Destination>, Error> {
         let request = v1::ListDestinationsRequest { tenant: self.key().namespace.clone(), knows_s3_tags: true };
-        let call = async |channel, request| AlertsClient::new(channel).list_destinations(request).await;
-        let listed = self.send(self.timeout(), request, call).await?.destinations;
+        let listed = self.send(self.timeout(), request).await?.destinations;
         Ok(listed.into_iter().find(|it| it.key.as_ref().is_some_and(|key| key.name == name)))
     }
 
@@ -25,28 +24,24 @@ impl TenantClient {
         request: v1::PutDestinationRequest,
     ) -> Result<v1::PutDestinationResponse, Error> {
         let request = v1::PutDestinationRequest { key: Some(self.wire_key(name)), ..request };
-        let call = async |channel, request| AlertsClient::new(channel).put_destination(request).await;
-        self.send(self.timeout(), request, call).await
+        self.send(self.timeout(), request).await
     }
 
     /// Deletes a destination. A missing destination is not an error.
     pub(crate) async fn delete_destination(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteDestinationRequest { key: Some(self.wire_key(name)) };
-        let call = async |channel, request| AlertsClient::new(channel).delete_destination(request).await;
-        ignore_unsupported(self.send(self.timeout(), request, call).await.map(drop))
+        ignore_unsupported(self.send(self.timeout(), request).await.map(drop))
     }
 
     pub(crate) async fn test_destination(&self, name: &str) -> Result<v1::TestDestinationResponse, Error> {
         let request = v1::TestDestinationRequest { key: Some(self.wire_key(name)) };
-        let call = async |channel, request| AlertsClient::new(channel).test_destination(request).await;
-        self.send(TEST_TIMEOUT, request, call).await
+        self.send(TEST_TIMEOUT, request).await
     }
 
     /// Queues all current findings for a destination.
     pub(crate) async fn replay_destination(&self, name: &str) -> Result<(), Error> {
         let request = v1::ReplayDestinationRequest { key: Some(self.wire_key(name)) };
-        let call = async |channel, request| AlertsClient::new(channel).replay_destination(request).await;
-        self.send(self.timeout(), request, call).await.map(drop)
+        self.send(self.timeout(), request).await.map(drop)
     }
 
     pub(crate) async fn feed(&self, name: &str) -> Result<Option<v1::Feed>, Error> {
@@ -56,8 +51,7 @@ impl TenantClient {
 
     async fn list_feeds(&self) -> Result<v1::ListFeedsResponse, Error> {
         let request = v1::ListFeedsRequest { tenant: self.key().namespace.clone() };
-        let call = async |channel, request| FeedsClient::new(channel).list_feeds(request).await;
-        self.send(self.timeout(), request, call).await
+        self.send(self.timeout(), request).await
     }
 
     pub(crate) async fn put_feed(&self, name: &str, request: v1::PutFeedRequest) -> Result<v1::PutFeedResponse, Error> {
@@ -76,15 +70,13 @@ impl TenantClient {
             return Err(Error::Rejected { code: Code::FailedPrecondition, message: message.to_owned() });
         }
         let request = v1::PutFeedRequest { key: Some(self.wire_key(name)), ..request };
-        let call = async |channel, request| FeedsClient::new(channel).put_feed(request).await;
-        self.send(self.timeout(), request, call).await
+        self.send(self.timeout(), request).await
     }
 
     /// Deletes a feed. A missing feed is not an error.
     pub(crate) async fn delete_feed(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteFeedRequest { key: Some(self.wire_key(name)) };
-        let call = async |channel, request| FeedsClient::new(channel).delete_feed(request).await;
-        ignore_unsupported(self.send(self.timeout(), request, call).await.map(drop))
+        ignore_unsupported(self.send(self.timeout(), request).await.map(drop))
     }
 }
 

@@ -6,10 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use protocol::{
-    MAX_MESSAGE_BYTES,
-    v1::{self, policy_client::PolicyClient},
-};
+use protocol::v1;
 use tonic::Code;
 use types::{Lock as _, MAX_OVERRIDE_CHANGES, Severity, Timestamp};
 
@@ -80,8 +77,7 @@ impl TenantClient {
             return Ok(false);
         }
         let request = v1::SetDefaultSeverityRequest::new(self.wire_key(ruleset), severity, true);
-        let call = async |channel, request| PolicyClient::new(channel).set_default_severity(request).await;
-        Ok(self.send(self.timeout(), request, call).await?.changed)
+        Ok(self.send(self.timeout(), request).await?.changed)
     }
 
     /// Disables or enables `rules` in the files for which users have set their severity. Returns whether anything
@@ -116,8 +112,7 @@ impl TenantClient {
         managed: bool,
     ) -> Result<bool, Error> {
         let request = v1::SetOverridesRequest { key: Some(self.wire_key(ruleset)), set, clear: Vec::new(), managed };
-        let call = async |channel, request| PolicyClient::new(channel).set_overrides(request).await;
-        Ok(self.send(self.timeout(), request, call).await?.changed)
+        Ok(self.send(self.timeout(), request).await?.changed)
     }
 
     /// Returns the policy of `tenant` and the cluster time. The time is 0 if the tenant cannot have a policy yet.
@@ -128,10 +123,7 @@ impl TenantClient {
             known_digest: known.digest.clone(),
             ..Default::default()
         };
-        let call = async |channel: protocol::Channel, request: tonic::Request<v1::GetPolicyRequest>| {
-            PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
-        };
-        let response = match self.send(self.timeout(), request, call).await {
+        let response = match self.send(self.timeout(), request).await {
             // The cluster is too old to have policies, or the Site does not know the tenant yet.
             Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => {
                 v1::GetPolicyResponse::default()

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::v1::{self, policy_client::PolicyClient};
+use protocol::v1;
 use tonic::Code;
 use types::{Suppression, SuppressionId, SuppressionTarget, Timestamp};
 
@@ -40,15 +40,13 @@ impl TenantClient {
             reason: reason.to_owned(),
             expires_at_ms: expires_at.map(|time| time.0),
         };
-        let call = async |channel, request| PolicyClient::new(channel).put_suppression(request).await;
-        self.send(self.timeout(), request, call).await.map(drop)
+        self.send(self.timeout(), request).await.map(drop)
     }
 
     /// Deletes a suppression. A missing suppression is not an error.
     pub(crate) async fn delete_suppression(&self, tenant: &str, id: SuppressionId) -> Result<(), Error> {
         let request = v1::DeleteSuppressionRequest { tenant: tenant.to_owned(), id: id.to_string() };
-        let call = async |channel, request| PolicyClient::new(channel).delete_suppression(request).await;
-        match self.send(self.timeout(), request, call).await {
+        match self.send(self.timeout(), request).await {
             Err(error) if error.has_code(Code::NotFound) => Ok(()),
             other => other.map(drop),
         }

@@ -3,9 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use auth::managed::is_managed;
-use protocol::v1::{
-    self, TenancyPhase, cluster_client::ClusterClient, tenancies_client::TenanciesClient, tokens_client::TokensClient,
-};
+use protocol::v1::{self, TenancyPhase};
 use tonic::Code;
 
 use super::{Error, TenantClient};
@@ -16,12 +14,10 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 impl TenantClient {
     /// Returns the tenants whose writes the Orchestrator accepts. A Site's router refuses this call.
     pub(crate) async fn writable_tenants(&self) -> Result<BTreeSet<String>, Error> {
-        let call = async |channel, request| TenanciesClient::new(channel).list_tenancies(request).await;
-        let response = self.send(LIST_TIMEOUT, v1::ListTenanciesRequest::default(), call).await?;
+        let response = self.send(LIST_TIMEOUT, v1::ListTenanciesRequest::default()).await?;
         let mut tenants: BTreeSet<_> = response.tenancies.into_iter().filter(is_writable).map(|it| it.tenant).collect();
         let request = v1::StatusRequest { brief: true, tenant: String::new(), without_digests: true };
-        let call = async |channel, request| ClusterClient::new(channel).status(request).await;
-        for held in self.send(self.timeout(), request, call).await?.held_tenants {
+        for held in self.send(self.timeout(), request).await?.held_tenants {
             tenants.remove(&held);
         }
         self.policy_cache.retain(&tenants);
@@ -31,8 +27,7 @@ impl TenantClient {
     /// Returns the unexpired tokens that the operator created for `tenant`.
     pub(crate) async fn managed_tokens_of(&self, tenant: &str) -> Result<Vec<v1::ApiToken>, Error> {
         let request = v1::ListTokensRequest { tenant: tenant.to_owned() };
-        let call = async |channel, request| TokensClient::new(channel).list_tokens(request).await;
-        let mut tokens = match self.send(self.timeout(), request, call).await {
+        let mut tokens = match self.send(self.timeout(), request).await {
             // The cluster is too old to have tokens, or the Site does not know the tenant yet.
             Err(error) if error.has_code(Code::Unimplemented) || error.has_code(Code::NotFound) => Vec::new(),
             other => other?.tokens,
@@ -44,8 +39,7 @@ impl TenantClient {
     /// Revokes a token of `tenant`. A missing token is not an error.
     pub(crate) async fn revoke_token_of(&self, tenant: &str, id: &str) -> Result<(), Error> {
         let request = v1::RevokeTokenRequest { tenant: tenant.to_owned(), id: id.to_owned() };
-        let call = async |channel, request| TokensClient::new(channel).revoke_token(request).await;
-        match self.send(self.timeout(), request, call).await {
+        match self.send(self.timeout(), request).await {
             Err(error) if error.has_code(Code::NotFound) => Ok(()),
             other => other.map(drop),
         }

@@ -1,12 +1,7 @@
 //! Calls that list, create and revoke a tenant's managed tokens, which are those that belong to Credentials.
 
 use auth::credentials::Credentials;
-use protocol::{
-    Channel, MAX_MESSAGE_BYTES,
-    dialer::Dialer,
-    v1::{self, policy_client::PolicyClient, tokens_client::TokensClient},
-};
-use tonic::Request;
+use protocol::{dialer::Dialer, v1};
 
 use super::{Error, TenantClient};
 
@@ -19,10 +14,7 @@ impl TenantClient {
     /// Registers a token in this client's tenant, whichever tenant `request` names.
     pub(crate) async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::ApiToken, Error> {
         let request = v1::CreateTokenRequest { tenant: self.key().namespace.clone(), ..request };
-        let call = async |channel: Channel, request: Request<v1::CreateTokenRequest>| {
-            TokensClient::new(channel).create_token(request).await
-        };
-        Ok(self.send(self.timeout(), request, call).await?.token.unwrap_or_default())
+        Ok(self.send(self.timeout(), request).await?.token.unwrap_or_default())
     }
 
     /// Revokes a token. A missing token is not an error.
@@ -35,10 +27,7 @@ impl TenantClient {
         // Selecting a suppression that does not exist leaves only the time in the response.
         let (tenant, only_suppression) = (self.key().namespace.clone(), "0".repeat(16));
         let request = v1::GetPolicyRequest { tenant, only_suppression, ..Default::default() };
-        let call = async |channel: Channel, request: Request<v1::GetPolicyRequest>| {
-            PolicyClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).get_policy(request).await
-        };
-        Ok(self.send(self.timeout(), request, call).await?.now_ms)
+        Ok(self.send(self.timeout(), request).await?.now_ms)
     }
 
     /// Checks on a new connection that `credentials` can read the tenant's policy.

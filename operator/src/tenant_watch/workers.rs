@@ -1,6 +1,6 @@
 //! The call that tells whether the cluster has any worker.
 
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1;
 
 use super::TenantClient;
 
@@ -9,7 +9,6 @@ impl TenantClient {
     /// other calls report.
     pub(crate) async fn lacks_workers(&self) -> bool {
         let request = v1::StatusRequest { brief: true, tenant: self.key().namespace.clone(), without_digests: true };
-        let call = async |channel, request| ClusterClient::new(channel).status(request).await;
-        self.send(self.timeout(), request, call).await.is_ok_and(|status| status.ready && status.sessions == 0)
+        self.send(self.timeout(), request).await.is_ok_and(|status| status.ready && status.sessions == 0)
     }
 }

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::{
-    client::LeaderClient,
-    v1::{self, cluster_client::ClusterClient},
-};
+use protocol::{client::LeaderClient, v1};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -29,24 +26,18 @@ pub(crate) async fn allocate_identity(
     cluster_id: &str,
     timeout: Duration,
 ) -> Result<Identity, Error> {
-    let allocate = |channel| async move {
-        let request = v1::AllocateNodeRequest { address: address.to_owned(), cluster_id: cluster_id.to_owned() };
-        ClusterClient::new(channel).allocate_node(request).await
-    };
-    let response = client.call(timeout, allocate).await.map_err(|source| Error { source })?.into_inner();
+    let request = v1::AllocateNodeRequest { address: address.to_owned(), cluster_id: cluster_id.to_owned() };
+    let response = client.send(timeout, request).await.map_err(|source| Error { source })?.into_inner();
     Ok(Identity::new(response.cluster_id, response.node_id, Origin::Joined))
 }
 
 /// Requests promotion to voter, retrying until it succeeds or the node has been removed.
 pub(crate) async fn request_promotion(node_id: u64, client: LeaderClient, stop: CancellationToken) {
-    let promote = |channel| async move {
-        let request = v1::PromoteMemberRequest { node_id, wait_ms: 60_000 };
-        ClusterClient::new(channel).promote_member(request).await
-    };
+    let request = v1::PromoteMemberRequest { node_id, wait_ms: 60_000 };
     loop {
         let promoted = tokio::select! {
             () = stop.cancelled() => return,
-            promoted = client.call(ADD_MEMBER_TIMEOUT, promote) => promoted,
+            promoted = client.send(ADD_MEMBER_TIMEOUT, request) => promoted,
         };
         match promoted {
             Ok(_) => return tracing::info!(node_id, "promoted to voter"),
@@ -70,19 +61,16 @@ pub(crate) async fn request_membership(
     address: String,
     stop: CancellationToken,
 ) {
-    let add = |channel| {
-        let request = v1::AddMemberRequest {
-            node_id: identity.node_id,
-            address: address.clone(),
-            cluster_id: identity.cluster_id.clone(),
-            learner_only: false,
-        };
-        async move { ClusterClient::new(channel).add_member(request).await }
+    let request = v1::AddMemberRequest {
+        node_id: identity.node_id,
+        address: address.clone(),
+        cluster_id: identity.cluster_id.clone(),
+        learner_only: false,
     };
     loop {
         let added = tokio::select! {
             () = stop.cancelled() => return,
-            added = client.call(ADD_MEMBER_TIMEOUT, add) => added,
+            added = client.send(ADD_MEMBER_TIMEOUT, request.clone()) => added,
         };
         match added {
             Ok(_) => {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1;
 use scheduling::{
     ARCHIVES_FORMAT, BUCKET_READS_FORMAT, IDENTITIES_FORMAT, LIFECYCLE_FORMAT, NEWEST_FORMAT, PARTLY_SCANNED_FORMAT,
     REUSED_FILES_FORMAT, SCALE_FORMAT, State, UNCHANGED_FORMAT, YARA_X_FORMAT,
@@ -80,6 +80,8 @@ fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
 }
 
 /// Removes the parts of a job result that log format `format` cannot represent.
+///
+/// The fields of format 15 are removed later, by the leader's `archives::downgrade`, which goes by the state's format.
 fn downgrade_to(format: u32, settle: &mut v1::Settle) {
     for result in &mut settle.results {
         let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict else { continue };
@@ -242,12 +244,9 @@ impl LogVersions {
     }
 
     async fn query_format(&self, member: &Member) -> Option<u32> {
-        let mut client = ClusterClient::new(self.replica.dialer.channel(&member.address).ok()?);
-        let status = timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, ..Default::default() }))
-            .await
-            .ok()?
-            .ok()?
-            .into_inner();
+        let channel = self.replica.dialer.channel(&member.address).ok()?;
+        let request = v1::StatusRequest { brief: true, ..Default::default() };
+        let status = timeout(STATUS_TIMEOUT, channel.send(request)).await.ok()?.ok()?.into_inner();
         let format = (status.node_id == member.id).then_some(status.log_format)?;
         // A member that was rolled back must not get newer entries until the next poll.
         self.negotiated.0.fetch_min(format, Ordering::Relaxed);

@@ -6,10 +6,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel,
-    v1::{self, cluster_client::ClusterClient},
-};
+use protocol::{Channel, v1};
 use types::Lock as _;
 
 use crate::{
@@ -37,7 +34,7 @@ impl Remote for GrpcRemote {
             let known = self.channels.locked().remove(&member);
             let channel = known.or_else(|| self.replica.dialer.channel(&self.replica.member(member)?.address).ok())?;
             let request = v1::StatusRequest { brief: true, ..Default::default() };
-            let status = ClusterClient::new(channel.clone()).status(request).await.ok()?.into_inner();
+            let status = channel.send(request).await.ok()?.into_inner();
             if (status.node_id, &status.cluster_id) != (member, &self.replica.identity.cluster_id) {
                 return None; // another node has taken over the address
             }

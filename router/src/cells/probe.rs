@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::{join, join_all};
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -62,7 +62,7 @@ async fn probe(cell: &Cell, address: &str) -> Option<String> {
 async fn member_status(cell: &Cell, address: &str) -> Result<v1::StatusResponse, Status> {
     let mut connection = cell.pool.take(address)?;
     let request = v1::StatusRequest { brief: true, ..Default::default() };
-    let response = ClusterClient::new(connection.channel.clone()).status(request).await?;
+    let response = connection.channel.send(request).await?;
     connection.is_healthy = true;
     Ok(response.into_inner())
 }

@@ -16,7 +16,7 @@ use std::{
 
 use protocol::{
     client::{self, LeaderClient},
-    v1::{self, scan_client::ScanClient},
+    v1,
 };
 use serde::{Deserialize, Serialize};
 use store::{CasResult, Store, keys};
@@ -221,12 +221,8 @@ async fn request_rescan(
 ) -> Result<Option<u64>, Error> {
     let request =
         v1::HuntAgainRequest { ruleset: Some(ruleset.into()), answered_before_ms, ..v1::HuntAgainRequest::default() };
-    let call = |channel| {
-        let request = request.clone();
-        async move { ScanClient::new(channel).hunt_again(request).await.map(tonic::Response::into_inner) }
-    };
-    match leader.call(RESCAN_TIMEOUT, call).await {
-        Ok(response) => Ok(Some(response.segments)),
+    match leader.send(RESCAN_TIMEOUT, request).await {
+        Ok(response) => Ok(Some(response.into_inner().segments)),
         Err(client::Error::Rejected(status)) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {
             info!(%ruleset, reason = status.message(), "rescan after a prefilter false negative is deferred");
             Ok(None)

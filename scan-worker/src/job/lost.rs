@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use protocol::v1::{self, ruleset_result::Verdict, storage_client::StorageClient};
+use protocol::v1::{self, ruleset_result::Verdict};
 use tracing::{debug, warn};
 use types::{Digest, Exception, FileOrdinal};
 
@@ -41,12 +41,9 @@ impl Runner {
                 ..v1::ScanDone::default()
             });
         }
-        let verify = |channel| async move {
-            let request =
-                v1::VerifySegmentRequest { corpus_id: job.corpus.id.0, segment: job.ordinal.0, ..Default::default() };
-            StorageClient::new(channel).verify_segment(request).await
-        };
-        if let Err(error) = self.leader.call(REPORT_TIMEOUT, verify).await {
+        let request =
+            v1::VerifySegmentRequest { corpus_id: job.corpus.id.0, segment: job.ordinal.0, ..Default::default() };
+        if let Err(error) = self.leader.send(REPORT_TIMEOUT, request).await {
             debug!(%error, "failed to report a lost manifest");
         }
         transient_failure(job, "the segment's manifest is lost; the next listing will replace it", error)

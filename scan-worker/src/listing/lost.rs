@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use corpus::{CatalogEntry, Change};
-use protocol::v1::{self, storage_client::StorageClient};
+use protocol::v1;
 use store::keys;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -95,12 +95,8 @@ impl Lister {
         if self.store.marker().is_none() {
             return v1::ListDamageResponse::default(); // a leader of an earlier release
         }
-        let list = |channel| async move {
-            let request = v1::ListDamageRequest { manifests_of_corpus: corpus.id.0, ..Default::default() };
-            let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            Ok(client.list_damage(request).await?.into_inner())
-        };
-        let damaged = self.leader.call(LIST_DAMAGE_TIMEOUT, list).await;
+        let request = v1::ListDamageRequest { manifests_of_corpus: corpus.id.0, ..Default::default() };
+        let damaged = self.leader.send(LIST_DAMAGE_TIMEOUT, request).await.map(tonic::Response::into_inner);
         damaged.inspect_err(|error| debug!(%error, "failed to query lost manifests")).unwrap_or_default()
     }
 

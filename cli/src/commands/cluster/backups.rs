@@ -18,9 +18,8 @@ pub(super) async fn snapshot(ctx: &mut Context, node: Option<String>) -> Result<
     let mut failed = 0;
     for node in nodes {
         let operation = format!("take a snapshot on {node}");
-        let response = call_node(ctx, &node, &operation, BACKUP_TIMEOUT, async |mut client| {
-            client.take_snapshot(v1::TakeSnapshotRequest {}).await
-        });
+        let request = v1::TakeSnapshotRequest {};
+        let response = call_node(ctx, &node, &operation, BACKUP_TIMEOUT, request);
         match response.await {
             Ok(response) if ctx.out.is_json() => {
                 ctx.out.value(&serde_json::json!({ "address": node, "index": response.index }))?;
@@ -48,9 +47,7 @@ pub(super) async fn create(ctx: &mut Context, url: String, keep: u32, member: Op
         }
     };
     let request = v1::BackupRequest { url, keep };
-    let response =
-        call_node(ctx, &member, "create a backup", BACKUP_TIMEOUT, async |mut client| client.backup(request).await)
-            .await?;
+    let response = call_node(ctx, &member, "create a backup", BACKUP_TIMEOUT, request).await?;
     let v1::BackupResponse { backup, removed } = response;
     let backup = backup.unwrap_or_default();
     if ctx.out.is_json() {
@@ -64,17 +61,8 @@ pub(super) async fn list(ctx: &mut Context, url: String, member: Option<String>)
     let request = v1::ListBackupsRequest { url, cluster_prefix: None };
     let operation = "list backups";
     let response = match member {
-        Some(member) => {
-            call_node(ctx, &member, operation, REQUEST_TIMEOUT, async |mut client| client.list_backups(request).await)
-                .await?
-        }
-        None => {
-            call_leader(ctx, operation, REQUEST_TIMEOUT, |mut client| {
-                let request = request.clone();
-                async move { client.list_backups(request).await }
-            })
-            .await?
-        }
+        Some(member) => call_node(ctx, &member, operation, REQUEST_TIMEOUT, request).await?,
+        None => call_leader(ctx, operation, REQUEST_TIMEOUT, request).await?,
     };
     let backups = response.backups;
     if ctx.out.is_json() {

@@ -47,11 +47,7 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let mut first_error = None;
     for address in &members {
         let operation = format!("run the check on {address}");
-        match call_node(ctx, address, &operation, timeout + EXTRA_TIMEOUT, async |mut client| {
-            client.check(request).await
-        })
-        .await
-        {
+        match call_node(ctx, address, &operation, timeout + EXTRA_TIMEOUT, request).await {
             Ok(response) => return print_result(address, response, ctx),
             Err(error) => first_error = first_error.or(Some(error)),
         }

@@ -10,11 +10,8 @@ use crate::commands::Context;
 
 pub(super) async fn run(ctx: &mut Context, tenant: &Tenant) -> Result<()> {
     let operation = format!("confirm tenant {tenant}");
-    let response = call_leader(ctx, &operation, REQUEST_TIMEOUT, |mut client| {
-        let request = v1::ConfirmTenantRequest { name: tenant.to_string() };
-        async move { client.confirm_tenant(request).await }
-    });
-    let v1::ConfirmTenantResponse { was_held } = response.await?;
+    let request = v1::ConfirmTenantRequest { name: tenant.to_string() };
+    let v1::ConfirmTenantResponse { was_held } = call_leader(ctx, &operation, REQUEST_TIMEOUT, request).await?;
     if ctx.out.is_json() {
         ctx.out.value(&json!({ "tenant": tenant, "was_held": was_held }))
     } else if was_held {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use client::names::key_name;
 use protocol::{
     client::{failing_persistently, is_failing},
-    v1::{self, retention_client::RetentionClient},
+    v1,
 };
 use serde_json::json;
 
@@ -45,7 +45,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let Args { older_than, dry_run } = *args;
     let request = v1::ForgetRequest { after_ms: u64::try_from(older_than.as_millis()).unwrap_or(u64::MAX), dry_run };
     let response = ctx.cluster.leader().call(GC_TIMEOUT, |channel| async move {
-        match RetentionClient::new(channel).forget(request).await {
+        match channel.send(request).await {
             // A retry would repeat the whole collection.
             Err(status) if is_failing(&status) => Err(failing_persistently(status.message())),
             response => Ok(response?.into_inner()),

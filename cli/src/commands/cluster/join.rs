@@ -11,10 +11,8 @@ use crate::{commands::Context, render::bytes};
 
 pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<()> {
     let operation = format!("initialize a cluster on {node}");
-    let response = call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| {
-        client.found(v1::FoundRequest { cluster_id: name }).await
-    });
-    let response = response.await?;
+    let request = v1::FoundRequest { cluster_id: name };
+    let response = call_node(ctx, node, &operation, REQUEST_TIMEOUT, request).await?;
     if ctx.out.is_json() {
         return ctx.out.value(&to_json(&response));
     }
@@ -23,8 +21,7 @@ pub(super) async fn init(ctx: &mut Context, node: &str, name: String) -> Result<
 
 pub(super) async fn restore(ctx: &mut Context, node: &str, request: v1::RestoreRequest) -> Result<()> {
     let operation = format!("restore the backup on {node}");
-    let restored =
-        call_node(ctx, node, &operation, BACKUP_TIMEOUT, async |mut client| client.restore(request).await).await?;
+    let restored = call_node(ctx, node, &operation, BACKUP_TIMEOUT, request).await?;
     if ctx.out.is_json() {
         return ctx.out.value(&to_json(&restored));
     }
@@ -49,8 +46,7 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
         let addresses = leader.members.iter().map(|member| member.address.clone());
         let request = v1::JoinRequest { addresses: addresses.collect(), cluster_id: leader.cluster_id.clone() };
         let operation = format!("join {node} to the cluster");
-        let joined =
-            call_node(ctx, node, &operation, REQUEST_TIMEOUT, async |mut client| client.join(request).await).await?;
+        let joined = call_node(ctx, node, &operation, REQUEST_TIMEOUT, request).await?;
         joined.node_id
     } else if status.cluster_id != leader.cluster_id {
         bail!(
@@ -70,16 +66,10 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
         cluster_id: leader.cluster_id.clone(),
         learner_only: true,
     };
-    call_leader(ctx, &format!("add {node}"), REQUEST_TIMEOUT, |mut client| {
-        let request = request.clone();
-        async move { client.add_member(request).await }
-    })
-    .await?;
+    call_leader(ctx, &format!("add {node}"), REQUEST_TIMEOUT, request).await?;
     if !learner {
-        call_leader(ctx, &format!("promote {node} to voter"), CATCH_UP_TIMEOUT, async |mut client| {
-            client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms: 60_000 }).await
-        })
-        .await?;
+        let request = v1::PromoteMemberRequest { node_id, wait_ms: 60_000 };
+        call_leader(ctx, &format!("promote {node} to voter"), CATCH_UP_TIMEOUT, request).await?;
     }
     let role = if learner { "learner" } else { "voter" };
     if ctx.out.is_json() {

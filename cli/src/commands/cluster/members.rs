@@ -74,10 +74,8 @@ pub(super) async fn promote(ctx: &mut Context, node: &str, wait: Duration) -> Re
     let (_, member) = find_member(ctx, node).await?;
     let node_id = member.node_id;
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    call_leader(ctx, &format!("promote node {node_id} to voter"), CATCH_UP_TIMEOUT, async |mut client| {
-        client.promote_member(v1::PromoteMemberRequest { node_id, wait_ms }).await
-    })
-    .await?;
+    let request = v1::PromoteMemberRequest { node_id, wait_ms };
+    call_leader(ctx, &format!("promote node {node_id} to voter"), CATCH_UP_TIMEOUT, request).await?;
     print_role(ctx, node_id, "voter", format!("node {node_id} is now a voter"))
 }
 
@@ -90,10 +88,8 @@ pub(super) async fn remove(ctx: &mut Context, node: &str, force: bool) -> Result
         }
         transfer_to(ctx, 0).await?;
     }
-    call_leader(ctx, &format!("remove node {node_id}"), REQUEST_TIMEOUT, async |mut client| {
-        client.remove_member(v1::RemoveMemberRequest { node_id, force }).await
-    })
-    .await?;
+    let request = v1::RemoveMemberRequest { node_id, force };
+    call_leader(ctx, &format!("remove node {node_id}"), REQUEST_TIMEOUT, request).await?;
     print_role(ctx, node_id, "removed", format!("removed node {node_id} at {}", member.address))
 }
 
@@ -107,10 +103,9 @@ pub(super) async fn transfer(ctx: &mut Context, to: Option<&str>) -> Result<()> 
 }
 
 async fn transfer_to(ctx: &Context, to: u64) -> Result<u64> {
-    let response = call_leader(ctx, "transfer leadership", REQUEST_TIMEOUT, async |mut client| {
-        client.transfer_leader(v1::TransferLeaderRequest { to }).await
-    });
-    Ok(response.await?.to)
+    let request = v1::TransferLeaderRequest { to };
+    let response = call_leader(ctx, "transfer leadership", REQUEST_TIMEOUT, request).await?;
+    Ok(response.to)
 }
 
 fn print_role(ctx: &mut Context, node_id: u64, role: &str, text: String) -> Result<()> {

@@ -13,10 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Subcommand;
-use protocol::{
-    Channel,
-    v1::{self, cluster_client::ClusterClient},
-};
+use protocol::{Rpc, v1};
 use tokio::time::timeout;
 use tonic::{Response, Status};
 use types::Tenant;
@@ -251,34 +248,22 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 /// Sends a request to the current leader.
-async fn call_leader<Reply, Fut>(
-    ctx: &Context,
-    operation: &str,
-    time_limit: Duration,
-    call: impl Fn(ClusterClient<Channel>) -> Fut + Sync,
-) -> Result<Reply>
-where
-    Reply: Send + 'static,
-    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-{
-    let response = ctx.cluster.leader().call(time_limit, |channel| {
-        let response = call(ClusterClient::new(channel));
-        async move { response.await.map(Response::into_inner) }
-    });
-    response.await.with_context(|| format!("failed to {operation}"))
+async fn call_leader<R: Rpc>(ctx: &Context, operation: &str, time_limit: Duration, request: R) -> Result<R::Response> {
+    let response = ctx.cluster.leader().send(time_limit, request).await;
+    response.map(Response::into_inner).with_context(|| format!("failed to {operation}"))
 }
 
 /// Sends a request to one node, which need not be the leader.
-async fn call_node<Reply>(
+async fn call_node<R: Rpc>(
     ctx: &Context,
     address: &str,
     operation: &str,
     time_limit: Duration,
-    call: impl AsyncFnOnce(ClusterClient<Channel>) -> Result<Response<Reply>, Status>,
-) -> Result<Reply> {
+    request: R,
+) -> Result<R::Response> {
     ctx.cluster.dialer().prepare(address).await.with_context(|| format!("failed to {operation}"))?;
-    let client = ClusterClient::new(ctx.cluster.dialer().channel(address)?);
-    let response = timeout(time_limit, call(client)).await;
+    let channel = ctx.cluster.dialer().channel(address)?;
+    let response = timeout(time_limit, channel.send(request)).await;
     let response = response.map_err(|_| anyhow!("no response from {address} within {} s", time_limit.as_secs()))?;
     response
         .map(Response::into_inner)

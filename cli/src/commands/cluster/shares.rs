@@ -52,18 +52,13 @@ pub(super) async fn run(
 }
 
 async fn fetch_shares(ctx: &Context) -> Result<Vec<v1::Share>> {
-    let call =
-        async |mut client: v1::cluster_client::ClusterClient<_>| client.list_shares(v1::ListSharesRequest {}).await;
-    Ok(call_leader(ctx, "list the tenants' shares", REQUEST_TIMEOUT, call).await?.shares)
+    Ok(call_leader(ctx, "list the tenants' shares", REQUEST_TIMEOUT, v1::ListSharesRequest {}).await?.shares)
 }
 
 async fn set(ctx: &Context, share: v1::Share) -> Result<()> {
     let operation = format!("change the share of tenant {}", share.tenant);
-    let response = call_leader(ctx, &operation, REQUEST_TIMEOUT, |mut client| {
-        let request = v1::SetShareRequest { share: Some(share.clone()) };
-        async move { client.set_share(request).await }
-    })
-    .await?;
+    let request = v1::SetShareRequest { share: Some(share.clone()) };
+    let response = call_leader(ctx, &operation, REQUEST_TIMEOUT, request).await?;
     if response.tenant_is_empty {
         notify(format!("note: tenant {} has no corpora or rulesets yet; check the name", share.tenant));
     }

@@ -2,10 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use client::{names::key_name, site::check_missing_cells};
-use protocol::{
-    client::missing_cells,
-    v1::{self, storage_client::StorageClient},
-};
+use protocol::{client::missing_cells, v1};
 use serde_json::json;
 
 use super::REQUEST_TIMEOUT;
@@ -41,8 +38,8 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 }
 
 async fn adopt(ctx: &mut Context) -> Result<()> {
-    let call = |channel| async move { StorageClient::new(channel).adopt_storage(v1::AdoptStorageRequest {}).await };
-    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to adopt the storage")?;
+    let request = v1::AdoptStorageRequest {};
+    let response = ctx.cluster.leader().send(REQUEST_TIMEOUT, request).await.context("failed to adopt the storage")?;
     let v1::AdoptStorageResponse { storage_url, adopted } = response.into_inner();
     if ctx.out.is_json() {
         ctx.out.value(&json!({ "storage_url": storage_url, "adopted": adopted }))
@@ -60,11 +57,9 @@ async fn show(ctx: &mut Context) -> Result<()> {
     if let Some(error) = status.storage_trouble.filter(|error| !error.is_empty()) {
         bail!("{}", one_line(&error));
     }
-    let call = |channel| async move {
-        let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-        client.list_damage(v1::ListDamageRequest::default()).await
-    };
-    let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to list damaged objects")?;
+    let request = v1::ListDamageRequest::default();
+    let response =
+        ctx.cluster.leader().send(REQUEST_TIMEOUT, request).await.context("failed to list damaged objects")?;
     let completeness = check_missing_cells(missing_cells(response.metadata()));
     let v1::ListDamageResponse { objects, total } = response.into_inner();
     let mut table = Table::new(

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 use anyhow::{Context as _, Result, anyhow};
 use client::{Cluster, member_status};
 use futures::{StreamExt as _, future::join_all, stream};
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::v1;
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -88,8 +88,8 @@ fn select_workers(sessions: &[v1::SessionInfo], wanted: &[String], bundle: &mut 
 async fn request(cluster: &Cluster, Target { address, worker, .. }: &Target) -> Result<v1::Diagnostics> {
     let dialer = cluster.dialer();
     dialer.prepare(address).await?;
-    let mut client = ClusterClient::new(dialer.channel(address)?);
-    let response = timeout(dialer.timeout(TIMEOUT), client.diagnose(v1::DiagnoseRequest { worker: worker.clone() }));
+    let channel = dialer.channel(address)?;
+    let response = timeout(dialer.timeout(TIMEOUT), channel.send(v1::DiagnoseRequest { worker: worker.clone() }));
     match response.await.context("the member did not respond")? {
         Ok(response) => response.into_inner().diagnostics.context("the response is empty"),
         Err(status) if status.code() == Code::Unimplemented => {

@@ -9,13 +9,9 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
-use protocol::{
-    Channel,
-    client::Error as CallError,
-    v1::{self, site_client::SiteClient},
-};
+use protocol::{Rpc, client::Error as CallError, v1};
 use serde_json::json;
-use tonic::{Code, Response, Status};
+use tonic::Code;
 use types::{Name, Tenant};
 
 use super::Context;
@@ -109,7 +105,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 async fn pin(tenant: &Tenant, cell: Option<&Name>, ctx: &mut Context) -> Result<()> {
     let request =
         v1::PinTenantRequest { tenant: tenant.to_string(), cell: cell.map(ToString::to_string).unwrap_or_default() };
-    let response = call(ctx, request, async |mut client, request| client.pin_tenant(request).await).await;
+    let response = call(ctx, request).await;
     response.with_context(|| format!("failed to change the pin of tenant {tenant}"))?;
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "tenant": tenant, "pinned_to": cell }));
@@ -124,7 +120,7 @@ async fn pin(tenant: &Tenant, cell: Option<&Name>, ctx: &mut Context) -> Result<
 
 async fn reset(tenant: &Tenant, ctx: &mut Context) -> Result<()> {
     let request = v1::ResetTenantRequest { tenant: tenant.to_string() };
-    let response = call(ctx, request, async |mut client, request| client.reset_tenant(request).await).await;
+    let response = call(ctx, request).await;
     let cell = response.with_context(|| format!("failed to reset tenant {tenant}"))?.cell;
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "tenant": tenant, "cell": cell }));
@@ -134,7 +130,7 @@ async fn reset(tenant: &Tenant, ctx: &mut Context) -> Result<()> {
 
 async fn fetch_tenants(ctx: &Context, tenant: String) -> Result<v1::ListTenantsResponse> {
     let request = v1::ListTenantsRequest { tenant };
-    let response = call(ctx, request, async |mut client, request| client.list_tenants(request).await).await;
+    let response = call(ctx, request).await;
     response.context("failed to list the site's tenants")
 }
 
@@ -143,25 +139,13 @@ async fn fetch_tenant(ctx: &Context, tenant: &Tenant) -> Result<v1::PlacedTenant
     listed.tenants.pop().with_context(|| format!("the site has no tenant {tenant}"))
 }
 
-async fn call<Request: Clone + Sync, Reply, Fut>(
-    ctx: &Context,
-    request: Request,
-    method: impl Fn(SiteClient<Channel>, Request) -> Fut + Sync,
-) -> Result<Reply>
-where
-    Reply: Send + 'static,
-    Fut: Future<Output = Result<Response<Reply>, Status>> + Send,
-{
-    let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
-        let client = SiteClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-        let response = method(client, request.clone());
-        async move { response.await.map(Response::into_inner) }
-    });
-    match response.await {
+/// Sends a request of the `Site` service to the router.
+async fn call<R: Rpc>(ctx: &Context, request: R) -> Result<R::Response> {
+    match ctx.cluster.leader().send(TIMEOUT, request).await {
         Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => bail!(
             "this is a cluster or cell, not a router; set --cluster to a router's address, or start a site with \
              `dragnet up --cells 2`"
         ),
-        response => Ok(response?),
+        response => Ok(response?.into_inner()),
     }
 }

@@ -92,7 +92,7 @@ async fn send(args: &Args, ctx: &Context) -> Result<v1::TenantMove> {
     let tenant = &args.name;
     let Some(to) = &args.to else {
         let request = v1::AbortMoveRequest { tenant: tenant.to_string() };
-        let response = call(ctx, request, async |mut client, request| client.abort_move(request).await).await;
+        let response = call(ctx, request).await;
         return response.with_context(|| format!("failed to abort the move of tenant {tenant}"));
     };
     let request = v1::MoveTenantRequest {
@@ -102,7 +102,7 @@ async fn send(args: &Args, ctx: &Context) -> Result<v1::TenantMove> {
         max_bytes_per_second: args.rate,
         max_objects_per_second: args.max_objects_per_second,
     };
-    let response = call(ctx, request, async |mut client, request| client.move_tenant(request).await).await;
+    let response = call(ctx, request).await;
     response.with_context(|| format!("failed to move tenant {tenant}"))
 }
 

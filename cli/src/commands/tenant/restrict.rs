@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use protocol::v1::{self, tenancies_client::TenanciesClient};
+use protocol::v1;
 use serde_json::json;
 use types::Tenant;
 
@@ -17,11 +17,8 @@ pub(super) async fn run(tenant: &Tenant, prefixes: Option<&[PathBuf]>, ctx: &mut
         tenant: tenant.to_string(),
         allowed_prefixes: urls.clone().map(|urls| v1::AllowedPrefixes { urls }),
     };
-    let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
-        let request = request.clone();
-        async move { TenanciesClient::new(channel).set_allowed_prefixes(request).await }
-    });
-    response.await.with_context(|| format!("failed to set the allowed prefixes of tenant {tenant}"))?;
+    let response = ctx.cluster.leader().send(TIMEOUT, request).await;
+    response.with_context(|| format!("failed to set the allowed prefixes of tenant {tenant}"))?;
     if ctx.out.is_json() {
         return ctx.out.value(&json!({ "tenant": tenant, "allowed_prefixes": urls }));
     }

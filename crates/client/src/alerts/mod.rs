@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, ConvertError, MAX_MESSAGE_BYTES,
-    v1::{self, alerts_client::AlertsClient},
-};
+use protocol::{ConvertError, v1};
 use types::Name;
 
 pub use destination::{DeliveryState, DeliveryStatus, Destination, DestinationReceipt, DestinationSettings};
 pub use protocol::v1::Secret;
 
 pub use crate::outbound::{Approval, PutMode};
-use crate::{Cluster, Error, ErrorKind, Result};
+use crate::{Cluster, Error, ErrorKind, Result, call::TIMEOUT};
 
 /// Timeout for sending a test alert. It is longer than the time that the leader waits for the receiver.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -109,9 +106,8 @@ impl Cluster {
                 resume: put.resume,
                 approved_location: None,
             };
-            let call = async |channel: Channel, request| AlertsClient::new(channel).put_destination(request).await;
             let v1::PutDestinationResponse { destination, created, changed, generated_secret } =
-                self.call_new_service(&format!("save destination {name}"), request, call).await?;
+                self.call(&format!("save destination {name}"), TIMEOUT, request).await?;
             let destination = required(destination)?;
             if has_headers && destination.header_names.is_empty() {
                 let operation = format!("set the headers of destination {name}, which was saved without them");
@@ -148,8 +144,7 @@ impl Cluster {
     pub fn delete_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let request = v1::DeleteDestinationRequest { key: Some(self.key(name)) };
-            let call = async |channel: Channel, request| AlertsClient::new(channel).delete_destination(request).await;
-            Ok(self.call_new_service(&format!("remove destination {name}"), request, call).await?.deleted)
+            Ok(self.call(&format!("remove destination {name}"), TIMEOUT, request).await?.deleted)
         })
     }
 
@@ -157,10 +152,7 @@ impl Cluster {
     pub fn destinations(&self) -> BoxFuture<'_, Result<Vec<Destination>>> {
         Box::pin(async move {
             let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string(), knows_s3_tags: true };
-            let call = async |channel: Channel, request| {
-                AlertsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_destinations(request).await
-            };
-            match self.call_new_service("list destinations", request, call).await {
+            match self.call("list destinations", TIMEOUT, request).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
                 response => response?.destinations.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
             }
@@ -188,8 +180,7 @@ impl Cluster {
                 origin: origin.to_owned(),
                 role_arn: role_arn.unwrap_or_default().to_owned(),
             };
-            let call = async |channel: Channel, request| AlertsClient::new(channel).approve_destination(request).await;
-            let response = self.call_new_service(&format!("approve destination {name}"), request, call).await?;
+            let response = self.call(&format!("approve destination {name}"), TIMEOUT, request).await?;
             let destination = required(response.destination)?;
             check_role(role_arn.is_some(), &destination)?;
             Ok(destination)
@@ -201,9 +192,8 @@ impl Cluster {
     pub fn test_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<TestOutcome>> {
         Box::pin(async move {
             let request = v1::TestDestinationRequest { key: Some(self.key(name)) };
-            let call = async |channel: Channel, request| AlertsClient::new(channel).test_destination(request).await;
             let operation = format!("test destination {name}");
-            let response = self.call_new_service_with_timeout(TEST_TIMEOUT, &operation, request, call).await?;
+            let response = self.call(&operation, TEST_TIMEOUT, request).await?;
             Ok(TestOutcome {
                 http_status: u16::try_from(response.http_status).ok().filter(|status| *status != 0),
                 error: (!response.delivered).then_some(response.error),
@@ -216,8 +206,7 @@ impl Cluster {
     pub fn replay_destination<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<v1::ReplayDestinationResponse>> {
         Box::pin(async move {
             let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
-            let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;
-            self.call_new_service(&format!("replay findings to destination {name}"), request, call).await
+            self.call(&format!("replay findings to destination {name}"), TIMEOUT, request).await
         })
     }
 }

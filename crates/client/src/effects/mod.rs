@@ -3,15 +3,12 @@
 mod version;
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, non_empty,
-    v1::{self, rules_client::RulesClient},
-};
+use protocol::{non_empty, v1};
 use serde::Serialize;
 use types::Name;
 use utoipa::ToSchema;
 
-use crate::{Cluster, Error, Result};
+use crate::{Cluster, Error, Result, call::TIMEOUT};
 pub use version::{Acknowledgement, PartialReason, RuleChanges, VersionEffects};
 
 /// Maximum number of ended findings that a version lists.
@@ -81,8 +78,7 @@ impl Cluster {
 
     async fn list_effects(&self, ruleset: String, wait_ms: u32) -> Result<Option<Vec<VersionEffects>>> {
         let request = v1::ListEffectsRequest { tenant: self.tenant().to_string(), ruleset, wait_ms };
-        let call = async |channel: Channel, request| RulesClient::new(channel).list_effects(request).await;
-        match self.call_new_service("list the effects of versions", request, call).await {
+        match self.call("list the effects of versions", TIMEOUT, request).await {
             Ok(v1::ListEffectsResponse { versions }) => Ok(Some(versions.into_iter().map(Into::into).collect())),
             Err(Error::Unsupported { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -99,9 +95,8 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<EndedFindings>> {
         Box::pin(async move {
             let request = v1::ListEndedFindingsRequest { key: Some(self.key(ruleset)), version, offset, limit };
-            let call = async |channel: Channel, request| RulesClient::new(channel).list_ended_findings(request).await;
             let v1::ListEndedFindingsResponse { findings, total, listed } =
-                self.call_new_service("list the ended findings", request, call).await?;
+                self.call("list the ended findings", TIMEOUT, request).await?;
             let end = offset.saturating_add(u32::try_from(findings.len()).unwrap_or(u32::MAX));
             let findings = findings.into_iter().map(Into::into).collect();
             Ok(EndedFindings { findings, total, listed, next_offset: (end < listed).then_some(end) })
@@ -120,9 +115,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<VersionEffects>> {
         Box::pin(async move {
             let request = v1::AcknowledgeLossesRequest { key: Some(self.key(ruleset)), version, seen };
-            let call = async |channel: Channel, request| RulesClient::new(channel).acknowledge_losses(request).await;
-            let response: v1::AcknowledgeLossesResponse =
-                self.call_new_service("acknowledge the lost findings", request, call).await?;
+            let response = self.call("acknowledge the lost findings", TIMEOUT, request).await?;
             Ok(response.version.unwrap_or_default().into())
         })
     }

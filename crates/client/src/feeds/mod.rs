@@ -7,10 +7,7 @@ mod review;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::{
-    Channel, ConvertError, MAX_MESSAGE_BYTES,
-    v1::{self, feeds_client::FeedsClient},
-};
+use protocol::{ConvertError, v1};
 use serde::Serialize;
 use types::{Engine, Name, ReadBudget};
 use utoipa::ToSchema;
@@ -21,7 +18,7 @@ pub use protocol::v1::Secret;
 pub use review::{HeldFile, HeldReview, HeldRule};
 
 pub use crate::outbound::{Approval, PutMode};
-use crate::{Cluster, Error, ErrorKind, Result, default_severity::SeverityChange};
+use crate::{Cluster, Error, ErrorKind, Result, call::TIMEOUT, default_severity::SeverityChange};
 
 /// Timeout for a poll. It exceeds the leader's limit of 10 minutes for fetching, compiling and testing an update.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
@@ -135,9 +132,8 @@ impl Cluster {
                 request_approval: put.request_approval,
                 mode: v1::PutMode::from(put.mode).into(),
             };
-            let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
             let v1::PutFeedResponse { feed, created, changed } =
-                self.call_new_service(&format!("save the feed of {ruleset}"), request, call).await?;
+                self.call(&format!("save the feed of {ruleset}"), TIMEOUT, request).await?;
             if places_token && feed.as_ref().is_some_and(|feed| feed.token_header.is_none()) {
                 let operation = format!("send the token of the saved feed of {ruleset} in a header or in its URL");
                 return Err(Error::Unsupported { operation });
@@ -161,18 +157,14 @@ impl Cluster {
 
     async fn list_feeds(&self) -> Result<v1::ListFeedsResponse> {
         let request = v1::ListFeedsRequest { tenant: self.tenant().to_string() };
-        let call = async |channel: Channel, request| {
-            FeedsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_feeds(request).await
-        };
-        self.call_new_service("list feeds", request, call).await
+        self.call("list feeds", TIMEOUT, request).await
     }
 
     /// Deletes a feed. Its ruleset keeps running. Returns `false` if the feed did not exist.
     pub fn delete_feed<'a>(&'a self, ruleset: &'a Name) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
             let request = v1::DeleteFeedRequest { key: Some(self.key(ruleset)) };
-            let call = async |channel: Channel, request| FeedsClient::new(channel).delete_feed(request).await;
-            Ok(self.call_new_service(&format!("remove the feed of {ruleset}"), request, call).await?.deleted)
+            Ok(self.call(&format!("remove the feed of {ruleset}"), TIMEOUT, request).await?.deleted)
         })
     }
 
@@ -198,8 +190,7 @@ impl Cluster {
     pub fn approve_feed<'a>(&'a self, ruleset: &'a Name, source: &'a str) -> BoxFuture<'a, Result<Feed>> {
         Box::pin(async move {
             let request = v1::ApproveFeedRequest { key: Some(self.key(ruleset)), source: source.to_owned() };
-            let call = async |channel: Channel, request| FeedsClient::new(channel).approve_feed(request).await;
-            required(self.call_new_service(&format!("approve the feed of {ruleset}"), request, call).await?.feed)
+            required(self.call(&format!("approve the feed of {ruleset}"), TIMEOUT, request).await?.feed)
         })
     }
 
@@ -215,9 +206,8 @@ impl Cluster {
         Box::pin(async move {
             let accept_revision = accept.unwrap_or_default().to_owned();
             let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };
-            let call = async |channel: Channel, request| FeedsClient::new(channel).poll_feed(request).await;
             let operation = format!("poll the feed of {ruleset}");
-            let response = self.call_new_service_with_timeout(POLL_TIMEOUT, &operation, request, call).await?;
+            let response = self.call(&operation, POLL_TIMEOUT, request).await?;
             let outcome = match response.outcome() {
                 v1::PollOutcome::Unspecified => {
                     return Err(ConvertError::Unknown { field: "outcome", value: response.outcome }.into());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use protocol::v1::{self, storage_client::StorageClient};
+use protocol::v1;
 
 use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
 
@@ -58,12 +58,8 @@ pub fn report_lost_object<'a>(cluster: &'a Cluster, object: &'a v1::FindingsObje
         cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
         let v1::Key { tenant, name: corpus } = object.corpus.clone().unwrap_or_default();
         let request = v1::VerifySegmentRequest { tenant, corpus, corpus_id: object.corpus_id, segment };
-        let verify = |channel| {
-            let request = request.clone();
-            async move { StorageClient::new(channel).verify_segment(request).await }
-        };
         // Ignore errors: the call only speeds up the repair, and older leaders do not implement it.
-        let _ = cluster.leader().call(REPORT_TIMEOUT, verify).await;
+        let _ = cluster.leader().send(REPORT_TIMEOUT, request).await;
     })
 }
 

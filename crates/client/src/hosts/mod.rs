@@ -33,10 +33,12 @@ pub use self::{
 };
 use crate::{
     Cluster, Error, Result,
+    call::{TIMEOUT, new_rpc_error},
     decisions::{Decisions, ids_of, is_item},
     findings::{Filter, ObjectReader},
     names::key_name,
     next_message,
+    site::require_all_cells,
     text::count,
 };
 
@@ -156,11 +158,14 @@ impl Cluster {
             let mut survey = Survey { host: name.as_deref().map(display_key), ..Survey::default() };
             let request =
                 v1::ListHostsRequest { tenant: self.tenant().to_string(), host: name.unwrap_or_default(), ..page };
-            let call = |channel, request: v1::ListHostsRequest| async move {
-                SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_hosts(request).await
+            let open = |channel| {
+                let mut client = SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let request = request.clone();
+                async move { client.list_hosts(request).await }
             };
             let deadline = Instant::now() + MAX_BOUNDED_TIME;
-            let mut messages = self.call_new_service("list the hosts", request, call).await?;
+            let response = self.call_with(TIMEOUT, open).await.map_err(new_rpc_error("list the hosts"))?;
+            let mut messages = require_all_cells(response)?;
             loop {
                 let next = next_message(&mut messages);
                 let next = if is_bounded && !survey.corpora.is_empty() {

@@ -7,10 +7,7 @@ use std::{
 
 use corpus::{GlobFilter, display_key};
 use futures::future::BoxFuture;
-use protocol::{
-    MAX_MESSAGE_BYTES,
-    v1::{self, search_client::SearchClient},
-};
+use protocol::v1;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 use types::HostPattern;
@@ -90,10 +87,7 @@ impl Cluster {
     ) -> BoxFuture<'_, Result<HostPreview>> {
         Box::pin(async move {
             let request = v1::PreviewHostsRequest { tenant: self.tenant().to_string(), url };
-            let call = |channel, request: v1::PreviewHostsRequest| async move {
-                SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).preview_hosts(request).await
-            };
-            let listed = self.call_new_service_with_timeout(TIMEOUT, "preview the hosts", request, call).await?;
+            let listed = self.call("preview the hosts", TIMEOUT, request).await?;
             // Many long globs are slow to match.
             let preview = spawn_blocking(move || HostPreview::new(&listed, pattern.as_ref(), &filter));
             preview.await.map_err(|_| Error::Interrupted { source: None })

@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::{
-    MAX_MESSAGE_BYTES,
     look_up::Query,
-    v1::{self, PathMatch, search_client::SearchClient},
+    v1::{self, PathMatch},
 };
 use tokio::time::Instant;
 use types::{FileHash, HashKind, Name};
@@ -182,13 +181,9 @@ impl Cluster {
             path_match: path_match.into(),
             skipped,
         };
-        let call = |channel, request: v1::LookUpFilesRequest| async move {
-            SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).look_up(request).await
-        };
         let (started, mut found) = (Instant::now(), Found::new(progress));
         loop {
-            let page: v1::LookUpFilesResponse =
-                self.call_new_service_with_timeout(PAGE_TIMEOUT, "look up the files", request.clone(), call).await?;
+            let page = self.call("look up the files", PAGE_TIMEOUT, request.clone()).await?;
             if page.gaps.is_none() && request.cursor.is_empty() {
                 found.progress.gaps = self.listing_gaps(&request.corpora, query.subject()).await?;
             }

@@ -4,17 +4,14 @@ mod matches;
 mod query;
 
 use futures::future::BoxFuture;
-use protocol::{
-    ConvertError, MAX_MESSAGE_BYTES,
-    v1::{self, queries_client::QueriesClient},
-};
+use protocol::{ConvertError, v1};
 use types::{Digest, Name};
 
 pub use self::{
     matches::{Match, MatchPage, MatchReader},
     query::{Query, QueryCounts, QueryState},
 };
-use crate::{Cluster, Result, cluster::PUSH_TIMEOUT};
+use crate::{Cluster, Result, call::TIMEOUT, cluster::PUSH_TIMEOUT};
 
 /// The name of a new query, which is also that of the ruleset that it can become.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,10 +42,7 @@ impl Cluster {
                 corpora,
                 on_conflict: on_conflict.into(),
             };
-            let call = |channel, request: v1::StartQueryRequest| async move {
-                QueriesClient::new(channel).start_query(request).await
-            };
-            let query = self.call_new_service_with_timeout(timeout, "start the query", request, call).await?;
+            let query = self.call("start the query", timeout, request).await?;
             Ok(Query::from_wire(query)?)
         })
     }
@@ -57,10 +51,7 @@ impl Cluster {
     pub fn queries(&self) -> BoxFuture<'_, Result<Vec<Query>>> {
         Box::pin(async move {
             let request = v1::ListQueriesRequest { tenant: self.tenant().to_string() };
-            let call = |channel, request: v1::ListQueriesRequest| async move {
-                QueriesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_queries(request).await
-            };
-            let response: v1::ListQueriesResponse = self.call_new_service("list the queries", request, call).await?;
+            let response = self.call("list the queries", TIMEOUT, request).await?;
             Ok(response.queries.into_iter().map(Query::from_wire).collect::<Result<_, ConvertError>>()?)
         })
     }
@@ -69,10 +60,7 @@ impl Cluster {
     pub fn query<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Query>> {
         Box::pin(async move {
             let request = v1::GetQueryRequest { key: Some(self.key(name)) };
-            let call = |channel, request: v1::GetQueryRequest| async move {
-                QueriesClient::new(channel).get_query(request).await
-            };
-            Ok(Query::from_wire(self.call_new_service("open the query", request, call).await?)?)
+            Ok(Query::from_wire(self.call("open the query", TIMEOUT, request).await?)?)
         })
     }
 
@@ -102,11 +90,7 @@ impl Cluster {
         Box::pin(async move {
             let digest = digest.as_bytes().to_vec();
             let request = v1::DeployQueryRequest { key: Some(self.key(name)), digest, alert_existing };
-            let call = |channel, request: v1::DeployQueryRequest| async move {
-                QueriesClient::new(channel).deploy_query(request).await
-            };
-            let v1::DeployQueryResponse {} =
-                self.call_new_service_with_timeout(PUSH_TIMEOUT, "deploy the query", request, call).await?;
+            let v1::DeployQueryResponse {} = self.call("deploy the query", PUSH_TIMEOUT, request).await?;
             Ok(())
         })
     }
@@ -118,10 +102,7 @@ impl Cluster {
         operation: &str,
     ) -> Result<v1::ChangeQueryResponse> {
         let request = v1::ChangeQueryRequest { key: Some(self.key(name)), action: action.into() };
-        let call = |channel, request: v1::ChangeQueryRequest| async move {
-            QueriesClient::new(channel).change_query(request).await
-        };
-        self.call_new_service(operation, request, call).await
+        self.call(operation, TIMEOUT, request).await
     }
 }
 

@@ -12,7 +12,7 @@ mod settings;
 use std::{ffi::OsString, time::Duration};
 
 use anyhow::Result;
-use protocol::v1::{self, site_client::SiteClient};
+use protocol::v1;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(crate) use self::settings::{CellCounts, LocalCell, MAX_CELLS};
@@ -105,8 +105,8 @@ async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -
 /// tenants.
 async fn wait_joined(router: &str, cells: &[LocalCell]) {
     let have_joined = async || {
-        let mut client = SiteClient::new(protocol::client::channel(router).ok()?);
-        let response = timeout(REQUEST_TIMEOUT, client.list_tenants(v1::ListTenantsRequest::default()));
+        let channel = protocol::client::channel(router).ok()?;
+        let response = timeout(REQUEST_TIMEOUT, channel.send(v1::ListTenantsRequest::default()));
         let listed = response.await.ok()?.ok()?.into_inner().cells;
         Some(cells.iter().all(|cell| listed.iter().any(|it| it.name == cell.name && it.error.is_empty())))
     };

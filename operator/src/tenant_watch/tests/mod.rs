@@ -309,7 +309,7 @@ async fn watch_outlasts_the_short_timeout_and_ends_it() {
     let (leader, address) = leader(&mut tasks).await;
     let client = TenantClient::new(tenant_key(), endpoints_at(address));
     let usual = client.timeout();
-    client.send(Duration::ZERO, (), async |_, _| Ok(Response::new(()))).await.unwrap_err();
+    client.send(Duration::ZERO, v1::StatusRequest::default()).await.unwrap_err();
     assert!(client.timeout() < usual);
     // The backoff after this response exceeds the short timeout.
     leader.busy.store(1, Ordering::SeqCst);

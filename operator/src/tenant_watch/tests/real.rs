@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, process::Command};
 
-use protocol::v1::{self, policy_client::PolicyClient};
+use protocol::v1;
 use tempfile::TempDir;
 use testkit::{Process, free_address, workspace_program};
 use types::RulesetSource;
@@ -158,8 +158,7 @@ async fn managed_overrides_are_replaced_and_users_overrides_are_kept() {
         let set = rules.into_iter().map(disabled).collect();
         assert_eq!(client.set_managed_overrides("web", set).await.unwrap(), is_changed, "{expected}");
         let request = v1::GetPolicyRequest { tenant: "team".to_owned(), ..Default::default() };
-        let call = async |channel, request| PolicyClient::new(channel).get_policy(request).await;
-        let stored = client.send(client.timeout(), request, call).await.unwrap().overrides;
+        let stored = client.send(client.timeout(), request).await.unwrap().overrides;
         let names: Vec<_> = stored.into_iter().map(|it| format!("{}/{}", it.ruleset, it.rule.unwrap().rule)).collect();
         assert_eq!(names.join(" "), expected);
     }

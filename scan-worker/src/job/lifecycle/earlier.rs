@@ -6,7 +6,7 @@ use std::{
 };
 
 use findings::Finding;
-use protocol::v1::{self, scan_client::ScanClient};
+use protocol::v1;
 use types::{
     Digest,
     lifecycle::{Ending, key_hash},
@@ -144,12 +144,8 @@ impl Runner {
         target: &Target,
         request: v1::FindEarlierRequest,
     ) -> Result<v1::FindEarlierResponse, Error> {
-        let request = &v1::FindEarlierRequest { lease: Some(job.lease.into()), ruleset_id: target.id.0, ..request };
-        let find = |channel: protocol::Channel| async move {
-            let mut client = ScanClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            client.find_earlier(request.clone()).await.map(tonic::Response::into_inner)
-        };
-        Ok(self.leader.call(REQUEST_TIMEOUT, find).await?)
+        let request = v1::FindEarlierRequest { lease: Some(job.lease.into()), ruleset_id: target.id.0, ..request };
+        Ok(self.leader.send(REQUEST_TIMEOUT, request).await?.into_inner())
     }
 }
 

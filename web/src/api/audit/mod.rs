@@ -67,11 +67,8 @@ async fn list(scope: Scope, Query(query): Query<AuditQuery>) -> Result<Json<Page
 /// Returns the last applied index of the Raft log in the tenant's cluster. The index comes from a `ListHunts` response,
 /// because a router's status response has no log index.
 async fn applied_index(cluster: &Cluster) -> client::Result<u64> {
-    let list = |channel| async move {
-        let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), ..Default::default() };
-        ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_hunts(request).await
-    };
-    let response = cluster.call(REQUEST_TIMEOUT, list).await.map_err(Error::request("read the audit log"))?;
+    let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), ..Default::default() };
+    let response = cluster.send(REQUEST_TIMEOUT, request).await.map_err(Error::request("read the audit log"))?;
     Ok(response.get_ref().applied_index)
 }
 
@@ -81,7 +78,7 @@ async fn read<'a>(cluster: &Cluster, after_index: u64, mut window: Window<'a>) -
         let request = v1::ListAuditRequest { tenant: cluster.tenant().to_string(), after_index };
         ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_audit(request).await
     };
-    let response = cluster.call(REQUEST_TIMEOUT, list).await.map_err(Error::request("read the audit log"))?;
+    let response = cluster.call_with(REQUEST_TIMEOUT, list).await.map_err(Error::request("read the audit log"))?;
     let mut stream = response.into_inner();
     while let Some(record) = next_message(&mut stream).await? {
         if record.gap.is_some_and(|gap| gap.retryable) {

@@ -5,7 +5,7 @@ mod types;
 use std::{collections::BTreeMap, time::Duration};
 
 use client::{Cluster, attention::Attention, jobs::BackgroundJob, names::key_name, text::plural};
-use protocol::v1::{self, site_client::SiteClient};
+use protocol::v1;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use self::types::{
@@ -114,11 +114,8 @@ fn datasets(corpora: Vec<v1::Corpus>) -> Vec<OverviewDataset> {
 }
 
 async fn cells(cluster: &Cluster) -> client::Result<Vec<OverviewCell>> {
-    let list = |channel| async move {
-        let mut client = SiteClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-        client.list_tenants(v1::ListTenantsRequest::default()).await
-    };
-    let response = cluster.call(LIST_CELLS_TIMEOUT, list).await.map_err(client::Error::request("list the cells"))?;
+    let request = v1::ListTenantsRequest::default();
+    let response = cluster.send(LIST_CELLS_TIMEOUT, request).await.map_err(client::Error::request("list the cells"))?;
     let v1::ListTenantsResponse { cells, tenants } = response.into_inner();
     let cell = |v1::SiteCell { name, kind, error }| {
         let tenants = tenants.iter().filter(|placed| placed.cell == name).map(|placed| placed.tenant.clone()).collect();

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ::types::Tenant;
 use auth::rbac::RPC_RULES;
 use axum::extract::State;
-use protocol::{MAX_MESSAGE_BYTES, v1, v1::scan_client::ScanClient};
+use protocol::v1;
 use tokio::time::timeout;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -71,10 +71,10 @@ fn initial_tenant(names: &BTreeSet<Tenant>, active: Option<&BTreeSet<Tenant>>) -
 /// Returns the tenants that have a corpus or a ruleset. Behind a router, tenants in unreachable cells are omitted.
 async fn active_tenants(state: &AppState, user: &Authenticated, grant: &Grant) -> Result<BTreeSet<Tenant>, ApiError> {
     let cluster = state.clusters.client(&state.clusters.identity(&user.name, grant), None, &Tenant::default()).await?;
-    let keys = cluster.call(TENANTS_TIMEOUT, |channel| async move {
-        let mut client = ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let corpora = client.list_corpora(v1::ListCorporaRequest::default()).await?.into_inner().corpora;
-        let rulesets = client.list_rulesets(v1::ListRulesetsRequest::default()).await?.into_inner().rulesets;
+    // Both requests share one timeout.
+    let keys = cluster.call_with(TENANTS_TIMEOUT, |channel| async move {
+        let corpora = channel.send(v1::ListCorporaRequest::default()).await?.into_inner().corpora;
+        let rulesets = channel.send(v1::ListRulesetsRequest::default()).await?.into_inner().rulesets;
         let keys = corpora.into_iter().map(|corpus| corpus.key).chain(rulesets.into_iter().map(|ruleset| ruleset.key));
         Ok(keys.flatten().collect::<Vec<_>>())
     });

@@ -55,8 +55,11 @@ impl Cell {
     /// While a member is unreachable, the cell reports the format of its log. An older one would block moves to it.
     async fn record_format(&self, common: u32) {
         let is_due = |state: &State| state.site().is_some() && state.format() < NEWEST_FORMAT;
-        if common >= NEWEST_FORMAT && self.replica.view.read(is_due) {
-            _ = Box::pin(self.proposer.propose(Command::EnableFormat15, None)).await; // the next call retries
+        if common >= NEWEST_FORMAT
+            && self.replica.view.read(is_due)
+            && let Some(command) = Command::enabling(NEWEST_FORMAT)
+        {
+            _ = Box::pin(self.proposer.propose(command, None)).await; // the next call retries
         }
     }
 

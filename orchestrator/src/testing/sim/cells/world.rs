@@ -145,8 +145,8 @@ impl World {
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
             // Commit a command of the newest log format first. Otherwise the leader would query the members' formats
             // over gRPC, which is not simulated.
-            let (newest, destination) = (Command::EnableFormat15, put_destination(&tenant.to_string()));
-            assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
+            let newest = Command::enabling(scheduling::NEWEST_FORMAT).expect("a command enables the newest format");
+            let destination = put_destination(&tenant.to_string());
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
             let restrict = Command::Cell(CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes });
             let corpus = put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() }, gated);

@@ -88,8 +88,10 @@ fn proxy(feed: &PublicFeed) -> Result<Proxy> {
     let mut variable = "DRAGNET_PROXY";
     if args.proxy.as_deref().is_none_or(|url| url.trim().is_empty()) {
         let exceptions = read_variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-        let url = read_variable(["https_proxy", "HTTPS_PROXY"]).filter(|_| !is_excepted(&host, &exceptions));
-        let Some(url) = url else { return Ok(Proxy::default()) };
+        if is_excepted(&host, &exceptions) {
+            return Ok(Proxy::default());
+        }
+        let Some(url) = read_variable(["https_proxy", "HTTPS_PROXY"]) else { return Ok(Proxy::default()) };
         args.proxy = Some(if url.contains("://") { url } else { format!("http://{url}") });
         variable = "HTTPS_PROXY";
     }

@@ -33,9 +33,10 @@ pub(in crate::commands) enum RuleInput {
 impl RuleInput {
     /// Parses `feed:NAME` or a path. A path that exists is never taken for a feed.
     pub(in crate::commands) fn parse(argument: &Path) -> Result<Self> {
-        let Some(text) = argument.to_str().filter(|_| fs::symlink_metadata(argument).is_err()) else {
+        if fs::symlink_metadata(argument).is_ok() {
             return Ok(Self::Path(argument.to_owned()));
-        };
+        }
+        let Some(text) = argument.to_str() else { return Ok(Self::Path(argument.to_owned())) };
         if let Some(name) = text.strip_prefix(FEED_PREFIX) {
             let names = public::names(FEED_PREFIX);
             let unknown = || anyhow!("{} is not a public feed; choose one of {names}", one_line(text));

@@ -22,4 +22,10 @@ export default defineConfig(
       ],
     },
   },
+  {
+    // An assertion that is not awaited cannot fail its test.
+    files: ["tests/**/*.ts"],
+    languageOptions: { parserOptions: { projectService: true } },
+    rules: { "@typescript-eslint/no-floating-promises": "error" },
+  },
 );

@@ -169,7 +169,8 @@ async fn thief_returns_archives_unless_it_lacks_the_owners_passwords() {
     let (lease, split) = stalled.finish().await;
 
     assert_eq!(split.0, unsplit.with_identities_unchanged(true).0);
-    assert!(owner.rows(1, 1, lease).await.iter().all(|row| row.member.as_ref().unwrap().path == ["text"]));
+    let members: Vec<_> = owner.rows(1, 1, lease).await.into_iter().map(|row| row.member.unwrap().path).collect();
+    assert_eq!(members, [["text"], ["text"]]);
 }
 
 #[tokio::test]

@@ -162,6 +162,7 @@ async fn any_reachable_seed_is_enough() {
     let dead = crate::server::free_port();
     let location = format!("127.0.0.1:{dead},{}?cluster=true", cluster.nodes[1].address());
     let results = datasets(&location, options()).lookup(&name(), &keys).await;
+    assert_eq!(results.len(), keys.len());
     assert!(results.iter().all(|result| matches!(result, Lookup::Found { .. })), "{results:?}");
 }
 

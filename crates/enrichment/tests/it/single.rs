@@ -80,7 +80,7 @@ async fn tls_server_must_be_signed_by_the_configured_ca() {
     };
     assert_eq!(lookup(&ours).await, [found("one"), missing()]);
     let rejected = lookup(&variants).await;
-    assert!(rejected.iter().all(|result| matches!(result, Lookup::Unavailable(_))), "{rejected:?}");
+    assert!(matches!(rejected[..], [Lookup::Unavailable(_), Lookup::Unavailable(_)]), "{rejected:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

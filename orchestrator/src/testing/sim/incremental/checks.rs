@@ -57,8 +57,8 @@ impl Bucket {
         contents.check_findings(step, id, corpus);
     }
 
-    /// Returns whether the corpus has converged. The state must list exactly the files that exist, and no compaction or
-    /// index job may remain.
+    /// Returns whether the corpus has converged. The state must list exactly the files that exist, and no compaction,
+    /// index job or push may remain.
     pub(in crate::testing::sim) fn has_converged(&self, state: &State) -> bool {
         let contents = self.0.locked();
         let Some((id, corpus)) = find_corpus(state) else { return false };
@@ -74,6 +74,7 @@ impl Bucket {
             && corpus.unidentified().is_empty()
             && corpus.compaction.lease.is_none()
             && state.compaction_candidates(id, state.now(), true).is_none()
+            && !super::client::needs_final_version(state)
     }
 }
 

@@ -23,6 +23,8 @@ const KEYS: u64 = 40;
 const RETENTION_MS: u64 = 4_000;
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTIFY_ATTEMPTS: u32 = 5;
+/// The rules that are pushed last.
+const FINAL_VERSION: u64 = 1;
 
 const ACKNOWLEDGED: &str = "an event was acknowledged";
 const OUTDATED: &str = "an event arrived after its file had changed again";
@@ -50,7 +52,12 @@ pub(in crate::testing::sim) async fn run(
             }
         }
         let mut commands = cluster.with_state(|state| maintain(state, is_gated));
-        commands.extend((is_changing && rng.one_in(40)).then(|| push(rng.next_u64())));
+        if is_changing && rng.one_in(40) {
+            commands.push(push(rng.next_u64()));
+        }
+        if !is_changing && cluster.with_state(needs_final_version) {
+            commands.push(push(FINAL_VERSION));
+        }
         for command in commands {
             cluster.propose(command).await;
         }
@@ -103,8 +110,22 @@ fn ruleset_key() -> RulesetKey {
     RulesetKey { tenant: TENANT.parse().unwrap(), name: "rules".parse().unwrap() }
 }
 
+/// Returns whether the corpus has a merged segment, and the last rules have not been pushed.
+///
+/// Most merges wait until files stop changing. Without a later version, hardly any run would scan a merged segment.
+pub(super) fn needs_final_version(state: &State) -> bool {
+    let Some((_, corpus)) = find_corpus(state) else { return false };
+    let has_merged = corpus.segments().any(|(_, segment)| segment.files as usize > super::listing::FILES_PER_SEGMENT);
+    let ruleset = state.ruleset_id(&ruleset_key()).and_then(|id| state.ruleset(id));
+    has_merged && ruleset.is_some_and(|ruleset| ruleset.current().digest != digest_of(FINAL_VERSION))
+}
+
+fn digest_of(version: u64) -> Digest {
+    Digest::of(&version.to_le_bytes())
+}
+
 fn push(version: u64) -> Command {
-    let digest = Digest::of(&version.to_le_bytes());
+    let digest = digest_of(version);
     let (corpora, priority) = (CorpusSelection::All, Priority::Sweep);
     Command::PutRuleset {
         key: ruleset_key(),

@@ -110,6 +110,6 @@ fn verdicts_are_released_withdrawn_and_merged() {
 #[test]
 fn ranges_events_merges_and_indexes_all_occur() {
     // Few seeds lose a worker during a range listing or a merge. Trying some that do first only saves time.
-    let seeds = [79, 23, 7, 11].into_iter().chain(1..=super::MAX_SEEDS).filter(|seed| is_enabled(*seed));
+    let seeds = [79, 23, 7, 31, 91].into_iter().chain(1..=super::MAX_SEEDS).filter(|seed| is_enabled(*seed));
     super::tally::assert_all_occur_in(seeds, &[checks::EVENTS, client::EVENTS, listing::EVENTS].concat());
 }

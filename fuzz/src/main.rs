@@ -4,6 +4,7 @@
 
 mod analysis;
 mod catalog;
+mod checksum_line;
 mod clamd;
 mod conventions;
 mod cron;
@@ -59,6 +60,7 @@ type Check = fn(&[u8]);
 const TARGETS: &[(&str, Check)] = &[
     ("analysis", |data| analysis::check(text(data))),
     ("catalog", catalog::check),
+    ("checksum_line", checksum_line::check),
     ("clamd", clamd::check),
     ("conventions", |data| conventions::check(text(data))),
     ("cron", |data| cron::check(text(data))),

@@ -493,7 +493,8 @@ fn usage_errors_suggest_a_fix() {
         dragnet(&["dataset", "build", "--from", "a.csv", "--key", "k", "--to", &fixture.url]).output().unwrap();
     assert_eq!(neither.status.code(), Some(2));
     assert!(stderr(&neither).contains("--value-json"), "{}", stderr(&neither));
-    let odd = ["dataset", "build", "--from", "a.txt", "--key", "k", "--value-json", "--to", &fixture.url];
+    let text = fixture.write("a.txt", "k,v\na,1\n");
+    let odd = ["dataset", "build", "--from", &text, "--key", "k", "--value-json", "--to", &fixture.url];
     let odd = dragnet(&odd).output().unwrap();
     assert_eq!(odd.status.code(), Some(64));
     assert!(stderr(&odd).contains("pass --format"), "{}", stderr(&odd));

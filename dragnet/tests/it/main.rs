@@ -36,6 +36,7 @@ mod first_found;
 mod formats;
 mod gc;
 mod hash_index;
+mod hash_sets;
 mod hashes;
 mod hunting;
 mod large_files;

@@ -1,7 +1,12 @@
 //! `dragnet dataset get`: looks up a key directly in a dataset's files.
 
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    path::Path,
+};
+
 use anyhow::{Result, bail};
-use dataset::{SlotHasher, VersionId};
+use dataset::{Manifest, Repository, SlotHasher, VersionId, build::is_hash};
 use serde_json::json;
 use shard::{OpenOptions, Shard};
 
@@ -22,7 +27,7 @@ Examples:
 pub struct Args {
     /// Dataset URL: file:///absolute/path or s3://bucket/path
     url: String,
-    /// Key to look up
+    /// Key to look up. A hash is found in upper or lower case
     key: String,
     /// Version to read [default: the pinned or announced version]
     #[arg(long)]
@@ -34,20 +39,10 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let repository = open(&url)?;
     let version = resolve_version(&repository, version).await?;
     let manifest = repository.manifest(&version).await?;
-    let slot = SlotHasher::new(&manifest.key_prefix).slot(key.as_bytes());
+    let found = find(&repository, &manifest, &key, ctx.out.is_json()).await?;
+    let slot = SlotHasher::new(&manifest.key_prefix).slot(found.as_ref().map_or(&key, |(key, _)| key).as_bytes());
     let entry = manifest.shard_of(slot);
-    let local = verify::local_shard(&repository, &manifest, entry.index, ctx.out.is_json()).await?;
-    let (dir, lookup_key) = (local.dir.clone(), key.clone());
-    let value = tokio::task::spawn_blocking(move || {
-        let options = OpenOptions { verify_checksums: true, ..OpenOptions::default() };
-        let shard = Shard::open(&dir, &options)?;
-        let value = shard.get(lookup_key.as_bytes(), |value| value.map(<[u8]>::to_vec))?;
-        // Servers use a different lookup path. Check that it returns the same value.
-        shard.locator_checker().check(lookup_key.as_bytes(), value.as_deref())?;
-        anyhow::Ok(value)
-    })
-    .await??;
-    let Some(value) = value else {
+    let Some((key, value)) = found else {
         bail!("version {version} has no key {key:?} (hash slot {slot}, shard {})", entry.index)
     };
     if ctx.out.is_json() {
@@ -63,4 +58,41 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         Ok(text) => ctx.out.line(text),
         Err(_) => ctx.out.line(escape_bytes(&value, MAX_PRINTED_BYTES)),
     }
+}
+
+/// Returns the key as it is stored, and its value. A hash is tried as given, then in lower and upper case.
+async fn find(
+    repository: &Repository,
+    manifest: &Manifest,
+    key: &str,
+    json: bool,
+) -> Result<Option<(String, Vec<u8>)>> {
+    let mut spellings = vec![key.to_owned()];
+    if is_hash(key.as_bytes()) {
+        spellings.extend([key.to_ascii_lowercase(), key.to_ascii_uppercase()].into_iter().filter(|other| other != key));
+    }
+    // The spellings may be in different shards. Each is downloaded at most once.
+    let mut shards = BTreeMap::new();
+    for spelling in spellings {
+        let index = manifest.shard_of(SlotHasher::new(&manifest.key_prefix).slot(spelling.as_bytes())).index;
+        let local = match shards.entry(index) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(verify::local_shard(repository, manifest, index, json).await?),
+        };
+        let (dir, lookup_key) = (local.dir.clone(), spelling.clone());
+        if let Some(value) = tokio::task::spawn_blocking(move || read(&dir, lookup_key.as_bytes())).await?? {
+            return Ok(Some((spelling, value)));
+        }
+    }
+    Ok(None)
+}
+
+/// Reads a key's value from the shard in `dir`.
+fn read(dir: &Path, key: &[u8]) -> Result<Option<Vec<u8>>> {
+    let options = OpenOptions { verify_checksums: true, ..OpenOptions::default() };
+    let shard = Shard::open(dir, &options)?;
+    let value = shard.get(key, |value| value.map(<[u8]>::to_vec))?;
+    // Servers use a different lookup path. Check that it returns the same value.
+    shard.locator_checker().check(key, value.as_deref())?;
+    Ok(value)
 }

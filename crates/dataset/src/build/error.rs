@@ -35,6 +35,22 @@ pub enum Error {
     /// `reason` is text, because the underlying error names a temporary directory instead of the source.
     #[error("failed to import {}: {reason}", dir.display())]
     RocksDb { dir: PathBuf, reason: String },
+    #[error("failed to read the SQLite database {}; check that it is complete and unmodified", file.display())]
+    Database { file: PathBuf, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error(
+        "{} is an SQLite database, but not NSRL's (RDSv3), whose table FILE has sha256, sha1, md5 and file_name; \
+         export the rows first: sqlite3 -csv -header DATABASE 'SELECT * FROM TABLE_NAME' > rows.csv",
+        file.display()
+    )]
+    NotNsrl { file: PathBuf },
+    #[error("{} is a compressed or piped SQLite database; save it as an uncompressed file", file.display())]
+    StreamedDatabase { file: PathBuf },
+    #[error(
+        "{} is an SQL script, not a database; if it is an NSRL delta, apply it to the previous release's database \
+         with `sqlite3 RDS.db < DELTA.sql`, and pass that database to --from",
+        file.display()
+    )]
+    SqlScript { file: PathBuf },
     #[error("a RocksDB source has no key or value columns, and all other formats require them")]
     RecordsAndColumns,
     #[error("{} is inside the source, which must not be modified; set --to and --temp-dir outside it", dir.display())]
@@ -161,6 +177,12 @@ pub enum RowError {
     Parquet,
     #[error("the file starts with a UTF-16 byte order mark but is not valid UTF-16")]
     Utf16,
+    #[error("expected a hash and a file name, as {algorithm}sum prints them; correct or remove the line")]
+    NotChecksum { algorithm: &'static str },
+    #[error("the hash is {found}, but earlier ones are {expected}; build a dataset for each kind of hash")]
+    MixedChecksums { found: &'static str, expected: &'static str },
+    #[error("each line must end with LF or CRLF, within 1 MiB; create the list without --zero")]
+    ChecksumLineEnding,
     #[error("duplicate field {column:?}")]
     DuplicateField { column: String },
     #[error("expected a JSON object: {0}")]

@@ -40,7 +40,7 @@ pub use listing::{ListError, Listing, RemoteObject, SourceSpec, is_tool_metadata
 pub use parameters::ParameterMismatch;
 pub use part::Part;
 pub use publish::Built;
-pub use source::Format;
+pub use source::{Format, is_hash};
 pub use source_file::{DatabaseFile, PartitionColumn, SourceFile};
 pub use unchanged::Unchanged;
 
@@ -104,6 +104,7 @@ pub enum Value {
 /// The policy for rows with the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDuplicate {
+    /// Fails, unless the source is a hash set. Then the smallest value is kept, whatever the order of the rows.
     Error,
     First,
     Last,

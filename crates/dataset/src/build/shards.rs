@@ -15,6 +15,7 @@ use types::Lock as _;
 use super::{
     Build, BuildProgress, Error, MIN_MEMORY, OnDuplicate, ProgressFn,
     sort::{Row, Sorted},
+    source::Content,
 };
 use crate::{
     ContentDigest, SlotRange, hash_file,
@@ -146,6 +147,10 @@ fn write_shard(
     let mut content_digest = ContentDigest::default();
     let mut pending = PendingRow::default();
     let mut rows = 0_u64;
+    // Keeping the smallest value is like keeping the last, except that a larger value replaces nothing.
+    let keeps_smallest =
+        build.on_duplicate == OnDuplicate::Error && sorted.content == Content::HashSet && !build.partitioned;
+    let on_duplicate = if keeps_smallest { OnDuplicate::Last } else { build.on_duplicate };
     let mut put = |key: &[u8], value: &[u8]| {
         content_digest.add(key, value);
         writer.put(key, value)
@@ -156,7 +161,7 @@ fn write_shard(
             progress.add(PROGRESS_INTERVAL_ROWS)?;
         }
         let is_same = pending.row > 0 && pending.key == key;
-        match (is_same, build.on_duplicate) {
+        match (is_same, on_duplicate) {
             (true, OnDuplicate::Error) => {
                 let (first, second) = (sorted.locate(build, pending.row), sorted.locate(build, row));
                 return Err(match build.partitioned {
@@ -165,6 +170,7 @@ fn write_shard(
                 });
             }
             (true, OnDuplicate::First) => {}
+            (true, OnDuplicate::Last) if keeps_smallest && value >= pending.value.as_slice() => {}
             (true, OnDuplicate::Last) => replace(&mut pending.value, value),
             (false, on_duplicate) => {
                 if on_duplicate == OnDuplicate::Last && pending.row > 0 {
@@ -181,7 +187,7 @@ fn write_shard(
         }
         Ok(())
     })?;
-    if build.on_duplicate == OnDuplicate::Last && pending.row > 0 {
+    if on_duplicate == OnDuplicate::Last && pending.row > 0 {
         put(&pending.key, &pending.value)?;
     }
     let written = writer.finish()?;

@@ -24,6 +24,7 @@ Examples:
   dragnet dataset build --from packages.parquet --key sha256 --value package --to file:///srv/datasets/packages
   dragnet dataset build --from senders.csv --key address --value-json --shards 4 --to s3://bucket/senders
   dragnet dataset build --from files.parquet --key sha256 --columns known_good,package --to file:///srv/datasets/known
+  dragnet dataset build --from RDS_modern_minimal.db --key sha256 --value file_name --to file:///srv/datasets/nsrl
   dragnet dataset build --from a.jsonl --from b.jsonl --key id --value-json --on-duplicate last \\
       --to file:///srv/datasets/users --no-announce
 
@@ -45,9 +46,9 @@ s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY a
 environment. If the source needs other settings than the dataset, give them the prefix DRAGNET_SOURCE_, as in \
 DRAGNET_SOURCE_AWS_ENDPOINT.")]
 pub struct Args {
-    /// Input file (.parquet, .csv with a header, or .jsonl), a directory to read recursively, or a RocksDB directory,
-    /// as a path or an object storage URL. CSV and JSON Lines files may be compressed (.gz or .zst). May be repeated;
-    /// inputs are read in order
+    /// Input file (.parquet, .csv with a header, .jsonl, NSRL's database, the output of sha256sum or a list of hashes),
+    /// a directory to read recursively, or a RocksDB directory, as a path or an object storage URL. Text files may be
+    /// compressed (.gz or .zst). May be repeated; inputs are read in order
     #[arg(long, value_name = "FILE", required_unless_present = "finish")]
     from: Vec<PathBuf>,
     /// Read input that is already split by shard: a directory with a _SUCCESS marker and one subdirectory
@@ -63,7 +64,7 @@ pub struct Args {
     /// --partitioned and a RocksDB source
     #[arg(long, env = "DRAGNET_BUILD_REQUIRE_COMPLETE", value_parser = clap::builder::BoolishValueParser::new())]
     require_complete: bool,
-    /// Input format [default: detected from the file extension, or rocksdb without --key]
+    /// Input format [default: detected from the file extension or content, or rocksdb without --key]
     #[arg(long, value_name = "FORMAT")]
     format: Option<FormatArg>,
     /// Key column, which must hold text or integers; at most 64 KiB per key
@@ -146,7 +147,7 @@ enum FormatArg {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum OnDuplicateArg {
-    /// Fail and report both rows
+    /// Fail and report both rows. For NSRL, sha256sum and lists of hashes, keep the smallest value instead
     Error,
     /// Keep the first row
     First,

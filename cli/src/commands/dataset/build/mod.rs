@@ -1,4 +1,4 @@
-//! `dragnet dataset build`: builds a dataset version from Parquet, CSV or JSON Lines files, or from RocksDB.
+//! `dragnet dataset build`: builds a dataset version from Parquet, CSV or JSON Lines files, hash sets or RocksDB.
 
 mod args;
 mod output;
@@ -83,11 +83,13 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
 /// Adds the advice and exit code that depend on the arguments to an error.
 fn explain(args: &Args, error: anyhow::Error) -> anyhow::Error {
     match (error.downcast_ref::<ListError>(), error.downcast_ref::<Error>()) {
-        (Some(ListError::UnknownFormat { .. } | ListError::UnexpectedRocksDb { .. }), _) => {
-            UsageError(error.to_string()).into()
-        }
+        (Some(ListError::UnknownFormat { .. } | ListError::UnexpectedRocksDb { .. }), _)
+        | (_, Some(Error::List(ListError::UnknownFormat { .. }))) => UsageError(error.to_string()).into(),
         (Some(ListError::NotRocksDb { .. }), _) if args.is_rocksdb_by_default() => {
-            let message = format!("{error}; for Parquet, CSV or JSON Lines, pass --key and --value");
+            let message = format!(
+                "{error}; for Parquet, CSV or JSON Lines, pass --key and --value; for NSRL or the output of \
+                 sha256sum, pass --key sha256 --value file_name"
+            );
             CheckFailed { exit_code: EXIT_MISSING_ARGUMENT, message }.into()
         }
         (_, Some(Error::SourceChanged { .. })) if args.is_rocksdb() => {

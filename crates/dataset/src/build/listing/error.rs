@@ -19,7 +19,11 @@ pub enum ListError {
     FileUrl { url: String },
     #[error("{} is a symbolic link to one of its parent directories", dir.display())]
     LinkCycle { dir: PathBuf },
-    #[error("{} does not end in .parquet, .csv or .jsonl; pass --format", file.display())]
+    #[error(
+        "{} does not end in .parquet, .csv or .jsonl; pass --format, or give --from a file that is NSRL's database, \
+         the output of sha256sum or a list of hashes",
+        file.display()
+    )]
     UnknownFormat { file: PathBuf },
     #[error("{} holds a database, which has no columns; omit --key and --value for a RocksDB directory", dir.display())]
     UnexpectedRocksDb { dir: PathBuf },

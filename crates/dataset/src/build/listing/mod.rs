@@ -126,7 +126,7 @@ impl SourceSpec {
             fields.extend(found.local_root.map(|root| root.into_os_string().into_encoded_bytes()));
             listing.tables_with_logs.extend(found.tables_with_logs);
             for file in found.files {
-                let format = self.format_of(&file)?;
+                let format = self.format_of(&file, found.is_dir)?;
                 lacks_revision |= file.revision.is_none();
                 let revision = file.revision.unwrap_or_default();
                 fields.push(file.name.into_os_string().into_encoded_bytes());
@@ -171,18 +171,23 @@ impl SourceSpec {
         if self.format.is_none() && found.is_dir && found.files.iter().any(|file| file.name.ends_with(CURRENT)) {
             return Err(ListError::UnexpectedRocksDb { dir: found.root.clone() });
         }
-        found.files.iter().map(|file| self.source_file(file)).collect()
+        found.files.iter().map(|file| self.source_file(file, found.is_dir)).collect()
     }
 
-    fn format_of(&self, found: &FoundFile) -> Result<Format, ListError> {
+    fn format_of(&self, found: &FoundFile, is_in_dir: bool) -> Result<Format, ListError> {
         let format = self.format.or_else(|| Format::from_path(&found.path));
-        format.ok_or_else(|| ListError::UnknownFormat { file: found.path.clone() })
+        match format {
+            Some(format) => Ok(format),
+            // A directory may hold checksums of its data files, which must not become rows.
+            None if is_in_dir => Err(ListError::UnknownFormat { file: found.path.clone() }),
+            None => Ok(Format::Unknown),
+        }
     }
 
-    fn source_file(&self, found: &FoundFile) -> Result<SourceFile, ListError> {
+    fn source_file(&self, found: &FoundFile, is_in_dir: bool) -> Result<SourceFile, ListError> {
         let dir = found.name.parent().unwrap_or(Path::new(""));
         let shard = self.partitions.map(|shards| partitioned::shard_of(dir, &found.path, shards)).transpose()?;
-        let file = SourceFile::new(found.path.clone(), self.format_of(found)?);
+        let file = SourceFile::new(found.path.clone(), self.format_of(found, is_in_dir)?);
         // The shard's directory is not a column.
         let dirs = dir.iter().skip(usize::from(shard.is_some()));
         let partitions = dirs.filter_map(OsStr::to_str).filter_map(PartitionColumn::parse).collect();

@@ -20,7 +20,7 @@ use std::{
     thread,
 };
 
-use super::{Build, Error, MIN_MEMORY, ProgressFn, RowError, RowLocation, source};
+use super::{Build, Error, MIN_MEMORY, ProgressFn, RowError, RowLocation, source, source::Content};
 use crate::{ContentDigest, MAX_SHARDS, SlotHasher, SlotRange};
 use arena::Arena;
 pub(super) use merge::Row;
@@ -42,6 +42,7 @@ pub(super) struct Sorted {
     pub(super) source: Option<ContentDigest>,
     /// Total size of the source files that were read.
     pub(super) source_bytes_read: u64,
+    pub(super) content: Content,
     /// For each source file, the number of rows in all earlier source files.
     first_rows: Vec<u64>,
 }
@@ -69,7 +70,8 @@ pub(super) fn sort(
         let sorted = sorter.join().map_err(|_| Error::Panicked)?;
         // Report the sorter's error first. A failed sorter closes its channels, which makes the reader stop too.
         let mut runs = sorted?;
-        let Filled { rest, rows, read, source, source_bytes_read, first_rows } = read?.ok_or(Error::Panicked)?;
+        let Filled { rest, rows, read, source, source_bytes_read, content, first_rows } =
+            read?.ok_or(Error::Panicked)?;
         // An empty source is an error, but an empty shard is not. Therefore check the rows read, not the rows kept. A
         // single-shard build of a partitioned source is exempt, because it reads only that shard's rows.
         if read == 0 && !(build.partitioned && only.is_some()) {
@@ -80,7 +82,7 @@ pub(super) fn sort(
             rest.sort();
             runs.push(Run::in_memory(rest));
         }
-        let mut sorted = Sorted { runs, memory, rows, source, source_bytes_read, first_rows };
+        let mut sorted = Sorted { runs, memory, rows, source, source_bytes_read, content, first_rows };
         sorted.reduce(dir)?;
         Ok(sorted)
     })
@@ -93,6 +95,7 @@ struct Filled {
     read: u64,
     source: Option<ContentDigest>,
     source_bytes_read: u64,
+    content: Content,
     first_rows: Vec<u64>,
 }
 
@@ -150,8 +153,8 @@ fn fill(
     if sorter_exited {
         return Ok(None);
     }
-    let source_bytes_read = read?;
-    Ok(Some(Filled { rest: arena, rows, read: all_rows, source: digest, source_bytes_read, first_rows }))
+    let (source_bytes_read, content) = read?;
+    Ok(Some(Filled { rest: arena, rows, read: all_rows, source: digest, source_bytes_read, content, first_rows }))
 }
 
 fn swap(arena: &mut Arena, full: &SyncSender<Arena>, to_fill: &Receiver<Arena>) -> Result<Arena, ()> {

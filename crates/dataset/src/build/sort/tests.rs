@@ -29,6 +29,7 @@ fn sort_externally(rows: &[Owned], limit: usize, dir: &Path) -> Sorted {
         rows: rows.len() as u64,
         source: None,
         source_bytes_read: 0,
+        content: Content::Table,
         first_rows: vec![0],
     }
 }
@@ -135,6 +136,7 @@ fn locates_a_row_in_its_source_file() {
         rows: 15,
         source: None,
         source_bytes_read: 0,
+        content: Content::Table,
         first_rows: vec![0, 10, 10],
     };
     for (row, file, expected) in [(1, "a.csv", 1), (10, "a.csv", 10), (11, "c.csv", 1), (15, "c.csv", 5)] {

@@ -1,16 +1,15 @@
 //! Reads RFC 4180 CSV with a header, or a [`Dialect`] of it. All values are text.
 
-use std::io::{BufReader, Cursor, Read};
+use std::io::{BufReader, Cursor, Read as _};
 
 use csv::{ByteRecord, ErrorKind, ReaderBuilder};
-use tracing::warn;
 
 use super::{
-    ReadContext, Sink,
+    PROGRESS_INTERVAL_ROWS, ReadContext, Sink,
     dialect::{self, Dialect},
-    json,
     normalize::Normalized,
     quotes::QuoteValidator,
+    selection::{Field, Selection},
     text::Text,
 };
 use crate::build::{Error, Format, MAX_VALUE_BYTES, RowError, Value};
@@ -18,13 +17,18 @@ use crate::build::{Error, Format, MAX_VALUE_BYTES, RowError, Value};
 const BUFFER: usize = 1 << 20;
 /// Maximum row size: the largest value, plus 1 MiB for the key and other columns.
 const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES + (1 << 20);
-/// Number of rows between progress reports.
-const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 
-pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), Error> {
-    let text = context.text(Format::Csv)?;
-    let bytes_read = text.bytes_read.clone();
-    let (dialect, text) = normalized(context, text);
+/// Reads `head`, which is the result of [`dialect::read_head`], and then `rest`.
+pub(super) fn read(
+    context: &mut ReadContext<'_>,
+    mut head: Vec<u8>,
+    rest: BufReader<Text>,
+    sink: Sink<'_>,
+) -> Result<(), Error> {
+    let bytes_read = rest.get_ref().bytes_read.clone();
+    let dialect = Dialect::detect(&head, context.key, &context.value_names());
+    head.drain(..dialect.start);
+    let text = Normalized::new(Cursor::new(head).chain(rest), dialect);
     let text = QuoteValidator::new(text, dialect.separator, MAX_ROW_BYTES);
     let mut reader = ReaderBuilder::new()
         .delimiter(dialect.separator)
@@ -39,33 +43,8 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     if header.is_empty() {
         return Ok(()); // an empty part file has no header
     }
-    let columns = header.iter().map(|name| String::from_utf8(name.trim_ascii().to_vec()));
-    let columns = columns.collect::<Result<Vec<_>, _>>();
-    let mut columns =
-        columns.map_err(|error| invalid_file(context, format!("the header is not valid UTF-8: {error}")))?;
-    context.respell(&mut columns);
-    let key = context.column(context.key, &columns)?;
-    let partitions = context.partition_columns(&columns);
-    columns.extend(partitions.iter().map(|other| other.name.clone()));
-    let value = match context.value {
-        Value::Column(column) => Some(context.column(column, &columns)?),
-        Value::Json | Value::Columns(_) | Value::Record { .. } => None,
-    };
-    // Unnamed columns come from a trailing separator or hold a row index.
-    let is_named = |name: &&String| !name.is_empty();
-    let order =
-        json::FieldOrder::new(&columns, |index| is_named(&&columns[index]) && context.is_in_json(&columns[index]));
-    if value.is_none() {
-        context.check_json(&columns.iter().filter(is_named).cloned().collect::<Vec<_>>())?;
-    }
-    if *context.value == Value::Json
-        && !columns.iter().all(|name| is_named(&name))
-        && context.skipped_columns.insert(String::new())
-    {
-        warn!(file = %context.file.display(), "skipping a column without a name");
-    }
+    let mut selection = select(context, &header)?;
     let mut record = ByteRecord::new();
-    let mut object = Vec::new();
     for row in 1_u64.. {
         if !reader.read_byte_record(&mut record).map_err(|error| convert_error(context, row, error))? {
             break;
@@ -82,30 +61,11 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
                 .row_error(row, RowError::ColumnCount { found: record.len() as u64, expected: header.len() as u64 }));
         }
         // Check that the fields are UTF-8. Redis accepts any bytes, but text in another encoding is a user error.
-        let invalid = record.iter().position(|field| std::str::from_utf8(field).is_err());
-        if let Some(column) = invalid {
-            return Err(context.row_error(row, RowError::Utf8 { column: columns[column].clone() }));
+        if let Some(&column) = selection.used.iter().find(|&&column| std::str::from_utf8(&record[column]).is_err()) {
+            return Err(context.row_error(row, RowError::Utf8 { column: selection.names[column].clone() }));
         }
-        let key = trim_hash(&record[key]);
-        // `None` means null, which only a partition column can be.
-        let field = |column: usize| match record.get(column) {
-            Some(field) => Some(field),
-            None => partitions[column - record.len()].value.as_deref().map(str::as_bytes),
-        };
-        match value {
-            Some(value) => {
-                let value = field(value).ok_or_else(|| context.row_error(row, RowError::NullValue))?;
-                context.emit(sink, row, key, value)?;
-            }
-            None => {
-                object.clear();
-                order.object(&mut object, |column, out| match field(column) {
-                    Some(field) => json::text(field, out),
-                    None => out.extend_from_slice(b"null"),
-                });
-                context.emit(sink, row, key, &object)?;
-            }
-        }
+        let key = trim_hash(&record[selection.key]);
+        selection.emit(context, sink, row, key, |column| Field::Text(&record[column]))?;
         if row.is_multiple_of(PROGRESS_INTERVAL_ROWS) {
             (context.progress)(bytes_read.get());
         }
@@ -113,16 +73,16 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     Ok(())
 }
 
-/// Detects the CSV dialect. Returns the dialect and a reader that starts at the header. The bytes used for detection
-/// are replayed from memory, because the source may be a pipe that cannot be read twice.
-fn normalized(context: &ReadContext<'_>, text: Text) -> (Dialect, impl Read + use<>) {
-    let mut text = BufReader::with_capacity(BUFFER, text);
-    let mut head = Vec::new();
-    // A read error here occurs again, and is reported, in the main pass.
-    let _ = dialect::read_head(&mut text, &mut head);
-    let dialect = Dialect::detect(&head, context.key, &context.value_names());
-    head.drain(..dialect.start);
-    (dialect, Normalized::new(Cursor::new(head).chain(text), dialect))
+/// Finds the key and value columns in the header. The names of other columns need not be UTF-8.
+fn select<'a>(context: &mut ReadContext<'a>, header: &ByteRecord) -> Result<Selection<'a>, Error> {
+    let names = header.iter().map(|name| String::from_utf8_lossy(name.trim_ascii()).into_owned()).collect();
+    let selection = Selection::new(context, names);
+    let Some(error) = header.iter().find_map(|name| std::str::from_utf8(name).err()) else { return selection };
+    // The encoding is also the likely reason if a column is not found.
+    if *context.value == Value::Json || matches!(selection, Err(Error::NoColumn { .. })) {
+        return Err(invalid_file(context, format!("the header is not valid UTF-8: {error}")));
+    }
+    selection
 }
 
 /// Returns whether `line` is a comment. Used for lines that have the wrong number of columns.

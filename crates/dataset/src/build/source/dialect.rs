@@ -191,7 +191,7 @@ fn commented_header(lines: &[Line<'_>], separator: u8) -> Option<Header> {
 }
 
 /// Returns whether the text is a hex digest, ignoring spaces and quotes around it.
-pub(super) fn is_hash(text: &[u8]) -> bool {
+pub fn is_hash(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     let text = text.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\"")).unwrap_or(text);
     HASH_LENGTHS.contains(&text.len()) && text.iter().all(u8::is_ascii_hexdigit)

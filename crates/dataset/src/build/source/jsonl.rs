@@ -4,7 +4,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, btree_map::Entry},
     fmt,
-    io::{self, BufRead as _, BufReader, Read as _},
+    io::{BufRead as _, BufReader, Read as _},
 };
 
 use serde::{
@@ -14,14 +14,12 @@ use serde::{
 use serde_json::value::RawValue;
 use tracing::warn;
 
-use super::{ReadContext, Sink, json, other_spelling};
+use super::{PROGRESS_INTERVAL_ROWS, ReadContext, Sink, json, other_spelling};
 use crate::build::{Error, Format, MAX_VALUE_BYTES, RowError, Value};
 
 const BUFFER: usize = 1 << 20;
 /// Maximum line size: the largest value with worst-case escaping, plus its key.
 const MAX_LINE_BYTES: u64 = 6 * MAX_VALUE_BYTES as u64 + (1 << 20);
-/// Number of rows between progress reports.
-const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 
 /// The raw values of one line, by field name.
 type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
@@ -70,7 +68,7 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     });
     let partitions: Vec<_> = partitions.collect();
     // Reject a JSON array early, since it may be one huge line.
-    if reader.fill_buf().map_err(|error| convert_error(context, 1, error))?.trim_ascii_start().starts_with(b"[") {
+    if reader.fill_buf().map_err(|error| context.read_error(1, error))?.trim_ascii_start().starts_with(b"[") {
         return Err(context
             .row_error(1, RowError::Json("found an array; convert it to JSON Lines with `jq -c '.[]'`".to_owned())));
     }
@@ -84,18 +82,17 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     for row in 1_u64.. {
         line.clear();
         let read = (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line);
-        if read.map_err(|error| convert_error(context, row, error))? == 0 {
+        if read.map_err(|error| context.read_error(row, error))? == 0 {
             break;
         }
         if line.trim_ascii().is_empty() {
             continue;
         }
-        let text = std::str::from_utf8(&line).map_err(|error| {
-            let problem = format!("invalid UTF-8 at byte {} of the line", error.valid_up_to());
-            context.row_error(row, RowError::Other(problem))
+        let text = mask_invalid_utf8(&line);
+        let Line { mut object, duplicate } = serde_json::from_str(&text).map_err(|error| {
+            let encoding_error = check_utf8(context, row, &line, 0).err();
+            encoding_error.unwrap_or_else(|| invalid_line(context, row, &text, &error))
         })?;
-        let Line { mut object, duplicate } =
-            serde_json::from_str(text).map_err(|error| invalid_line(context, row, text, &error))?;
         if let Some(column) = duplicate {
             return Err(context.row_error(row, RowError::DuplicateField { column }));
         }
@@ -103,6 +100,9 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
             object.entry(Cow::Borrowed(name)).or_insert(value);
         }
         respell(&mut object, &wanted);
+        if matches!(text, Cow::Owned(_)) {
+            check_used_fields(context, row, &line, &text, &object)?;
+        }
         write_column(context, row, &object, context.key, true, &mut key)?;
         value.clear();
         match context.value {
@@ -139,11 +139,45 @@ fn respell<'a>(object: &mut Object<'a>, wanted: &[&'a str]) {
     }
 }
 
-fn convert_error(context: &ReadContext<'_>, row: u64, error: io::Error) -> Error {
-    match error.downcast::<RowError>() {
-        Ok(problem) => context.row_error(row, problem),
-        Err(source) => Error::Read { file: context.file.to_owned(), source },
+/// Replaces each byte of invalid UTF-8 with `?`, so that the line can be parsed and its offsets stay the same.
+fn mask_invalid_utf8(line: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = std::str::from_utf8(line) {
+        return Cow::Borrowed(text);
     }
+    let mut text = String::with_capacity(line.len());
+    for chunk in line.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| '?'));
+    }
+    Cow::Owned(text)
+}
+
+/// Checks that the key and the value are UTF-8 in `line`. `object` was parsed from `masked`, its masked copy.
+fn check_used_fields(
+    context: &ReadContext<'_>,
+    row: u64,
+    line: &[u8],
+    masked: &str,
+    object: &Object<'_>,
+) -> Result<(), Error> {
+    if *context.value == Value::Json {
+        return check_utf8(context, row, line, 0);
+    }
+    for value in context.wanted_names().into_iter().filter_map(|name| object.get(name)) {
+        // The value of a partition column is outside the line.
+        let start = value.get().as_ptr().addr().wrapping_sub(masked.as_ptr().addr());
+        if let Some(original) = line.get(start..).and_then(|rest| rest.get(..value.get().len())) {
+            check_utf8(context, row, original, start)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that `bytes`, which begin at the offset `start` of a line, are UTF-8.
+fn check_utf8(context: &ReadContext<'_>, row: u64, bytes: &[u8], start: usize) -> Result<(), Error> {
+    let Err(error) = std::str::from_utf8(bytes) else { return Ok(()) };
+    let problem = format!("invalid UTF-8 at byte {} of the line", start + error.valid_up_to());
+    Err(context.row_error(row, RowError::Other(problem)))
 }
 
 /// Builds the error for a line that is not a JSON object, with hints for pretty-printed JSON and non-finite numbers.

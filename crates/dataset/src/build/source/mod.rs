@@ -1,15 +1,21 @@
 //! Reads rows from source files. Each reader yields rows in file order and reports the position of any error.
 
 mod arrow;
+mod checksum_line;
+mod checksums;
 mod csv;
+mod detect;
 mod dialect;
 mod json;
 mod jsonl;
 mod normalize;
+#[cfg(feature = "sqlite")]
+mod nsrl;
 mod parquet;
 mod quotes;
 mod rocksdb;
 mod schema;
+mod selection;
 mod shredded;
 mod text;
 mod time;
@@ -19,9 +25,11 @@ use std::{
     collections::BTreeSet,
     fmt,
     fs::File,
+    io,
     path::{Path, PathBuf},
 };
 
+pub use dialect::is_hash;
 use text::Text;
 use tracing::warn;
 
@@ -33,15 +41,29 @@ use super::{
 
 /// Limits decoded rows to 5% of [`Build::memory`], which is half of the 10% that the sort buffers leave free.
 const READER_MEMORY_DIVISOR: usize = 20;
+/// Number of rows between progress reports.
+const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 
 /// The format of a source file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Parquet,
+    /// CSV, or a hash set that is recognized by its content.
     Csv,
     Jsonl,
     /// A directory with a RocksDB database or its backups.
     RocksDb,
+    /// A file without a known extension. It can be read only if its content shows that it is a hash set.
+    Unknown,
+}
+
+/// The kind of data in a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// Rows that should have unique keys.
+    Table,
+    /// NSRL's database, the output of `sha256sum` or a plain list of hashes. They repeat a hash for each copy.
+    HashSet,
 }
 
 impl Format {
@@ -64,6 +86,7 @@ impl fmt::Display for Format {
             Self::Csv => "CSV",
             Self::Jsonl => "JSON Lines",
             Self::RocksDb => "RocksDB",
+            Self::Unknown => "unknown",
         })
     }
 }
@@ -99,6 +122,14 @@ impl<'a> ReadContext<'a> {
         Error::Row { location: self.location(row), error }
     }
 
+    /// Converts an error from reading a row of [`Text`].
+    fn read_error(&self, row: u64, error: io::Error) -> Error {
+        match error.downcast::<RowError>() {
+            Ok(problem) => self.row_error(row, problem),
+            Err(source) => Error::Read { file: self.file.to_owned(), source },
+        }
+    }
+
     fn open(&self) -> Result<File, Error> {
         File::open(self.local_path).map_err(|source| Error::Read { file: self.file.to_owned(), source })
     }
@@ -106,6 +137,9 @@ impl<'a> ReadContext<'a> {
     /// Opens the file as text. `format` is used in errors.
     fn text(&self, format: Format) -> Result<Text, Error> {
         Text::open(self.open()?).map_err(|source| match source.downcast::<RowError>() {
+            Ok(problem) if format == Format::Unknown => {
+                Error::Read { file: self.file.to_owned(), source: io::Error::other(problem) }
+            }
             Ok(problem) => Error::InvalidFile { file: self.file.to_owned(), format, source: problem.into() },
             Err(source) => Error::Read { file: self.file.to_owned(), source },
         })
@@ -189,8 +223,8 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// Reads the source files in order, and returns their total size. If `only` names a shard, skips the files that the
-/// shard does not need.
+/// Reads the source files in order, and returns their total size and their content, which is a hash set only if every
+/// file is one. If `only` names a shard, skips the files that the shard does not need.
 ///
 /// Calls `sink` for each row, with the file's index and the row's number, key and value. Remote files must already be
 /// downloaded to `temp_dir`.
@@ -200,7 +234,7 @@ pub(super) fn read(
     temp_dir: &Path,
     on_progress: &dyn Fn(BuildProgress),
     mut sink: impl FnMut(usize, u64, &[u8], &[u8]) -> Result<(), Error>,
-) -> Result<u64, Error> {
+) -> Result<(u64, Content), Error> {
     let mut files = Vec::new();
     for (index, source) in build.sources_for(only) {
         let (local_path, size) = locate(source, download_dir(temp_dir).join(index.to_string()))?;
@@ -208,6 +242,7 @@ pub(super) fn read(
     }
     let total = files.iter().map(|(.., size)| size).sum();
     let (mut before, mut skipped_columns, mut has_warned) = (0, BTreeSet::new(), false);
+    let mut content = Content::HashSet;
     for (index, source, local_path, size) in files {
         let mut progress = |done| on_progress(BuildProgress::Read { done: before + done, total });
         let mut context = ReadContext {
@@ -229,16 +264,19 @@ pub(super) fn read(
             }
             sink(index, row, key, value)
         };
-        match source.format {
-            Format::Parquet => parquet::read(&mut context, &mut emit_row),
-            Format::Csv => csv::read(&mut context, &mut emit_row),
-            Format::Jsonl => jsonl::read(&mut context, &mut emit_row),
-            Format::RocksDb => rocksdb::read(&mut context, size, &mut emit_row),
+        let file_content = match source.format {
+            Format::Parquet => parquet::read(&mut context, &mut emit_row).map(|()| Content::Table),
+            Format::Csv | Format::Unknown => detect::read(&mut context, source.format, &mut emit_row),
+            Format::Jsonl => jsonl::read(&mut context, &mut emit_row).map(|()| Content::Table),
+            Format::RocksDb => rocksdb::read(&mut context, size, &mut emit_row).map(|()| Content::Table),
         }?;
+        if file_content == Content::Table {
+            content = Content::Table;
+        }
         before += size;
         on_progress(BuildProgress::Read { done: before, total });
     }
-    Ok(total)
+    Ok((total, content))
 }
 
 /// Returns the path to open for `source`, and its size. `download` is the place of its downloaded copy.

@@ -15,11 +15,8 @@ use std::{
 use shard::External;
 use tracing::warn;
 
-use super::{ReadContext, Sink};
+use super::{PROGRESS_INTERVAL_ROWS, ReadContext, Sink};
 use crate::build::{DatabaseFile, Error, SourceFile, Value, listing::CURRENT};
-
-/// Number of records between progress reports.
-const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 
 /// Completes the staging directory `dir`, which already holds any downloads. Returns the total size of its files.
 pub(super) fn stage(source: &SourceFile, dir: &Path) -> Result<u64, Error> {

@@ -31,6 +31,7 @@ mod changes;
 mod cluster;
 pub mod corpora;
 pub mod coverage;
+pub mod dataset_values;
 pub mod decisions;
 pub mod default_severity;
 pub mod effects;

@@ -2,17 +2,17 @@
 
 use std::{fs::File, io, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
-use findings::{Enrichment, Finding, LookupResult, Match};
+use findings::{Finding, Match};
 use futures::{Stream, future::BoxFuture, stream};
 use protocol::{
     MAX_MESSAGE_BYTES,
     client::Error as CallError,
-    v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part},
+    v1::{self, on_demand_client::OnDemandClient, scan_file_request::Part},
 };
 use tonic::Status;
 use types::{ArchiveReport, Cause, Decision, Digest, Exception, FileOrdinal, ScanFacts, Severity};
 
-use crate::{Cluster, Result, names::key_name};
+use crate::{Cluster, Result, dataset_values::to_enrichment, names::key_name};
 
 /// The leader's size limit for uploaded files.
 pub const MAX_UPLOAD_BYTES: u64 = 512 << 20;
@@ -153,16 +153,6 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
         data: found.data.clone(),
         xor_key: found.xor_key.and_then(|key| key.try_into().ok()),
     };
-    let fact = |fact: &v1::FileFact| Enrichment {
-        dataset: fact.dataset.clone(),
-        version: fact.version.clone(),
-        result: match &fact.knowledge {
-            Some(file_fact::Knowledge::Value(value)) => LookupResult::Found(value.clone()),
-            Some(file_fact::Knowledge::Unavailable(reason)) => LookupResult::Unavailable(reason.clone()),
-            None => LookupResult::Missing,
-        },
-        source: fact.source.clone(),
-    };
     let finding = |found: &v1::FileFinding| {
         // Older workers name one engine for the whole response.
         let (engine, engine_version) = if found.engine.is_empty() {
@@ -198,7 +188,7 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
             host: None,
             lifecycle: None,
             gone_reason: None,
-            enrichment: found.facts.iter().map(fact).collect(),
+            enrichment: found.facts.iter().cloned().map(to_enrichment).collect(),
         })
     };
     response.findings.iter().map(finding).collect()

@@ -75,6 +75,14 @@ impl v1::FileFinding {
     }
 }
 
+impl v1::FileFact {
+    /// Returns the result of a lookup in `dataset` that failed or was not made.
+    pub fn unavailable(dataset: &str, reason: &str) -> Self {
+        let knowledge = Some(v1::file_fact::Knowledge::Unavailable(reason.to_owned()));
+        Self { dataset: dataset.to_owned(), knowledge, ..Self::default() }
+    }
+}
+
 impl v1::Inspection {
     /// Returns the SHA-256 of the archive member to inspect, or `None` to inspect the stored file itself.
     pub fn member(&self) -> Result<Option<Digest>, ConvertError> {

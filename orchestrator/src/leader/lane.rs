@@ -12,6 +12,8 @@ pub(crate) enum Lane {
     /// Look-ups by path or name, which visit every segment, and previews of a location.
     PathLookUp,
     HashLookUp,
+    /// Lookups of one hash in datasets, which may wait for a server that is down.
+    Datasets,
 }
 
 impl Lane {
@@ -20,6 +22,7 @@ impl Lane {
         match part {
             Part::HashIndex(_) => Self::HashLookUp,
             Part::LookUpFiles(order) if order.query.as_ref().is_some_and(|it| it.hashes.is_empty()) => Self::PathLookUp,
+            Part::LookUpDatasets(_) => Self::Datasets,
             Part::Preview(_) => Self::PathLookUp,
             Part::LookUpFiles(_) => Self::HashLookUp,
             Part::ReadFile(v1::ReadFileOrder { action: Some(Action::Inspect(_) | Action::Read(_)), .. }) => {
@@ -43,6 +46,8 @@ impl Lane {
         match self {
             Self::Main | Self::Inspection | Self::PathLookUp => 1,
             Self::HashLookUp => 2,
+            // Each order holds at most 16 values of 64 KiB.
+            Self::Datasets => 4,
         }
     }
 }

@@ -18,6 +18,7 @@ use corpus::Hashes;
 use enrichment::{Answer, Datasets, Lookup};
 use findings::{Enrichment, LookupResult};
 use futures::future::join_all;
+use protocol::v1::{self, file_fact::Knowledge};
 use scanner::wire::EnrichmentVars;
 use types::{Digest, FileOrdinal, Name};
 
@@ -147,7 +148,7 @@ fn has_failed(results: &[Enrichment]) -> bool {
 }
 
 /// Returns the results for each hash, in the order of `names`.
-async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Vec<Enrichment>> {
+pub(crate) async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Vec<Enrichment>> {
     let keys: Vec<_> = hashes.iter().map(ToString::to_string).collect();
     let lookups = names.iter().map(|name| datasets.lookup_with_variants(name, &keys, other_key_encodings));
     let responses = join_all(lookups).await;
@@ -183,6 +184,15 @@ fn to_enrichment(name: &Name, Answer { lookup, source }: Answer) -> Enrichment {
         result,
         source: source.map(|side| side.label().to_owned()).unwrap_or_default(),
     }
+}
+
+pub(crate) fn to_wire(Enrichment { dataset, version, result, source }: Enrichment) -> v1::FileFact {
+    let knowledge = match result {
+        LookupResult::Found(value) => Some(Knowledge::Value(value)),
+        LookupResult::Missing => None,
+        LookupResult::Unavailable(reason) => Some(Knowledge::Unavailable(reason)),
+    };
+    v1::FileFact { dataset, version, knowledge, source }
 }
 
 #[cfg(test)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use corpus::{FileEntry, Manifest};
-use findings::{LookupResult, RuleFailureRecord};
+use findings::RuleFailureRecord;
 use protocol::v1::{self, ruleset_result::Verdict};
 use telemetry::chain;
 use tokio_util::sync::CancellationToken;
 use types::{ArchiveLimits, ArchiveReport, FileOrdinal, Name, SegmentOrdinal};
 
 use super::{
-    Runner, Target,
+    Runner, Target, lookups,
     merge::{Merged, Prior},
     prepare::PreparedTarget,
     scan::ScanError,
@@ -165,15 +165,6 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         let findings::Match { pattern, offset, length, data, xor_key } = found;
         v1::PatternMatch { pattern, offset, length, data, xor_key: xor_key.map(u32::from) }
     };
-    let fact = |fact: findings::Enrichment| {
-        let findings::Enrichment { dataset, version, result, source } = fact;
-        let knowledge = match result {
-            LookupResult::Found(value) => Some(v1::file_fact::Knowledge::Value(value)),
-            LookupResult::Missing => None,
-            LookupResult::Unavailable(reason) => Some(v1::file_fact::Knowledge::Unavailable(reason)),
-        };
-        v1::FileFact { dataset, version, knowledge, source }
-    };
     v1::FileFinding {
         ruleset: finding.ruleset,
         version: finding.version,
@@ -184,7 +175,7 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         matches: finding.matches.into_iter().map(pattern).collect(),
         matches_truncated: finding.matches_truncated,
         unit: finding.unit.as_bytes().to_vec(),
-        facts: finding.enrichment.into_iter().map(fact).collect(),
+        facts: finding.enrichment.into_iter().map(lookups::to_wire).collect(),
         member: finding.member.map(Into::into),
         engine: finding.engine,
         engine_version: finding.engine_version,

@@ -6,6 +6,7 @@
 //!         ◄──────────ScanReport────────────
 //! ```
 
+mod datasets;
 mod feed;
 mod find;
 mod look_up;
@@ -71,6 +72,7 @@ const ORDER_KINDS: &[v1::OrderKind] = &[
     v1::OrderKind::Preview,
     v1::OrderKind::DownloadMember,
     v1::OrderKind::LargeFiles,
+    v1::OrderKind::LookUpDatasets,
 ];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
@@ -245,6 +247,9 @@ impl Server {
                     let runner = self.runner(&request.storage_url, &request.storage_marker, cached);
                     let excluded_dirs = self.excluded_dirs.clone();
                     work.start(order, async move { preview::execute(&*runner?, excluded_dirs, request).await });
+                }
+                Some(Part::LookUpDatasets(request)) => {
+                    work.start(order, datasets::execute(Arc::clone(&self.datasets), request));
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),

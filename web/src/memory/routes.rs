@@ -78,6 +78,8 @@ const ROUTES: &[(&str, &str, Bound)] = &[
     ("POST", "feeds/{ruleset}/poll", Fixed),
     ("GET", "files/{sha256}", FILES),
     ("GET", "files/{sha256}/bytes", FILES),
+    // A page of places, or 1 MiB of values with their summaries. Escapes can make each 6 times as large.
+    ("GET", "files/{sha256}/datasets", Request(16 * MIB)),
     ("GET", "files/{sha256}/details", FILES),
     ("GET", "files/{sha256}/download", FILES),
     ("GET", "files/{sha256}/members", FILES),

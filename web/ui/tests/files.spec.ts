@@ -23,7 +23,8 @@ test("shows a file's hashes, matches, dataset values and paths, and downloads it
   await page.getByRole("button", { name: "Copy MD5" }).click();
   await expect(page.getByRole("button", { name: "Copied" })).toBeVisible();
   expect(await page.evaluate(() => navigator.clipboard.readText())).toBe(md5);
-  await expect(page.getByRole("region", { name: "Dataset values" })).toContainText("sync-helper 2.4.1");
+  await expect(page.getByRole("group", { name: "Current values" })).toContainText("sync-helper 2.4.1");
+  await expect(page.getByText("Values when the newest finding was scanned")).toBeVisible();
   await expect(page.getByRole("region", { name: "Paths with this content" }).getByRole("listitem")).toHaveCount(2);
   await expect(page.getByRole("table", { name: "Rules that matched" }).getByRole("row")).toHaveText([
     /Severity/,
@@ -46,6 +47,34 @@ test("shows a file's hashes, matches, dataset values and paths, and downloads it
   const zip = readFileSync(await (await download).path());
   expect(zip.subarray(0, 2).toString()).toBe("PK");
   expect(zip.includes("status_4f1c")).toBe(false);
+});
+
+test("shows the current dataset values of files without findings", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  cluster.addCorpus(
+    tenant,
+    "files",
+    { listed: IMPLANT, other: "other" },
+    "--dataset",
+    "inventory",
+    "--dataset",
+    "typo",
+  );
+  const rules = join(cluster.dir, tenant, "never");
+  writeFiles(rules, { "never.yar": 'rule Never { strings: $a = "in neither file" condition: $a }' });
+  cluster.run("--tenant", tenant, "rules", "push", rules);
+  cluster.waitForHunts(tenant);
+
+  await signIn({ role: "analyst", tenant, path: `/files/${sha256(IMPLANT)}` });
+  const values = page.getByRole("group", { name: "Current values" });
+  await expect(values).toContainText(/inventoryListedVersion 000001-.*sync-helper 2\.4\.1/);
+  await expect(values).toContainText("typoUnavailablethe worker has no server configured");
+  await page.goto(`/files/${sha256("other")}`);
+  await expect(values).toContainText("inventoryNot listedVersion 000001-");
+
+  cluster.run("--tenant", tenant, "corpus", "set", "files", "--dataset", "inventory");
+  await page.getByRole("button", { name: "Refresh" }).click();
+  await expect(values).not.toContainText("typo");
 });
 
 test("leads from an archive member to its archive", async ({ page, signIn }) => {

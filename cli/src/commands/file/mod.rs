@@ -1,6 +1,7 @@
 //! `dragnet file`: shows a stored file's type, headers, strings and bytes, and finds related and similar files.
 
 mod content;
+mod datasets;
 mod matches;
 mod related;
 mod show;

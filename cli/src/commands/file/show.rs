@@ -4,26 +4,32 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use authoring::file::{FileArchive, FileDetails, FileFormat};
-use client::{locate::Located, look_up::FilePlace};
+use client::{dataset_values::FileDatasets, locate::Located, look_up::FilePlace};
 use reports::SightingQuery;
 use serde_json::json;
 use types::{FileHash, MEMBER_SEPARATOR};
 
-use super::sightings;
+use super::{datasets, sightings};
 use crate::{
     commands::{Context, lookup},
     render::{Align, Out, Table, count, one_line, plural, receipt::packed_programs, utc},
 };
 
 pub(super) async fn run(file: &Located, ctx: &mut Context) -> Result<()> {
-    let read = FileDetails::read(&ctx.cluster, file.sha256, file.candidates()).await;
+    let read = FileDetails::read(&ctx.cluster, file.sha256, file.candidates());
+    let (read, values) = futures::future::join(read, datasets::look_up(&ctx.cluster, file)).await;
     let details = read.as_ref().ok();
     let hits = reports::sightings(&ctx.cluster, &SightingQuery::File(file.sha256)).await?;
     if ctx.out.is_json() {
-        ctx.out
-            .value(&json!({ "sha256": file.sha256, "lookup": file.result, "details": details, "sightings": hits }))?;
+        ctx.out.value(&json!({
+            "sha256": file.sha256,
+            "lookup": file.result,
+            "details": details,
+            "datasets": values,
+            "sightings": hits,
+        }))?;
     } else {
-        print(file, details, &mut ctx.out)?;
+        print(file, details, &values, &mut ctx.out)?;
         sightings::print(&hits, &mut ctx.out)?;
     }
     read.map(drop).context("no copy of the file could be read, so only its stored hashes and places are shown")
@@ -35,12 +41,13 @@ pub(super) async fn print_recorded(hash: FileHash, ctx: &mut Context) -> Result<
     sightings::print(&hits, &mut ctx.out)
 }
 
-fn print(file: &Located, details: Option<&FileDetails>, out: &mut Out) -> Result<()> {
+fn print(file: &Located, details: Option<&FileDetails>, values: &FileDatasets, out: &mut Out) -> Result<()> {
     for (label, value) in summary(file, details) {
         value.map_or(Ok(()), |value| out.line(format!("{label:<12} {}", one_line(&value))))?;
     }
     out.line(format!("\n{}", lookup::count_places(&file.result)))?;
     lookup::describe_places(&file.result).into_iter().try_for_each(|line| out.line(format!("  {line}")))?;
+    datasets::print(values, out)?;
     let Some(details) = details else { return Ok(()) };
     details.format.iter().try_for_each(|format| print_format(format, out))?;
     details.archive.iter().try_for_each(|archive| print_archive(archive, out))

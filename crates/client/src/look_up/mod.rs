@@ -180,6 +180,7 @@ impl Cluster {
             allows_capping: options.max_places != 0,
             path_match: path_match.into(),
             skipped,
+            with_datasets: false,
         };
         let (started, mut found) = (Instant::now(), Found::new(progress));
         loop {

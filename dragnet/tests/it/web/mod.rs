@@ -2,6 +2,7 @@
 
 mod catalog;
 mod client;
+mod dataset_values;
 mod documents;
 mod files;
 mod findings;

@@ -1,5 +1,6 @@
 //! The `Search` service. Each call asks workers to search the next page of files by content, hash or path.
 
+mod datasets;
 mod indexed;
 mod look_up;
 mod page;
@@ -114,11 +115,21 @@ impl Service {
         caller: &Caller,
         request: v1::LookUpFilesRequest,
     ) -> Result<v1::LookUpFilesResponse, Status> {
-        let v1::LookUpFilesRequest { tenant, query, corpora, cursor, reads_gaps, allows_capping, path_match, skipped } =
-            request;
+        let v1::LookUpFilesRequest {
+            tenant,
+            query,
+            corpora,
+            cursor,
+            reads_gaps,
+            allows_capping,
+            path_match,
+            skipped,
+            with_datasets,
+        } = request;
         let (index, state) = gate::read_snapshot(&self.node, &tenant).await?;
         let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let query = query.unwrap_or_default().parse()?;
+        let dataset_key = if with_datasets { Some(datasets::key_of(&query)?) } else { None };
         let Scope { snapshot, mut position, corpora, mut gaps } =
             self.scope((index, &state), &tenant, &corpora, &cursor, query.subject())?;
         if let (Query::Path(path), Some((id, corpus))) = (&query, snapshot.first_key_value())
@@ -170,6 +181,12 @@ impl Service {
         };
         if let Some(page) = indexed.as_ref().or(page.as_ref()) {
             hosts.add_to_places(&snapshot[&page.id], &mut response.places);
+            if let (Some(sha256), Some(corpus)) = (dataset_key, &page.corpus)
+                && !response.places.is_empty()
+            {
+                response.facts =
+                    Box::pin(datasets::look_up(&self.node.on_demand, &tenant, &corpus.datasets, sha256)).await?;
+            }
         }
         if !reads_gaps && !look_up::finds_everything(&query, &response.places) {
             response.errors.extend(coverage::as_errors(&gaps));

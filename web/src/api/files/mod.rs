@@ -5,6 +5,7 @@
 
 mod content;
 mod context;
+mod datasets;
 mod download;
 mod locate;
 mod matches;
@@ -79,6 +80,7 @@ impl Files {
 pub(super) fn routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::new()
         .routes(routes!(summary::get_file))
+        .routes(routes!(datasets::get_file_datasets))
         .routes(routes!(content::get_file_details))
         .routes(routes!(content::get_file_strings))
         .routes(routes!(content::get_file_bytes))

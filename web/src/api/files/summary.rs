@@ -20,8 +20,8 @@ const MAX_FINDINGS: usize = 200;
 /// Get a file's findings and locations
 ///
 /// Returns every rule that matched the content with this hash, the paths at which the content was found, and the
-/// content's dataset values. If it has no findings, a worker looks up the hash, and the look-up is recorded in the
-/// audit log. If that finds nothing, the worker reads the file that `corpus` and `path` name.
+/// dataset values of its newest finding. If it has no findings, a worker looks up the hash, and the look-up is recorded
+/// in the audit log. If that finds nothing, the worker reads the file that `corpus` and `path` name.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/files/{sha256}",

@@ -3,12 +3,12 @@
 //! Paths and member names are escaped for display, as in findings. Hashes and file contents are in hex.
 
 use authoring::file::{FileLocation, FileMember};
-use client::look_up::HashResult;
+use client::{dataset_values::DatasetValue, look_up::HashResult};
 use serde::{Deserialize, Serialize};
 use types::Severity;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::findings::types::{FindingDatasetValue, FindingSummary, FindingsCoverage};
+use crate::api::findings::types::{FindingSummary, FindingsCoverage};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -37,8 +37,8 @@ pub(crate) struct FileSummary {
     pub(crate) locations: Vec<FileLocation>,
     /// Number of places, including those that are not listed.
     pub(crate) total_locations: u64,
-    /// The dataset lookup results for this content, taken from the newest finding.
-    pub(crate) datasets: Vec<FindingDatasetValue>,
+    /// The dataset values that the scan of the newest finding saw. `get_file_datasets` has the current ones.
+    pub(crate) datasets: Vec<DatasetValue>,
     /// The findings in this content and in its archive members, newest first. At most 200; `list_findings` with
     /// `sha256` and `gone=true` has all of them.
     pub(crate) findings: Vec<FindingSummary>,
@@ -64,6 +64,15 @@ pub(crate) struct LocationQuery {
     /// SHA-256 of the stored file, if the requested content is one of its archive members. Requires `path`.
     #[param(pattern = "^[0-9a-fA-F]{64}$")]
     pub(crate) file_sha256: Option<String>,
+}
+
+/// Names a corpus that is known to have the file.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct DatasetsQuery {
+    /// A corpus that has the file. If the look-up does not find the file there, for example because it has not been
+    /// hashed yet, the corpus's datasets are returned as `unavailable` instead of being left out.
+    pub(crate) corpus: Option<String>,
 }
 
 /// Selects a page of a file's strings.

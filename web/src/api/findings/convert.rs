@@ -1,8 +1,8 @@
 //! Converts findings and triage decisions to the API's types.
 
-use client::{findings::RuleStatus, text::escape_bytes, triage};
+use client::{dataset_values::DatasetValue, findings::RuleStatus, text::escape_bytes, triage};
 use corpus::display_key;
-use findings::{Enrichment, Finding, LookupResult, Match, Presence, Suppressed};
+use findings::{Finding, Match, Presence, Suppressed};
 use findings_index::{Entry, Hit, Rule, StateCounts, Triage};
 use serde_json::Value;
 use types::Member;
@@ -10,8 +10,8 @@ use types::Member;
 use super::{
     detail::Loaded,
     types::{
-        FindingDatasetValue, FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary,
-        FindingSuppression, FindingTriage, TriageCounts,
+        FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary, FindingSuppression, FindingTriage,
+        TriageCounts,
     },
     view::View,
 };
@@ -127,7 +127,7 @@ impl FindingDetail {
     }
 }
 
-pub(crate) fn dataset_values(finding: &Finding) -> Vec<FindingDatasetValue> {
+pub(crate) fn dataset_values(finding: &Finding) -> Vec<DatasetValue> {
     finding.enrichment.iter().map(Into::into).collect()
 }
 
@@ -151,24 +151,6 @@ impl From<&Match> for FindingMatch {
 pub(crate) fn wide_text(found: &Match) -> Option<String> {
     let plain: Vec<u8> = found.data.iter().map(|byte| byte ^ found.xor_key.unwrap_or(0)).collect();
     client::text::wide_text(&plain)
-}
-
-impl From<&Enrichment> for FindingDatasetValue {
-    fn from(enrichment: &Enrichment) -> Self {
-        let (value, reason) = match &enrichment.result {
-            LookupResult::Found(value) => (Some(String::from_utf8_lossy(value).into_owned()), None),
-            LookupResult::Missing => (None, None),
-            LookupResult::Unavailable(reason) => (None, Some(reason.clone())),
-        };
-        Self {
-            dataset: enrichment.dataset.clone(),
-            version: enrichment.version.clone(),
-            state: enrichment.result.state().to_owned(),
-            summary: enrichment.summary(),
-            value,
-            reason,
-        }
-    }
 }
 
 impl From<&triage::Decision> for FindingTriage {

@@ -1,5 +1,6 @@
 //! Request and response types of the findings API.
 
+use client::dataset_values::DatasetValue;
 use std::collections::BTreeMap;
 
 use client::{findings::RuleStatus, hints::Hint, triage::TriageState};
@@ -368,7 +369,7 @@ pub(crate) struct FindingDetail {
     pub(crate) matches: Vec<FindingMatch>,
     /// Whether more matches were found than stored.
     pub(crate) matches_truncated: bool,
-    pub(crate) datasets: Vec<FindingDatasetValue>,
+    pub(crate) datasets: Vec<DatasetValue>,
 }
 
 /// One entry of a rule's `meta` section.
@@ -399,24 +400,6 @@ pub(crate) struct FindingMatch {
     /// The XOR key, if the pattern has the `xor` modifier.
     #[schema(required)]
     pub(crate) xor_key: Option<u8>,
-}
-
-/// The result of looking up the file in one dataset when the finding was created.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct FindingDatasetValue {
-    pub(crate) dataset: String,
-    /// The dataset version that was queried. Empty if unknown.
-    pub(crate) version: String,
-    /// `found`, `missing` or `unavailable`.
-    pub(crate) state: String,
-    /// A short form of the value, such as a package and its version.
-    pub(crate) summary: String,
-    /// The whole value as text, if the state is `found`.
-    #[schema(required)]
-    pub(crate) value: Option<String>,
-    /// The reason why the lookup failed, if the state is `unavailable`.
-    #[schema(required)]
-    pub(crate) reason: Option<String>,
 }
 
 /// Changes the triage of findings. Pass either `ids` or `filter`, and at least one of `state`, `note` and `assignee`.

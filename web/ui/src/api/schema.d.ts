@@ -628,8 +628,8 @@ export interface paths {
         /**
          * Get a file's findings and locations
          * @description Returns every rule that matched the content with this hash, the paths at which the content was found, and the
-         *     content's dataset values. If it has no findings, a worker looks up the hash, and the look-up is recorded in the
-         *     audit log. If that finds nothing, the worker reads the file that `corpus` and `path` name.
+         *     dataset values of its newest finding. If it has no findings, a worker looks up the hash, and the look-up is recorded
+         *     in the audit log. If that finds nothing, the worker reads the file that `corpus` and `path` name.
          */
         get: operations["get_file"];
         put?: never;
@@ -652,6 +652,28 @@ export interface paths {
          * @description Requires the role curator or admin. A worker reads the file, and the read is recorded in the audit log.
          */
         get: operations["get_file_bytes"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/files/{sha256}/datasets": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a file's current dataset values
+         * @description A worker looks up the hash in the datasets of the corpora that have or had the content. It does not read the file.
+         *     The look-up is recorded in the audit log. A dataset that cannot be queried is `unavailable`, with the reason. If no
+         *     corpus with datasets has the content, there are no values.
+         */
+        get: operations["get_file_datasets"];
         put?: never;
         post?: never;
         delete?: never;
@@ -3578,6 +3600,13 @@ export interface components {
          * @description The content of a file.
          */
         FileContent: string;
+        /** @description The current values of a file in the datasets of the corpora that have or had it. */
+        FileDatasets: {
+            /** @description The reason why datasets may be left out: it is unknown whether their corpus has the file. Null if none is. */
+            error: string | null;
+            /** @description One result for each dataset. The values have at most 1 MiB in total. */
+            values: components["schemas"]["FindingDatasetValue"][];
+        };
         /** @description Properties of a file that a worker has just read. */
         FileDetails: {
             archive: components["schemas"]["FileArchive"] | null;
@@ -3741,7 +3770,7 @@ export interface components {
         FileSummary: {
             /** @description Whether findings may be missing, and why. */
             coverage: components["schemas"]["FindingsCoverage"];
-            /** @description The dataset lookup results for this content, taken from the newest finding. */
+            /** @description The dataset values that the scan of the newest finding saw. `get_file_datasets` has the current ones. */
             datasets: components["schemas"]["FindingDatasetValue"][];
             /**
              * @description The findings in this content and in its archive members, newest first. At most 200; `list_findings` with
@@ -3803,7 +3832,7 @@ export interface components {
             /** @description Whether the condition is longer than `text`. */
             truncated: boolean;
         };
-        /** @description The result of looking up the file in one dataset when the finding was created. */
+        /** @description The result of looking up a file in one dataset. Its text is untrusted and is not escaped. */
         FindingDatasetValue: {
             dataset: string;
             /** @description The reason why the lookup failed, if the state is `unavailable`. */
@@ -12164,6 +12193,103 @@ export interface operations {
             };
             /** @description The corpus is suspended, or no connected worker can read files */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable, a server is busy (`busy`), or a worker is starting (`worker_starting`); retry */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    get_file_datasets: {
+        parameters: {
+            query?: {
+                /**
+                 * @description A corpus that has the file. If the look-up does not find the file there, for example because it has not been
+                 *     hashed yet, the corpus's datasets are returned as `unavailable` instead of being left out.
+                 */
+                corpus?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /** @description The SHA-256 of a stored file or of an archive member. */
+                sha256: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file's dataset values */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FileDatasets"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -10,7 +10,6 @@ import { api, type Schemas, unwrap } from "../api/client";
 import { ApiError } from "../api/error";
 import { HashResults } from "../find/HashResults";
 import { useHashLookup } from "../find/lookup";
-import { DatasetValues } from "../findings/DatasetValues";
 import { fileName } from "../findings/FilePath";
 import { FileTriage } from "../findings/FileTriage";
 import { useUrlParams } from "../lib/url";
@@ -18,7 +17,8 @@ import { Sightings } from "../reports/Sightings";
 import { useTenant } from "../session/tenant";
 import { SimilarLink } from "../similar/SimilarLink";
 import { SuppressDialog } from "../suppressions/SuppressDialog";
-import { Button, Card, Page, Query, Segmented } from "../ui";
+import { Button, Page, Query, Segmented } from "../ui";
+import { DatasetsCard } from "./DatasetsCard";
 import { DownloadButton } from "./DownloadButton";
 import { LocationsCard, MembersCard } from "./FileCards";
 import { FormatCard } from "./FormatCard";
@@ -131,11 +131,7 @@ function FileView({ file, source }: { file: Summary; source: StoredFile | undefi
         <div className="stack">
           {current && <FileTriage current={current} findings={rows.flatMap((row) => row.findings)} />}
           <PropertiesCard file={file} details={details} lookup={lookup} />
-          {file.datasets.length > 0 && (
-            <Card title="Dataset values">
-              <DatasetValues values={file.datasets} />
-            </Card>
-          )}
+          <DatasetsCard file={file} />
           <LocationsCard file={file} lookup={lookup} />
         </div>
       </div>

@@ -140,7 +140,7 @@ function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
       </div>
       {finding.datasets.length > 0 && (
         <div className="finding-section">
-          <h3>Dataset values</h3>
+          <h3>Dataset values when scanned</h3>
           <DatasetValues values={finding.datasets} />
         </div>
       )}

@@ -101,6 +101,11 @@ impl KvConfig {
         has_datasets.then(|| self.port_in_range(METRICS_PORT_OFFSET, worker))
     }
 
+    /// Returns the address at which each server accepts Redis clients.
+    pub(crate) fn client_addresses(&self) -> Vec<String> {
+        (0..self.servers()).map(|server| address(self.client_port(server))).collect()
+    }
+
     /// Returns the address of each server's HTTP admin endpoint.
     pub(crate) fn admin_addresses(&self) -> Vec<String> {
         (0..self.servers()).map(|server| address(self.admin_port(server))).collect()
@@ -120,7 +125,7 @@ impl KvConfig {
 
     /// Returns the worker's additional arguments for datasets.
     pub(super) fn worker_args(&self) -> Vec<OsString> {
-        let addresses: Vec<_> = (0..self.servers()).map(|server| address(self.client_port(server))).collect();
+        let addresses = self.client_addresses();
         let local = self.datasets.iter().map(|LocalDataset { name, prefix, database, .. }| {
             let cluster = if self.servers > 1 { "&cluster=true" } else { "" };
             format!(

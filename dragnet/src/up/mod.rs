@@ -345,6 +345,7 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: Socke
             "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
             "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port(0).map(|port| format!("127.0.0.1:{port}"))
         });
+        summary["kv"] = kv.client_addresses().into();
         summary["all_metrics"] = metrics.to_string().into();
         if let Some(url) = &settings.storage {
             summary["storage"] = url.as_str().into();
@@ -376,8 +377,9 @@ fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, metrics: Socke
     if kv.servers() > 0 {
         let servers = plural(kv.servers().into(), "key-value server");
         out.line(format!(
-            "datasets {}, on {servers}: use them with `dragnet corpus add .. --dataset`\n",
-            dataset_names(kv).join(", ")
+            "datasets {}, on {servers} at {}: use them with `dragnet corpus add .. --dataset`\n",
+            dataset_names(kv).join(", "),
+            kv.client_addresses().join(", ")
         ))?;
     }
     if let Some(web) = web {

@@ -69,6 +69,13 @@ pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u
                 .is_some_and(|reported| reported["datasets"][0]["serving"].is_string())
         });
     }
+    assert_eq!(ready["kv"].as_array().unwrap().len(), usize::from(servers));
+    for address in ready["kv"].as_array().unwrap() {
+        let shown =
+            dragnet(&["dataset", "show", &url, "--server", address.as_str().unwrap(), "--json"]).output().unwrap();
+        let shown: Value = serde_json::from_slice(&shown.stdout).unwrap();
+        assert!(shown["server"].get("datasets").is_some(), "{shown}");
+    }
     cluster
 }
 

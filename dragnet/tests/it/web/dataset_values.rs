@@ -2,13 +2,14 @@
 
 use std::{fs, process::Command};
 
+use protocol::v1;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use types::Digest;
 
 use super::Web;
 use crate::{
-    cluster::{eventually, processes_using, stdout},
+    cluster::{Cluster, eventually, processes_using, stdout},
     enrichment::{build_named, findings},
 };
 
@@ -22,6 +23,22 @@ fn summaries(datasets: &Value) -> Vec<String> {
     let describe =
         |value: &Value| format!("{} {}", value["dataset"].as_str().unwrap(), value["summary"].as_str().unwrap());
     datasets["values"].as_array().unwrap().iter().map(describe).collect()
+}
+
+/// Returns the number of dataset values that the leader sends for some content in `corpus`, whatever a client shows.
+fn count_sent_values(cluster: &Cluster, corpus: &str, content: &str) -> usize {
+    let hashes = vec![Digest::of(content.as_bytes()).as_bytes().to_vec()];
+    let request = v1::LookUpFilesRequest {
+        tenant: "default".to_owned(),
+        query: Some(v1::FileQuery { hashes, ..Default::default() }),
+        corpora: vec![corpus.to_owned()],
+        with_datasets: true,
+        ..Default::default()
+    };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let channel = protocol::client::channel(&format!("127.0.0.1:{}", cluster.port)).unwrap();
+    runtime.block_on(channel.send(request)).unwrap().into_inner().facts.len()
 }
 
 #[test]
@@ -58,6 +75,7 @@ fn file_shows_the_current_values_of_its_corpora() {
 
     // The dataset lists this file, but its corpus does not have the file.
     assert_eq!(current(&sha256("elsewhere")), ["unconfigured unavailable"]);
+    assert_eq!(["clean", "elsewhere"].map(|content| count_sent_values(cluster, "files", content)), [1, 0]);
     let named = analyst.get(&format!("{}?corpus=files", route("default", &sha256("elsewhere")))).ok();
     assert_eq!(summaries(&named), ["unconfigured unavailable", "packages unavailable"]);
     assert!(summaries(&web.admin().get(&route("red", &sha256("clean"))).ok()).is_empty());

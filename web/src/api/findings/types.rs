@@ -369,6 +369,7 @@ pub(crate) struct FindingDetail {
     pub(crate) matches: Vec<FindingMatch>,
     /// Whether more matches were found than stored.
     pub(crate) matches_truncated: bool,
+    /// The dataset values that the scan saw. `get_file_datasets` has the current ones.
     pub(crate) datasets: Vec<DatasetValue>,
 }
 

@@ -3848,6 +3848,7 @@ export interface components {
         };
         /** @description A finding with its matches, its rule's metadata and its dataset values. */
         FindingDetail: components["schemas"]["FindingSummary"] & {
+            /** @description The dataset values that the scan saw. `get_file_datasets` has the current ones. */
             datasets: components["schemas"]["FindingDatasetValue"][];
             engine: string;
             engine_version: string;

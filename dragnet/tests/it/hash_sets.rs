@@ -163,6 +163,11 @@ fn other_downloads_and_databases_are_explained() {
     ] {
         fixture.assert_fails(source, BY_SHA256, expected);
     }
+    // Files of an unknown format are usage errors, whether their content or only their name shows that.
+    for source in ["rds.zip", "delta.sql", "missing.txt"] {
+        let command = format!("dragnet dataset build --from {source} {BY_SHA256} --to \"file://$PWD/no\"");
+        assert_eq!(fixture.try_shell(&command).status.code(), Some(64), "{source}");
+    }
     fixture.assert_fails("rds.db", "--key hash --value-json", "it has sha256, sha1, md5, crc32, file_name");
     fixture.assert_fails("rds.db", "", BY_SHA256);
 }

@@ -35,6 +35,9 @@ pub enum Error {
     /// `reason` is text, because the underlying error names a temporary directory instead of the source.
     #[error("failed to import {}: {reason}", dir.display())]
     RocksDb { dir: PathBuf, reason: String },
+    /// A file without a known extension could not be opened as text, so nothing shows its format.
+    #[error("cannot detect the format of {}", file.display())]
+    Undetectable { file: PathBuf, source: io::Error },
     #[error("failed to read the SQLite database {}; check that it is complete and unmodified", file.display())]
     Database { file: PathBuf, source: Box<dyn std::error::Error + Send + Sync> },
     #[error(

@@ -85,6 +85,7 @@ fn explain(args: &Args, error: anyhow::Error) -> anyhow::Error {
     match (error.downcast_ref::<ListError>(), error.downcast_ref::<Error>()) {
         (Some(ListError::UnknownFormat { .. } | ListError::UnexpectedRocksDb { .. }), _)
         | (_, Some(Error::List(ListError::UnknownFormat { .. }))) => UsageError(error.to_string()).into(),
+        (_, Some(Error::Undetectable { .. } | Error::SqlScript { .. })) => UsageError(format!("{error:#}")).into(),
         (Some(ListError::NotRocksDb { .. }), _) if args.is_rocksdb_by_default() => {
             let message = format!(
                 "{error}; for Parquet, CSV or JSON Lines, pass --key and --value; for NSRL or the output of \

@@ -12,7 +12,11 @@ const SQL_STATEMENTS: [&[u8]; 4] = [b"BEGIN TRANSACTION;", b"INSERT INTO ", b"DE
 
 /// Reads a file whose `format` is [`Format::Csv`] or [`Format::Unknown`]. Either may be a hash set.
 pub(super) fn read(context: &mut ReadContext<'_>, format: Format, sink: Sink<'_>) -> Result<Content, Error> {
-    let mut text = BufReader::with_capacity(BUFFER, context.text(format)?);
+    let text = match context.text(format) {
+        Err(Error::Read { file, source }) if format == Format::Unknown => Err(Error::Undetectable { file, source }),
+        opened => opened,
+    };
+    let mut text = BufReader::with_capacity(BUFFER, text?);
     // The head is replayed from memory, because the source may be a pipe that cannot be read twice.
     let mut head = Vec::new();
     // A read error here occurs again, and is reported, in the main pass.

@@ -13,7 +13,22 @@ use crate::{
     cell::{has_tenant, is_race},
     placement::{FIRST_EPOCH, MoveRequest, no_such_tenant},
     progress::{Progress, describe},
+    survey::Survey,
 };
+
+/// Checks that the placement or the survey has the tenants of every cell, so that no cell can have the tenant `new`.
+///
+/// A cell joins with its tenants before a controller records them. If it does not respond in between, another cell
+/// would start to serve one of them too.
+fn check_tenants_are_known(placement: &Placement, survey: &Survey, new: &Tenant) -> Result<(), Status> {
+    let Some((cell, error)) = survey.failures.iter().find(|(cell, _)| !placement.cells.contains_key(*cell)) else {
+        return Ok(());
+    };
+    Err(Status::unavailable(format!(
+        "cannot create tenant {new}, because the new cell {cell} may have it and cannot be read ({error}); start that \
+         cell, or remove it from the site"
+    )))
+}
 
 impl Site {
     /// Returns a tenant's cell. A new tenant is first assigned to the smallest shared cell, and that cell starts
@@ -50,6 +65,7 @@ impl Site {
                 return Err(Status::unavailable(message));
             }
         }
+        check_tenants_are_known(placement, &survey, new)?;
         let files = survey.members().map(|(cell, report)| {
             let served = report.tenancies.values().filter(|tenancy| has_tenant(tenancy));
             (cell.clone(), served.map(|tenancy| tenancy.files).sum())
@@ -169,4 +185,23 @@ pub(crate) fn parse<T: FromStr<Err = NameError>>(name: &str) -> Result<T, Status
 
 fn parse_optional<T: FromStr<Err = NameError>>(name: &str) -> Result<Option<T>, Status> {
     (!name.is_empty()).then(|| parse(name)).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{name, placement, tenant};
+
+    #[test]
+    fn new_tenant_waits_only_for_a_silent_cell_whose_tenants_are_not_recorded() {
+        let mut placement = placement(&[]);
+        let survey = Survey { failures: [(name("a"), "timed out".to_owned())].into(), ..Survey::default() };
+        check_tenants_are_known(&placement, &survey, &tenant("red")).unwrap();
+
+        placement.cells.remove(&name("a"));
+        let status = check_tenants_are_known(&placement, &survey, &tenant("red")).unwrap_err();
+        assert_eq!(status.code(), tonic::Code::Unavailable);
+        assert!(status.message().contains("the new cell a may have it"), "{status}");
+        check_tenants_are_known(&placement, &Survey::default(), &tenant("red")).unwrap();
+    }
 }

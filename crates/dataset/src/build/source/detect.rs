@@ -1,6 +1,9 @@
 //! Chooses the reader for a file by its first bytes, because hash sets have no reliable extension.
 
-use std::io::{BufReader, Read as _};
+use std::{
+    io::{self, BufReader, Read as _},
+    path::Path,
+};
 
 use super::{Content, Format, ReadContext, Sink, checksum_line, checksums, csv, dialect};
 use crate::build::{Error, ListError};
@@ -13,7 +16,7 @@ const SQL_STATEMENTS: [&[u8]; 4] = [b"BEGIN TRANSACTION;", b"INSERT INTO ", b"DE
 /// Reads a file whose `format` is [`Format::Csv`] or [`Format::Unknown`]. Either may be a hash set.
 pub(super) fn read(context: &mut ReadContext<'_>, format: Format, sink: Sink<'_>) -> Result<Content, Error> {
     let text = match context.text(format) {
-        Err(Error::Read { file, source }) if format == Format::Unknown => Err(Error::Undetectable { file, source }),
+        Err(Error::Read { file, source }) => Err(Error::unreadable(&file, format, source)),
         opened => opened,
     };
     let mut text = BufReader::with_capacity(BUFFER, text?);
@@ -41,6 +44,14 @@ pub(super) fn read(context: &mut ReadContext<'_>, format: Format, sink: Sink<'_>
     }
     csv::read(context, head, text, sink)?;
     Ok(content)
+}
+
+impl Error {
+    /// Returns the error for a file of `format` that cannot be opened.
+    pub(super) fn unreadable(file: &Path, format: Format, source: io::Error) -> Self {
+        let file = file.to_owned();
+        if format == Format::Unknown { Self::Undetectable { file, source } } else { Self::Read { file, source } }
+    }
 }
 
 fn read_database(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), Error> {

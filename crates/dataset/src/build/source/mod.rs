@@ -286,7 +286,7 @@ fn locate(source: &SourceFile, download: PathBuf) -> Result<(PathBuf, u64), Erro
         return Ok((download, size));
     }
     let path = if source.object.is_some() { download } else { source.path.clone() };
-    let metadata = path.metadata().map_err(|error| Error::Read { file: source.path.clone(), source: error })?;
+    let metadata = path.metadata().map_err(|error| Error::unreadable(&source.path, source.format, error))?;
     Ok((path, metadata.len()))
 }
 

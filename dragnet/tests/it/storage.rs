@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, eventually, stderr, stdout};
+use crate::cluster::{Cluster, eventually, stderr, stdout, write_atomically};
 
 const RULE: &str = r#"rule alpha { strings: $a = "alpha" condition: $a }"#;
 /// SHA-256 of `alpha`.
@@ -83,7 +83,7 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 fn nothing_is_written_while_the_storage_is_unmounted_even_after_a_restart() {
     let mut fixture = Fixture::new("200ms");
     let volume = fixture.unmount();
-    fs::write(fixture.files.join("c"), "alpha c").unwrap();
+    write_atomically(fixture.files.join("c"), "alpha c");
     eventually("status names the worker's failure", || fixture.status()["worker_storage_trouble"].is_string());
     fixture.cluster.stop();
     fixture.cluster.up(&[]);
@@ -108,7 +108,7 @@ fn storage_of_an_earlier_release_is_adopted_once_it_is_mounted() {
     fixture.wait_for_missing_marker();
 
     fs::rename(volume, &fixture.objects).expect("the mount point is still empty");
-    fs::write(fixture.files.join("c"), "alpha c").unwrap();
+    write_atomically(fixture.files.join("c"), "alpha c");
 
     fixture.wait_until_found(&["a", "b", "c"]);
 }
@@ -134,7 +134,7 @@ fn permanently_lost_storage_is_replaced_on_request() {
 fn corrupt_object_is_repaired_and_does_not_hide_other_findings() {
     let fixture = Fixture::new("200ms");
     let object = fixture.only_object("findings");
-    fs::write(fixture.files.join("c"), "alpha c").unwrap();
+    write_atomically(fixture.files.join("c"), "alpha c");
     fixture.wait_until_found(&["a", "b", "c"]);
     // A paused hunt repairs nothing, so the damage remains while the test inspects it.
     fixture.cluster.ok(&["rules", "pause", "rules"]);

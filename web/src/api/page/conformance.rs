@@ -26,6 +26,7 @@ const PREVIEWS: &[(&str, &str)] = &[
     ("Comparison", "a test is not stored; its counts cover the files that it does not list"),
     ("DestinationWarnings", "it names the rulesets that it did not check, and each has its own warnings"),
     ("FeedReport", "only these messages of a poll are stored"),
+    ("FileDatasets", "it has every dataset; only the size of their values is bounded"),
     ("FileStrings", "it is paged by `offset` and `next_offset`"),
     ("FileTable", "the sandbox bounds what it reports about a header, which the file controls"),
     ("FindingDetail", "only these pattern matches are stored"),

@@ -27,6 +27,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
         .bytes(".dragnet.v1.RaftResponse")
+        // The two messages have the same fields. Moving the released one to a common file would break generated code.
+        .extern_path(".dragnet.v1.DatasetFact", "crate::v1::FileFact")
         .skip_debug([".dragnet.v1.Secret"])
         .codec_path("crate::codec::SmallBuffers")
         .compile_fds(descriptors)?;

@@ -29,7 +29,10 @@ pub(super) async fn get_file_datasets(
     let sha256 = path.digest()?;
     let mut names = BTreeSet::new();
     if let Some(corpus) = query.corpus {
-        names.insert(Name::new(corpus)?.to_string());
+        // The parameter only adds a corpus to those that are searched. An invalid name is like an unknown one.
+        if Name::new(&corpus).is_ok() {
+            names.insert(corpus);
+        }
     }
     // The findings name corpora even while no worker answers. This also rejects a user who may not read findings.
     let (places, _) = findings::places_of(&scope, sha256).await?;

@@ -79,7 +79,7 @@ impl DatasetProbe {
     /// Updates a dataset's versions in the report. An outage keeps the last ones, because it does not change the data.
     async fn publish_versions(&self, name: &Name) {
         let versions = self.datasets.versions(name).await.unwrap_or_default();
-        let served = v1::ServedDataset { dataset: name.to_string(), versions };
+        let served = v1::ServedDataset { dataset: name.to_string(), versions, ..Default::default() };
         self.report.send_if_modified(|report| {
             let is_new = !served.versions.is_empty() && !report.served.contains(&served);
             if is_new {

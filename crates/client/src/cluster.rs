@@ -199,6 +199,7 @@ impl Cluster {
                 corpus: corpus.map(ToString::to_string).unwrap_or_default(),
                 exceptions_only,
                 answered_before_ms: 0,
+                datasets_only: false,
             };
             // The leader first queries the other members, with a timeout of 5 s each.
             let time_limit = REQUEST_TIMEOUT * 3;

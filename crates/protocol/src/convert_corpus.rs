@@ -23,6 +23,7 @@ impl TryFrom<v1::UpdateCorpusRequest> for CorpusPatch {
             default_containers: false,
             listing_interval_ms: request.listing_interval_ms,
             datasets: request.datasets.map(|list| names("datasets", list.values)).transpose()?,
+            dataset_roles: request.dataset_roles.map(|roles| roles.to_roles()).transpose()?,
             include: request.include.map(|list| list.values),
             exclude: request.exclude.map(|list| list.values),
             archives: request.archives.map(archives),
@@ -48,6 +49,7 @@ impl From<CorpusPatch> for v1::UpdateCorpusRequest {
             scan_large_files: patch.scan_large_files,
             listing_interval_ms: patch.listing_interval_ms,
             datasets: patch.datasets.map(v1::StringList::from_iter),
+            dataset_roles: patch.dataset_roles.as_ref().map(Into::into),
             include: patch.include.map(v1::StringList::from_iter),
             exclude: patch.exclude.map(v1::StringList::from_iter),
             archives: patch.archives.map(|archives| match archives {
@@ -81,6 +83,7 @@ macro_rules! with_common_fields {
             read_budget: $other.read_budget,
             host_pattern: $other.host_pattern,
             gating_rulesets: $other.gating_rulesets,
+            dataset_roles: $other.dataset_roles,
         }
     };
 }
@@ -156,6 +159,7 @@ impl From<&CorpusSpec> for v1::CorpusFeatures {
             read_budget: read_budget_text(spec.read_budget),
             host_pattern: host_pattern_text(spec.host_pattern.as_ref()),
             gating_rulesets: spec.gating_rulesets.iter().map(ToString::to_string).collect(),
+            dataset_roles: v1::DatasetRoles::if_any(&spec.dataset_roles),
         }
     }
 }
@@ -189,6 +193,7 @@ fn with_features(spec: CorpusSpec, features: Option<v1::CorpusFeatures>) -> Corp
         read_budget: ReadBudget::parse_setting(&features.read_budget).unwrap_or_default(),
         host_pattern: HostPattern::parse_setting(&features.host_pattern).unwrap_or_default(),
         gating_rulesets: features.gating_rulesets.iter().flat_map(|name| name.parse()).collect(),
+        dataset_roles: features.dataset_roles.and_then(|roles| roles.to_roles().ok()).unwrap_or_default(),
         ..spec
     }
 }
@@ -240,6 +245,7 @@ mod tests {
             read_budget: Some(Some(ReadBudget::Share(1_001))),
             host_pattern: Some(Some("{host}".parse().unwrap())),
             gating_rulesets: Some(vec!["gate".parse().unwrap()]),
+            dataset_roles: Some([("packages".parse().unwrap(), types::DatasetRole::Good)].into()),
         }
     }
 
@@ -296,6 +302,7 @@ mod tests {
             read_budget: Some(types::ReadBudget::Bytes(7)),
             host_pattern: Some("{host}".parse().unwrap()),
             gating_rulesets: vec!["gate".parse().unwrap()],
+            dataset_roles: [("packages".parse().unwrap(), types::DatasetRole::Bad)].into(),
             ..CorpusSpec::new(String::new())
         };
         let before = CorpusSpec {

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, num::NonZeroU64};
 
-use types::{ArchiveLimits, CorpusPatch, CorpusSpec};
+use types::{ArchiveLimits, CorpusPatch, CorpusSpec, DatasetDeclaration};
 
 /// Returns the name and value of each setting.
 pub fn values(spec: &CorpusSpec) -> Vec<(&'static str, String)> {
@@ -17,7 +17,7 @@ pub fn values(spec: &CorpusSpec) -> Vec<(&'static str, String)> {
         ("max_container_bytes", or_off(NonZeroU64::new(spec.max_container_bytes()))),
         ("scan_large_files", flag(spec.scans_large_files())),
         ("listing_interval_ms", spec.listing_interval_ms.to_string()),
-        ("datasets", list(&spec.datasets)),
+        ("datasets", list(&DatasetDeclaration::join(&spec.datasets, &spec.dataset_roles))),
         ("include", list(&spec.include)),
         ("exclude", list(&spec.exclude)),
         ("archives", or_off(spec.archives.map(limits))),

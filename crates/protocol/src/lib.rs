@@ -16,6 +16,7 @@ mod convert_alerts;
 mod convert_archives;
 mod convert_budget;
 mod convert_corpus;
+mod convert_datasets;
 mod convert_discovery;
 mod convert_feeds;
 mod convert_file_format;

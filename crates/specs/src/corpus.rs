@@ -44,6 +44,7 @@ pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
         read_budget: field("readBudget", ReadBudget::parse_setting(spec.read_budget.as_deref().unwrap_or("")))?,
         host_pattern: field("hostPattern", HostPattern::parse_setting(spec.host_pattern.as_deref().unwrap_or("")))?,
         gating_rulesets: field("gatingRulesets", names(&spec.gating_rulesets))?,
+        dataset_roles: None,
     })
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    ArchiveLimits, CorpusSpec, DEFAULT_CONTAINER_BYTES, EventSource, HostPattern, IndexSpec, MAX_DATASETS,
-    MAX_GATING_RULESETS, Name, ReadBudget,
+    ArchiveLimits, CorpusSpec, DEFAULT_CONTAINER_BYTES, DatasetRoles, EventSource, HostPattern, IndexSpec,
+    MAX_DATASETS, MAX_GATING_RULESETS, Name, ReadBudget,
 };
 
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
@@ -27,6 +27,8 @@ pub struct CorpusPatch {
     /// See [`CorpusSpec::effective_interval_ms`].
     pub listing_interval_ms: Option<u64>,
     pub datasets: Option<Vec<Name>>,
+    /// Replaces all roles. With `None`, the datasets that remain keep theirs.
+    pub dataset_roles: Option<DatasetRoles>,
     pub include: Option<Vec<String>>,
     pub exclude: Option<Vec<String>>,
     pub archives: Option<ArchivePatch>,
@@ -91,13 +93,21 @@ impl CorpusPatch {
         if self.scan_large_files == Some(true) && (archives.is_none() || self.max_container_bytes == Some(0)) {
             return Err("scanning large files requires archives and a container size limit".to_owned());
         }
+        let datasets = self.datasets.map_or(Ok(spec.datasets), datasets)?;
+        if let Some(name) = self.dataset_roles.iter().flat_map(DatasetRoles::keys).find(|name| !datasets.contains(name))
+        {
+            return Err(format!("dataset {name} has a role, but is not one of the corpus's datasets"));
+        }
+        let mut dataset_roles = self.dataset_roles.unwrap_or(spec.dataset_roles);
+        dataset_roles.retain(|name, _| datasets.contains(name));
         Ok(CorpusSpec {
             url: spec.url,
             max_file_bytes: self.max_file_bytes.map_or(Ok(spec.max_file_bytes), file_limit)?,
             listing_interval_ms: self
                 .listing_interval_ms
                 .map_or(spec.listing_interval_ms, CorpusSpec::effective_interval_ms),
-            datasets: self.datasets.map_or(Ok(spec.datasets), datasets)?,
+            datasets,
+            dataset_roles,
             include: self.include.map_or(Ok(spec.include), |new| patterns("include", new))?,
             exclude: self.exclude.map_or(Ok(spec.exclude), |new| patterns("exclude", new))?,
             archives: archives.map(|limits| with_large_files(limits, self.scan_large_files)),
@@ -224,6 +234,22 @@ mod tests {
         assert_eq!(apply(&on, None, Some(0)).unwrap(), off);
         assert!(apply(&off, Some(true), Some(0)).is_err());
         assert!(apply(&CorpusSpec::default(), Some(true), None).is_err());
+    }
+
+    #[test]
+    fn dataset_keeps_its_role_until_it_is_removed_or_the_roles_are_replaced() {
+        let [first, second] = ["first", "second"].map(|name| Name::new(name).unwrap());
+        let roles = DatasetRoles::from([(first.clone(), crate::DatasetRole::Good)]);
+        let spec = CorpusSpec { datasets: vec![first.clone()], dataset_roles: roles.clone(), ..CorpusSpec::default() };
+        let roles_after = |datasets: &[&Name], dataset_roles| {
+            let datasets = Some(datasets.iter().copied().cloned().collect());
+            let patch = CorpusPatch { datasets, dataset_roles, ..CorpusPatch::default() };
+            patch.apply(spec.clone()).map(|spec| spec.dataset_roles)
+        };
+        assert_eq!(roles_after(&[&second, &first], None), Ok(roles.clone()));
+        assert_eq!(roles_after(&[&second], None), Ok(DatasetRoles::new()));
+        assert_eq!(roles_after(&[&first], Some(DatasetRoles::new())), Ok(DatasetRoles::new()));
+        assert!(roles_after(&[&second], Some(roles)).unwrap_err().contains("dataset first has a role"));
     }
 
     #[test]

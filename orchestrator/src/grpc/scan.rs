@@ -195,7 +195,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::HuntAgainRequest>,
     ) -> Result<Response<v1::HuntAgainResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let v1::HuntAgainRequest { ruleset, corpus, exceptions_only, answered_before_ms } = request;
+        let v1::HuntAgainRequest { ruleset, corpus, exceptions_only, answered_before_ms, datasets_only: _ } = request;
         let ruleset = RulesetKey::try_from(ruleset.ok_or_else(ConvertError::missing("ruleset"))?)?;
         let corpus = Some(corpus).filter(|name| !name.is_empty()).map(Name::new).transpose();
         let corpus = corpus.map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -216,7 +216,7 @@ impl scan_server::Scan for Service {
             }
         };
         let segments = self.0.rescans.request(hunts, scope, Some(action)).await?;
-        Ok(Response::new(v1::HuntAgainResponse { segments }))
+        Ok(Response::new(v1::HuntAgainResponse { segments, checks_datasets: false }))
     }
 
     async fn read_ruleset(

@@ -194,6 +194,7 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
         gate_problems: node.verdicts.gates.problems(state, id),
         outlived_scan: outlived_scan(state, id, corpus),
         stalls: super::attention::stalls_of(&node.metrics.sessions.stalls, id, node.replica.view.time()),
+        dataset_state: None,
     }
 }
 
@@ -436,6 +437,7 @@ fn hunt(ruleset: Option<&Ruleset>, hunt: HuntView) -> v1::Hunt {
         packed_programs: hunt.packed_programs,
         bucket_requests: hunt.bucket_reads.requests,
         bucket_bytes: hunt.bucket_reads.bytes,
+        dataset_check: None,
     }
 }
 

@@ -50,6 +50,7 @@ fn target(state: &State, corpus: CorpusId, target: &MergeTarget) -> Option<v1::C
         ruleset: Some((&ruleset.key).into()),
         version: Some(version_ref(ruleset, target.version)?),
         inputs: inputs.collect(),
+        values: Vec::new(),
     })
 }
 

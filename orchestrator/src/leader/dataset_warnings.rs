@@ -278,7 +278,11 @@ mod tests {
         let warnings = DatasetWarnings::default();
         let version = |dataset: &str| warnings.version(&Tenant::default(), &dataset.parse().unwrap());
         let worker = |tenant: Option<&str>, version: &str| {
-            let served = vec![v1::ServedDataset { dataset: "a".to_owned(), versions: vec![version.to_owned()] }];
+            let served = vec![v1::ServedDataset {
+                dataset: "a".to_owned(),
+                versions: vec![version.to_owned()],
+                ..Default::default()
+            }];
             let stream = warnings.register(String::new(), tenant.map(|tenant| tenant.parse().unwrap()));
             stream.replace(&v1::SurveyedDatasets { served, ..Default::default() });
             stream

@@ -159,6 +159,7 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         results_epoch: results_epoch(state, id, targets),
         may_reuse_results: !is_full_rescan,
         is_full_rescan,
+        recorded_datasets: None,
     })
 }
 
@@ -255,6 +256,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         follows_renames: state.format() >= RENAMES_FORMAT,
         is_query: ruleset.is_query(),
         packed: Vec::new(), // the same for all targets, so the caller sets it
+        values: None,
     })
 }
 
@@ -292,5 +294,6 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         is_gated: corpus.spec.is_gated(),
         created_at_ms: corpus.created_at.0,
         identity_level: 0, // only scan and index jobs write identities
+        dataset_roles: None,
     })
 }

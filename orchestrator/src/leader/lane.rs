@@ -14,6 +14,8 @@ pub(crate) enum Lane {
     HashLookUp,
     /// Lookups of one hash in datasets, which may wait for a server that is down.
     Datasets,
+    /// Comparisons of two versions of a dataset, which may read both in full.
+    DatasetChanges,
 }
 
 impl Lane {
@@ -23,6 +25,7 @@ impl Lane {
             Part::HashIndex(_) => Self::HashLookUp,
             Part::LookUpFiles(order) if order.query.as_ref().is_some_and(|it| it.hashes.is_empty()) => Self::PathLookUp,
             Part::LookUpDatasets(_) => Self::Datasets,
+            Part::DatasetChanges(_) => Self::DatasetChanges,
             Part::Preview(_) => Self::PathLookUp,
             Part::LookUpFiles(_) => Self::HashLookUp,
             Part::ReadFile(v1::ReadFileOrder { action: Some(Action::Inspect(_) | Action::Read(_)), .. }) => {
@@ -44,7 +47,7 @@ impl Lane {
     /// `Main` and `Inspection`. Their look-ups share one memory budget.
     pub(crate) fn slots(self) -> usize {
         match self {
-            Self::Main | Self::Inspection | Self::PathLookUp => 1,
+            Self::Main | Self::Inspection | Self::PathLookUp | Self::DatasetChanges => 1,
             Self::HashLookUp => 2,
             // Each order holds at most 16 values of 64 KiB.
             Self::Datasets => 4,

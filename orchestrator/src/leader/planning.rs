@@ -94,6 +94,7 @@ impl Planning {
             conventions,
             watches: _,
             scoped_manifests: _,
+            dataset_values: _,
         } = capabilities;
         self.planner.set_capabilities(
             session,

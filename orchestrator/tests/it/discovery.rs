@@ -376,6 +376,7 @@ async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
         read_budget: "2%".to_owned(),
         host_pattern: "{host}/".to_owned(),
         gating_rulesets: vec!["a".to_owned(), "b".to_owned()],
+        dataset_roles: None,
     };
     assert_eq!(put(&admin, all).await.unwrap().features.as_ref(), Some(&expected));
     let from_old_client = v1::PutCorpusRequest { events: None, listing_interval_ms: 5_000, ..sqs.clone() };

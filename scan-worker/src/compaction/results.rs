@@ -100,7 +100,7 @@ fn summarize(
     let mut summary = RuleFailures { files: failed.len() as u64, ..RuleFailures::default() };
     summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
     let gaps = (!summary.is_empty()).then(|| summary.into());
-    v1::CompactedResult { ruleset_id, matched: count(matched.len()), findings: count(rows.len()), gaps }
+    v1::CompactedResult { ruleset_id, matched: count(matched.len()), findings: count(rows.len()), gaps, values: 0 }
 }
 
 impl Objects<'_> {

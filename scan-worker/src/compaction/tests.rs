@@ -96,6 +96,7 @@ impl Fixture {
                 v1::CompactInput { segment: 3, object: object(Some(lease(1))), findings: 3, ..Default::default() },
                 v1::CompactInput { segment: 5, object: object(None), has_gaps: true, ..Default::default() },
             ],
+            values: Vec::new(),
         };
         let job = v1::CompactJob {
             corpus: Some((&corpus).into()),

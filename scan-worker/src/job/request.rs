@@ -127,6 +127,7 @@ impl ScanJob {
             results_epoch,
             may_reuse_results,
             is_full_rescan,
+            recorded_datasets: _,
         } = job;
         let v1::Predecessors { manifests, findings_keys } = predecessors.unwrap_or_default();
         let digest = |manifest| v1::Segment { manifest, ..v1::Segment::default() }.manifest();
@@ -178,6 +179,7 @@ impl Corpus {
             backoff: _,
             created_at_ms,
             is_gated,
+            dataset_roles: _,
         } = corpus;
         let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
@@ -229,6 +231,7 @@ impl Target {
             follows_renames,
             is_query,
             packed,
+            values: _,
         } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;

@@ -91,6 +91,7 @@ impl Ledger {
                 containers: true,
                 large_files: true,
                 conventions: true,
+                dataset_values: false,
             }),
         })
     }

@@ -252,7 +252,7 @@ impl Server {
                     work.start(order, datasets::execute(Arc::clone(&self.datasets), request));
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
-                None => debug!(order, "ignoring unknown on-demand scan message"),
+                Some(Part::DatasetChanges(_)) | None => debug!(order, "ignoring unknown on-demand scan message"),
             }
         }
     }

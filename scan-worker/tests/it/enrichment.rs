@@ -240,7 +240,7 @@ async fn looks_up_in_kv_server_with_tls_and_password() {
             assert_eq!(states(&row.enrichment), [("packages", state)], "{source}");
             if state == "found" {
                 let versions = vec![row.enrichment[0].version.clone()];
-                let served = v1::ServedDataset { dataset: "packages".to_owned(), versions };
+                let served = v1::ServedDataset { dataset: "packages".to_owned(), versions, ..Default::default() };
                 assert_eq!(ready_report(&fixture).await.served, [served]);
             }
         }

@@ -344,7 +344,7 @@ impl scan_server::Scan for FakeLeader {
             return Err(Status::failed_precondition("the ruleset is retired"));
         }
         state.rescans.push(request);
-        Ok(Response::new(v1::HuntAgainResponse { segments: 1 }))
+        Ok(Response::new(v1::HuntAgainResponse { segments: 1, checks_datasets: false }))
     }
 
     async fn list_exceptions(

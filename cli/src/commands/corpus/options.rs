@@ -169,6 +169,7 @@ impl SettingArgs {
             read_budget: parsed(features.read_budget, ReadBudget::parse_setting)?,
             host_pattern: parsed(protocol::non_empty(features.host_pattern.join("\n")), HostPattern::parse_setting)?,
             gating_rulesets: list(features.gating_rulesets, features.no_gating_rulesets),
+            dataset_roles: None,
         })
     }
 }

@@ -183,6 +183,7 @@ mod tests {
             read_budget: String::new(),
             host_pattern: String::new(),
             gating_rulesets: Vec::new(),
+            dataset_roles: None,
         };
         let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
         let clusters = [Some(&with), Some(&without), None];

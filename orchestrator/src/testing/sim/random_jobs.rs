@@ -40,6 +40,7 @@ impl Workload for Shared {
             containers: is_new,
             large_files: is_new,
             conventions: is_new,
+            dataset_values: false,
         }
     }
 }

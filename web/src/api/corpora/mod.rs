@@ -145,6 +145,7 @@ fn patch(settings: UpdateCorpus) -> Result<CorpusPatch, ApiError> {
         read_budget: valid(settings.read_budget.as_deref().map(ReadBudget::parse_setting))?,
         host_pattern: valid(settings.host_pattern.as_deref().map(HostPattern::parse_setting))?,
         gating_rulesets: settings.gating_rulesets,
+        dataset_roles: None,
     })
 }
 

@@ -128,7 +128,7 @@ impl Contents {
             let excepted: Vec<_> = target.inputs.iter().flat_map(excepted).collect();
             let matched: Vec<_> = found.iter().filter(|version| !excepted.contains(version)).collect();
             let (ruleset_id, matched) = (target.ruleset_id, count(&matched));
-            results.push(v1::CompactedResult { ruleset_id, matched, findings: count(&found), gaps: None });
+            results.push(v1::CompactedResult { ruleset_id, matched, findings: count(&found), gaps: None, values: 0 });
             self.findings.insert((SegmentOrdinal(job.ordinal), lease), found);
         }
         let segment = v1::Segment { ordinal: job.ordinal, ..self.write_manifest(lease, files) };

@@ -10,6 +10,7 @@ mod conventions;
 mod cron;
 mod csv_dialect;
 mod ctimes;
+mod dataset_values;
 mod decoder;
 mod document;
 mod feed_lists;
@@ -66,6 +67,7 @@ const TARGETS: &[(&str, Check)] = &[
     ("cron", |data| cron::check(text(data))),
     ("csv_dialect", csv_dialect::check),
     ("ctimes", ctimes::check),
+    ("dataset_values", dataset_values::check),
     ("decoder", decoder::check),
     ("document", document::check),
     ("feed_lists", feed_lists::check),

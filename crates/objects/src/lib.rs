@@ -8,7 +8,7 @@ pub mod pool;
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
-use corpus::{Ctimes, Hashes, Identities, Manifest, Summary};
+use corpus::{Ctimes, DatasetValues, Hashes, Identities, Manifest, Summary};
 use findings::Finding;
 use service::budget::Account;
 use store::{Store, keys};
@@ -64,6 +64,10 @@ pub fn identities(tenant: &Tenant, manifest: Digest) -> Object<Identities> {
 
 pub fn findings(key: String) -> Object<Vec<Finding>, findings::Error> {
     Object::new(key, findings::decode).weighing(findings::decoded_size)
+}
+
+pub fn dataset_values(key: String) -> Object<DatasetValues> {
+    Object::new(key, |bytes| DatasetValues::decode(&bytes))
 }
 
 impl<T: Send + 'static, E: Display + Send + 'static> Object<T, E> {

@@ -288,7 +288,9 @@ impl Reader {
             let objects = self.request(prefix, LIST_TIMEOUT, self.store.list(prefix)).await?;
             let mut listing = Listing { is_empty: objects.is_empty(), ..Listing::default() };
             for object in objects {
-                if let Some(attempt) = keys::Attempt::parse(&object.key).filter(|attempt| !attempt.is_findings) {
+                if let Some(attempt) = keys::Attempt::parse(&object.key)
+                    .filter(|attempt| attempt.output == keys::AttemptOutput::RuleFailures)
+                {
                     listing.gaps.entry(attempt.segment.0).or_default().insert(attempt.lease, object.bytes);
                 }
             }

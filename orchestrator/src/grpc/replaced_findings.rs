@@ -79,8 +79,9 @@ async fn objects_of(state: Arc<State>, store: Store, hunt: EarlierHunt) -> Resul
     let prefix = keys::attempts(&ruleset.key, version, &corpus.key);
     let listed = findings::with_timeout(&prefix, store.list(&prefix)).await?;
     let attempts = listed.iter().filter_map(|object| keys::Attempt::parse(&object.key));
-    let replaced =
-        attempts.filter(|it| it.is_findings && findings::is_replaced(&state, ids, it.segment, version, it.lease));
+    let replaced = attempts.filter(|it| {
+        it.output == keys::AttemptOutput::Findings && findings::is_replaced(&state, ids, it.segment, version, it.lease)
+    });
     let objects = replaced.map(|attempt| v1::FindingsObject {
         ruleset: Some((&ruleset.key).into()),
         corpus: Some((&corpus.key).into()),

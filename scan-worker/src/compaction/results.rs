@@ -136,7 +136,11 @@ impl Objects<'_> {
     async fn latest_rule_failures(&self, prefix: &str) -> Result<BTreeMap<SegmentOrdinal, LeaseId>, Error> {
         let mut latest = BTreeMap::new();
         let objects = self.store.list(prefix).await?;
-        for attempt in objects.iter().filter_map(|it| keys::Attempt::parse(&it.key)).filter(|it| !it.is_findings) {
+        for attempt in objects
+            .iter()
+            .filter_map(|it| keys::Attempt::parse(&it.key))
+            .filter(|it| it.output == keys::AttemptOutput::RuleFailures)
+        {
             let lease = latest.entry(attempt.segment).or_insert(attempt.lease);
             *lease = attempt.lease.max(*lease);
         }

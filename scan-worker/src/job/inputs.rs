@@ -308,7 +308,9 @@ impl Inputs {
         for version in (1..=lost.0).rev().take(SALVAGED_VERSIONS).map(RulesetVersion) {
             let objects = self.store.list(&keys::attempts(&target.key, version, &job.corpus.key)).await?;
             let attempts = objects.iter().filter_map(|object| Some((keys::Attempt::parse(&object.key)?, &object.key)));
-            let own = attempts.filter(|(attempt, _)| attempt.is_findings && attempt.segment == job.ordinal);
+            let own = attempts.filter(|(attempt, _)| {
+                attempt.output == keys::AttemptOutput::Findings && attempt.segment == job.ordinal
+            });
             let by_lease: BTreeMap<_, _> = own.map(|(attempt, key)| (attempt.lease, key)).collect();
             for key in by_lease.into_values().rev() {
                 if let Some(rows) = self.findings(key).await? {

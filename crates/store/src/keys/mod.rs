@@ -259,7 +259,27 @@ pub fn rule_failures(
     format!("{}.unanswered.jsonl", attempt(ruleset, version, corpus, segment, lease))
 }
 
-/// The parsed key of an attempt's findings or rule failures.
+/// Returns the key for the dataset values that a scan attempt's rules saw. The object exists only if some value is not
+/// the default.
+pub fn dataset_values(
+    ruleset: &RulesetKey,
+    version: RulesetVersion,
+    corpus: &CorpusKey,
+    segment: SegmentOrdinal,
+    lease: LeaseId,
+) -> String {
+    format!("{}.values", attempt(ruleset, version, corpus, segment, lease))
+}
+
+/// The kinds of object that an attempt writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttemptOutput {
+    Findings,
+    RuleFailures,
+    DatasetValues,
+}
+
+/// The parsed key of an attempt's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
     pub ruleset: RulesetKey,
@@ -267,7 +287,7 @@ pub struct Attempt {
     pub corpus: CorpusKey,
     pub segment: SegmentOrdinal,
     pub lease: LeaseId,
-    pub is_findings: bool,
+    pub output: AttemptOutput,
 }
 
 impl Attempt {
@@ -276,9 +296,11 @@ impl Attempt {
         let ["findings", tenant, ruleset, version, corpus, name] = *key.split('/').collect::<Vec<_>>() else {
             return None;
         };
-        let (name, is_findings) = match name.strip_suffix(".parquet") {
-            Some(name) => (name, true),
-            None => (name.strip_suffix(".unanswered.jsonl")?, false),
+        let (name, output) = match name.split_once('.')? {
+            (name, "parquet") => (name, AttemptOutput::Findings),
+            (name, "unanswered.jsonl") => (name, AttemptOutput::RuleFailures),
+            (name, "values") => (name, AttemptOutput::DatasetValues),
+            _ => return None,
         };
         let (segment, lease) = name.split_once('-')?;
         let tenant: Tenant = tenant.parse().ok()?;
@@ -288,7 +310,7 @@ impl Attempt {
             corpus: CorpusKey { tenant, name: corpus.parse().ok()? },
             segment: SegmentOrdinal(segment.parse().ok()?),
             lease: lease.parse().ok()?,
-            is_findings,
+            output,
         })
     }
 }
@@ -379,12 +401,15 @@ mod tests {
             corpus: corpus.clone(),
             segment: SegmentOrdinal(12),
             lease,
-            is_findings: true,
+            output: AttemptOutput::Findings,
         };
         let key = findings(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
         assert_eq!(Attempt::parse(&key).as_ref(), Some(&attempt));
         let key = rule_failures(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
-        assert_eq!(Attempt::parse(&key), Some(Attempt { is_findings: false, ..attempt }));
+        assert_eq!(Attempt::parse(&key), Some(Attempt { output: AttemptOutput::RuleFailures, ..attempt.clone() }));
+        let key = dataset_values(&ruleset, RulesetVersion(7), &corpus, SegmentOrdinal(12), lease);
+        assert_eq!(key, "findings/blue/web-shells/v7/usr.bin/12-345-6.values");
+        assert_eq!(Attempt::parse(&key), Some(Attempt { output: AttemptOutput::DatasetValues, ..attempt }));
         assert_eq!(Attempt::parse("findings/blue/web-shells/v7/usr.bin/12-345-6.txt"), None);
     }
 }

@@ -66,8 +66,8 @@ async fn list(store: &Store, state: &State, dir: String) -> Result<Vec<v1::Objec
 }
 
 fn is_unnamed(coverage: &Coverage, attempt: &keys::Attempt) -> bool {
-    let keys::Attempt { version, segment, lease, is_findings, .. } = *attempt;
-    !is_findings
+    let keys::Attempt { version, segment, lease, output, .. } = *attempt;
+    output == keys::AttemptOutput::RuleFailures
         && match coverage.findings_of(segment) {
             Some(found) => (found.version, found.lease) == (version, lease) && coverage.rule_failures_of(segment) == 0,
             None => coverage.done_version(segment) == Some(version),

@@ -30,8 +30,9 @@ pub(super) fn parse_key(tenant: &Tenant, key: &str) -> Option<Pin> {
 
 /// Parses the key of a findings object of any tenant.
 pub(super) fn parse_any_key(key: &str) -> Option<(Tenant, Pin)> {
-    let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = keys::Attempt::parse(key)?;
-    is_findings.then_some((corpus.tenant, Pin { corpus: corpus.name, segment, ruleset: ruleset.name, version, lease }))
+    let keys::Attempt { ruleset, version, corpus, segment, lease, output } = keys::Attempt::parse(key)?;
+    (output == keys::AttemptOutput::Findings)
+        .then_some((corpus.tenant, Pin { corpus: corpus.name, segment, ruleset: ruleset.name, version, lease }))
 }
 
 /// Returns the objects of the tenant's results whose lease index is at least `first_lease`, newest first.

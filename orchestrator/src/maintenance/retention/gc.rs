@@ -122,8 +122,8 @@ impl<'a> LiveSet<'a> {
     }
 
     fn is_needed_for_alerts(&self, attempt: &keys::Attempt) -> bool {
-        let keys::Attempt { ruleset, lease, is_findings, .. } = attempt;
-        *is_findings && self.for_alerts.contains(&(&ruleset.tenant, &ruleset.name, *lease))
+        let keys::Attempt { ruleset, lease, output, .. } = attempt;
+        *output == keys::AttemptOutput::Findings && self.for_alerts.contains(&(&ruleset.tenant, &ruleset.name, *lease))
     }
 }
 
@@ -253,7 +253,7 @@ impl GarbageCollector<'_> {
     /// Returns whether the output object of a scan or compaction is in use. Also returns `true` if the state could
     /// still reference the object later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
-        let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
+        let keys::Attempt { ruleset, version, corpus, segment, lease, output } = attempt;
         // If another cell owns the tenant, no future lease here can reference the object. Garbage collection is aborted
         // if the tenant starts moving to this cell.
         let is_elsewhere = self.state.tenancy(&corpus.tenant).is_some_and(|tenancy| !tenancy.phase.is_owner());
@@ -267,8 +267,12 @@ impl GarbageCollector<'_> {
         };
         let is_referenced =
             coverage.findings_of(*segment).is_some_and(|found| (found.version, found.lease) == (*version, *lease));
-        // The state records no lease for an attempt without findings.
-        is_referenced || (!is_findings && coverage.done_version(*segment) == Some(*version))
+        match output {
+            keys::AttemptOutput::Findings => is_referenced,
+            // The state records no lease for an attempt without findings.
+            keys::AttemptOutput::RuleFailures => is_referenced || coverage.done_version(*segment) == Some(*version),
+            keys::AttemptOutput::DatasetValues => true,
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `dragnet hunt`: lists, watches and rescans hunts.
+//! `dragnet hunt`: lists and watches hunts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,8 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 use client::{
     RuleFailures,
-    eta::{EtaEstimator, HuntEta},
+    datasets::{self, CheckDelay, DatasetCheck},
+    eta::{EtaEstimator, HuntEta, outdated_workers},
     names::{self, key_name},
     reads::{describe_hold, waiting_reason},
     receipt::{Receipt, is_caught_up, state_name},
@@ -21,7 +22,7 @@ use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use types::{ArchiveTotals, Name};
 
-use super::Context;
+use super::{Context, rescan};
 use crate::{
     parse,
     render::{
@@ -43,7 +44,7 @@ pub enum Command {
     Watch(Watch),
     /// Rescan files that already have a result, for example after fixing an error
     #[command(alias = "again")]
-    Rescan(Rescan),
+    Rescan(rescan::Rescan),
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,31 +70,13 @@ Examples:
 pub struct Watch {
     /// Rulesets to watch [default: all]
     rulesets: Vec<Name>,
-    /// Exit with code 0 as soon as every file has an outcome, or with code 1 if only rules that need approval remain
+    /// Exit with code 0 as soon as every file has an outcome with the current datasets, or with code 1 if only rules
+    /// that need approval remain
     #[arg(long)]
     until_caught_up: bool,
     /// Exit with code 1 if the hunts have not caught up after this time
     #[arg(long, value_name = "DURATION", value_parser = parse::positive_duration)]
     timeout: Option<Duration>,
-}
-
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Rescans every file with every rule. Existing findings are shown until the new ones replace them.
-
-Examples:
-  dragnet hunt rescan webshells                     in every corpus
-  dragnet hunt rescan webshells --corpus uploads    in one corpus
-  dragnet hunt rescan webshells --exceptions        only files without a result: timed out, unreadable, ...")]
-pub struct Rescan {
-    /// Name of the ruleset
-    ruleset: Name,
-    /// Rescan only this corpus
-    #[arg(long, value_name = "NAME")]
-    corpus: Option<Name>,
-    /// Rescan only files for which some or all rules have no result, and archives that were not fully scanned
-    #[arg(long)]
-    exceptions: bool,
 }
 
 /// A hunt as `--json` prints it.
@@ -116,35 +99,8 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::List(args) => list(&args, ctx).await,
         Command::Watch(args) => watch(args, ctx).await,
-        Command::Rescan(args) => rescan(&args, ctx).await,
+        Command::Rescan(args) => rescan::run(&args, ctx).await,
     }
-}
-
-async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
-    let Rescan { ruleset, corpus, exceptions } = args;
-    names::ensure_exists(&ctx.cluster, Some(ruleset), corpus.as_ref()).await?;
-    let segments = ctx.cluster.rescan(ruleset, corpus.as_ref(), *exceptions).await?;
-    if ctx.out.is_json() {
-        return ctx.out.value(&serde_json::json!({ "ruleset": ruleset, "corpus": corpus, "segments": segments }));
-    }
-    if segments > 0 {
-        let pending = plural(segments, "segment");
-        return ctx.out.line(format!("{pending} queued for a rescan; to watch: dragnet hunt watch {ruleset}"));
-    }
-    // Check for remaining rule failures. With `--exceptions`, older releases do not rescan a file on which only some
-    // rules failed.
-    let hunts = if *exceptions { ctx.cluster.hunts(false).await? } else { Vec::new() };
-    let has_name = |key: Option<&v1::Key>, wanted: &Name| key.is_some_and(|key| key.name == wanted.as_str());
-    let is_selected = |hunt: &&v1::Hunt| {
-        has_name(hunt.ruleset.as_ref(), ruleset)
-            && corpus.as_ref().is_none_or(|corpus| has_name(hunt.corpus.as_ref(), corpus))
-    };
-    let reason = match hunts.iter().filter(is_selected).find_map(|hunt| RuleFailures::from_proto(hunt.gaps.as_ref())) {
-        Some(failures) => format!("{}; to rescan with all rules: dragnet hunt rescan {ruleset}", failures.text()),
-        None if *exceptions => "every scanned file has a result".to_owned(),
-        None => "all files are already pending".to_owned(),
-    };
-    ctx.out.line(format!("nothing to rescan: {reason}"))
 }
 
 async fn list(args: &List, ctx: &mut Context) -> Result<()> {
@@ -204,8 +160,25 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             let hint = format!("dragnet receipt {ruleset} --exceptions");
             ctx.out.line(format!("{ruleset} in {corpus}: {files} not fully scanned ({problems}): {hint}"))?;
         }
+        let unchecked = DatasetCheck::from_hunt(hunt).unchecked_files;
+        if unchecked > 0 {
+            ctx.out.line(format!("{ruleset} in {corpus}: {}", datasets::unchecked_files(unchecked)))?;
+        }
     }
-    waits(&hunts).iter().try_for_each(|line| ctx.out.line(line))
+    notices(&hunts).iter().try_for_each(|line| ctx.out.line(line))
+}
+
+/// Returns the lines of [`waits`], and one for each hunt with results of an earlier release.
+fn notices(hunts: &[v1::Hunt]) -> Vec<String> {
+    let mut lines = waits(hunts);
+    for hunt in hunts {
+        let ruleset = key_name(hunt.ruleset.as_ref());
+        let corpus = key_name(hunt.corpus.as_ref());
+        if let Some(assumed) = DatasetCheck::from_hunt(hunt).describe_assumed(ruleset, corpus) {
+            lines.push(format!("{ruleset} in {corpus}: {assumed}"));
+        }
+    }
+    lines
 }
 
 /// Returns a line for each dataset, estimate or approval that the hunts wait for.
@@ -221,7 +194,8 @@ fn waits(hunts: &[v1::Hunt]) -> Vec<String> {
     let overdue = hunts.iter().filter(|hunt| has_overdue_listing(hunt));
     let overdue: BTreeSet<_> =
         overdue.map(|hunt| client::findings::incomplete::overdue_listing(key_name(hunt.corpus.as_ref()))).collect();
-    awaited_datasets::lines(hunts).into_iter().chain(hunts.iter().filter_map(hold)).chain(overdue).collect()
+    let datasets = awaited_datasets::lines(hunts).into_iter().chain(awaited_datasets::delayed_checks(hunts));
+    datasets.chain(hunts.iter().filter_map(hold)).chain(overdue).collect()
 }
 
 /// Returns whether the hunt's listing is overdue. A failed listing is shown as such instead.
@@ -241,6 +215,9 @@ fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
         _ if hunt.awaits_approval() => "held".to_owned(),
+        (state, _) if DatasetCheck::from_hunt(hunt).delay.is_some_and(CheckDelay::needs_attention) => {
+            format!("{}, needs attention", state_name(state).replace('_', " "))
+        }
         (state, _) if has_overdue_listing(hunt) => format!("{}, listing overdue", state_name(state).replace('_', " ")),
         (state, _) => state_name(state).replace('_', " "),
     }
@@ -282,7 +259,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
     tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut hunts: Option<Vec<v1::Hunt>> = None;
     let mut failing: BTreeMap<String, String> = BTreeMap::new();
-    let mut waiting: Vec<String> = Vec::new();
+    let mut printed: Vec<String> = Vec::new();
     loop {
         tokio::select! {
             Some(update) = watch.next() => {
@@ -293,11 +270,11 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                     view.print(&format!("listing corpus {corpus} failed: {error}"), &mut ctx.out)?;
                 }
                 failing = failing_now;
-                let waiting_now = waits(&selected);
-                for line in waiting_now.iter().filter(|line| !waiting.contains(line)) {
+                let notices = notices(&selected);
+                for line in notices.iter().filter(|line| !printed.contains(line)) {
                     view.print(line, &mut ctx.out)?;
                 }
-                waiting = waiting_now;
+                printed = notices;
                 if view.wants_each_change() {
                     view.show(&selected, &mut ctx.out)?;
                 }
@@ -305,7 +282,7 @@ async fn watch(args: Watch, ctx: &mut Context) -> Result<()> {
                 let is_idle = |hunt: &v1::Hunt| is_caught_up(hunt) || hunt.awaits_approval();
                 if until_caught_up && !done && selected.iter().all(is_idle) {
                     view.clear();
-                    bail!("only held rules remain: {}", waiting.join("; "));
+                    bail!("only held rules remain: {}", waits(&selected).join("; "));
                 }
                 hunts = Some(selected);
                 if done {
@@ -360,18 +337,14 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     if let Some(hunt) = hunts.iter().find(|hunt| hunt.needs_newer_workers) {
         text.push_str(&format!("; {}", outdated_workers(hunt)));
     }
+    let unchecked = hunts.iter().map(|hunt| DatasetCheck::from_hunt(hunt).unchecked_files).max();
+    if let Some(files) = unchecked.filter(|files| *files > 0) {
+        text.push_str(&format!("; {}", datasets::unchecked_files(files)));
+    }
     for line in waits(hunts) {
         text.push_str(&format!("; {line}"));
     }
     (remaining > 0).then_some(text)
-}
-
-/// Returns the reason why a hunt needs newer workers.
-fn outdated_workers(hunt: &v1::Hunt) -> &'static str {
-    if hunt.needs_conventions {
-        return "the workers are too old for THOR's conventions";
-    }
-    if hunt.needs_yara_x { "the workers are too old to run YARA-X" } else { "the workers are too old to open archives" }
 }
 
 /// Returns the requested hunts that can make progress. Fails if there are none, because watching zero hunts would look
@@ -469,6 +442,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
         (_, false) => "listing failed".to_owned(),
         (false, true) if hunt.needs_newer_workers => outdated_workers(hunt).to_owned(),
         (false, true) if !hunt.awaited_datasets.is_empty() => "waiting for a dataset".to_owned(),
+        (false, true) if let Some(unchecked) = DatasetCheck::from_hunt(hunt).describe() => one_line(&unchecked),
         (false, true) => waiting_reason(hunt).map_or_else(|| speed.text(), str::to_owned),
     };
     let version =
@@ -532,6 +506,28 @@ mod tests {
         let text = "2 hunts have not caught up within 12 s; listing corpus files failed: it is gone";
         assert_eq!(timeout_message(&[running.clone(), running.clone()], second).unwrap(), text);
         assert_eq!(state(&running), "listing failed");
+    }
+
+    #[test]
+    fn hunt_with_unchecked_files_is_not_caught_up_and_says_why() {
+        let check = v1::DatasetCheck {
+            unchecked_files: 25,
+            delay: v1::CheckDelay::KeyLoss.into(),
+            delaying_datasets: vec!["nsrl".to_owned()],
+            has_assumed_values: true,
+        };
+        let corpus = Some(v1::Key { tenant: "default".to_owned(), name: "files".to_owned() });
+        let hunts = [v1::Hunt { corpus, dataset_check: Some(check), ..hunt("a", v1::HuntState::CaughtUp) }];
+        let wait = "corpus files is not checked against its current datasets, because a key loss in dataset nsrl needs \
+                    confirmation; see `dragnet corpus show files`";
+        let assumed = "a in files: results of an earlier release may rest on other dataset values; to renew them: \
+                       dragnet hunt rescan a --corpus files";
+        assert_eq!(notices(&hunts), [wait, assumed]);
+        assert_eq!(state(&hunts[0]), "caught up, needs attention");
+        assert_eq!(
+            timeout_message(&hunts, Duration::from_secs(12)).unwrap(),
+            format!("1 hunt has not caught up within 12 s; 25 files not checked against the current datasets; {wait}")
+        );
     }
 
     #[test]

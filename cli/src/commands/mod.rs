@@ -23,6 +23,7 @@ pub mod lookup;
 pub mod man;
 pub mod receipt;
 pub mod report;
+mod rescan;
 pub mod rules;
 pub mod scan;
 pub mod search;

@@ -1,8 +1,8 @@
-//! Describes the datasets for which scans wait.
+//! Describes the datasets for which scans and checks wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::names::key_name;
+use client::{datasets::DatasetCheck, names::key_name};
 use protocol::v1;
 
 use super::one_line;
@@ -21,6 +21,15 @@ pub fn by_corpus(hunts: &[v1::Hunt]) -> BTreeMap<&str, BTreeSet<&str>> {
 /// Returns a line for each corpus whose hunts wait for datasets.
 pub fn lines(hunts: &[v1::Hunt]) -> Vec<String> {
     by_corpus(hunts).into_iter().map(|(corpus, datasets)| line(corpus, datasets)).collect()
+}
+
+/// Returns a line for each corpus whose files wait to be checked against its datasets.
+pub fn delayed_checks<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> BTreeSet<String> {
+    let line = |hunt: &v1::Hunt| {
+        let delay = DatasetCheck::describe_delay(hunt)?;
+        Some(one_line(&format!("{delay}; see `dragnet corpus show {}`", key_name(hunt.corpus.as_ref()))))
+    };
+    hunts.into_iter().filter_map(line).collect()
 }
 
 fn line(corpus: &str, datasets: BTreeSet<&str>) -> String {

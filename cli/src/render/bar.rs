@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use client::datasets::DatasetCheck;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use protocol::v1;
 use tokio::time::Instant;
@@ -51,10 +52,14 @@ impl HuntBars {
                 let bar = self.screen.insert_before(&self.total.bar, bar());
                 Bar { bar, speed: Speed::default() }
             });
-            let note = match hunt.outcomes.unwrap_or_default().matched {
+            let mut note = match hunt.outcomes.unwrap_or_default().matched {
                 0 => String::new(),
                 matched => format!("  {} matched", super::count(matched)),
             };
+            let unchecked = DatasetCheck::from_hunt(hunt).unchecked_files;
+            if unchecked > 0 {
+                note += &format!("  {} unchecked", super::count(unchecked));
+            }
             entry.speed.sample_hunts(now, std::slice::from_ref(*hunt));
             entry.show(&format!("{label:width$}"), &Progress::from_hunt(hunt), "files", &note);
         }

@@ -72,6 +72,12 @@ pub fn text_with_setting(receipt: &Receipt<'_>, corpus_opens_archives: bool) -> 
         let changing = client::findings::incomplete::changing_files(receipt.changing_files);
         lines.push(format!("  {changing}; the outcomes are those of earlier versions"));
     }
+    if let Some(unchecked) = receipt.dataset_check.describe() {
+        lines.push(format!("  {} (dragnet corpus show {})", super::one_line(&unchecked), receipt.corpus));
+    }
+    if let Some(assumed) = receipt.dataset_check.describe_assumed(receipt.ruleset, receipt.corpus) {
+        lines.push(format!("  {assumed}"));
+    }
     if receipt.not_listed.total() > 0 {
         let skipped_text = skipped::text(receipt.not_listed);
         lines.push(format!("  not listed: {skipped_text} (dragnet corpus show {})", receipt.corpus));
@@ -205,6 +211,19 @@ mod tests {
         let expected = "the sum adds up\n  not read: 12,000 clean files, excluded by the content index";
         assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
         assert_eq!(serde_json::to_value(receipt).unwrap()["index_excluded"], 12_000);
+    }
+
+    #[test]
+    fn unchecked_files_and_results_of_an_earlier_release_are_named() {
+        let check = v1::DatasetCheck { unchecked_files: 4_096, has_assumed_values: true, ..Default::default() };
+        let hunt = v1::Hunt { dataset_check: Some(check), ..hunt() };
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let expected = "the sum adds up
+  4,096 files not checked against the current datasets yet (dragnet corpus show programs)
+  results of an earlier release may rest on other dataset values; to renew them: dragnet hunt rescan webshells --corpus \
+programs";
+        assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
+        assert_eq!(serde_json::to_value(receipt).unwrap()["dataset_check"]["unchecked_files"], 4_096);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Lists the problems of a tenant that need a person: failing destinations, held feeds and rules, waiting approvals,
-//! failing background jobs, stalled work, gates that hold files, lost findings, failed listings and unscanned files.
+//! failing background jobs, stalled work, gates that hold files, key losses, lost findings, failed listings and
+//! unscanned files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::BoxFuture;
 use protocol::{text::elapsed, v1};
@@ -12,6 +13,7 @@ use utoipa::ToSchema;
 use crate::{
     Cluster, Error, Result,
     alerts::{DeliveryState, Destination},
+    datasets::{CheckDelay, DatasetCheck, DatasetStatus},
     effects::VersionEffects,
     feeds::{Feed, FeedState},
     findings::incomplete::relevant_hunts,
@@ -36,7 +38,7 @@ pub struct AttentionItem {
     pub kind: AttentionKind,
     /// The name of the tenant, job, destination, ruleset or corpus. For unscanned files, the ruleset that has the most.
     pub name: String,
-    /// The corpus of stalled work, of a gate, of a missing dataset, of a failed listing, of held rules or of unscanned files.
+    /// The corpus of stalled work, of a gate, of a dataset, of a failed listing, of held rules or of unscanned files.
     #[schema(required)]
     pub corpus: Option<String>,
     /// A sentence that names the object and the problem. It may contain untrusted text.
@@ -61,6 +63,7 @@ pub enum AttentionKind {
     ShortLivedWorkers,
     GateHolding,
     MissingDataset,
+    DatasetKeyLoss,
     FailingDestination,
     LostFindings,
     HeldFeed,
@@ -108,6 +111,8 @@ impl Cluster {
             items.extend(corpora.iter().flatten().filter_map(of_outlived_scan));
             items.extend(corpora.iter().flatten().filter_map(of_gate));
             items.extend(corpora.iter().flatten().flat_map(of_datasets));
+            items.extend(corpora.iter().flatten().flat_map(of_key_losses));
+            items.extend(hunts.iter().flat_map(|hunts| of_older_workers(hunts)));
             items.extend(hunts.iter().flatten().filter_map(of_held_rules));
             items.extend(losses.iter().flatten().map(of_losses));
             items.extend(of_hunts(hunts.unwrap_or_default()));
@@ -205,7 +210,11 @@ fn of_stalls(corpus: &v1::Corpus) -> Vec<AttentionItem> {
         AttentionItem { corpus: Some(name.to_owned()), ..item }
     };
     let has_own_item = |stall: &&v1::Stall| stall.work() != v1::StalledWork::Listing || corpus.listing_error.is_empty();
-    corpus.stalls.iter().filter(has_own_item).map(item).collect()
+    let has_key_loss = !of_key_losses(corpus).is_empty();
+    let awaits_confirmation = |stall: &v1::Stall| {
+        has_key_loss && stall.work() == v1::StalledWork::Scan && stall.phase() == v1::StallPhase::Waiting
+    };
+    corpus.stalls.iter().filter(has_own_item).filter(|stall| !awaits_confirmation(stall)).map(item).collect()
 }
 
 fn of_outlived_scan(corpus: &v1::Corpus) -> Option<AttentionItem> {
@@ -234,6 +243,32 @@ fn of_datasets(corpus: &v1::Corpus) -> Vec<AttentionItem> {
         AttentionItem { corpus: Some(name.to_owned()), ..item }
     };
     corpus.missing_datasets.iter().map(item).collect()
+}
+
+/// Returns the items of key losses. They also explain the wait of the corpus's checks, which has no item of its own.
+fn of_key_losses(corpus: &v1::Corpus) -> Vec<AttentionItem> {
+    let name = key_name(corpus.key.as_ref());
+    let mut items = Vec::new();
+    for dataset in DatasetStatus::from_corpus(corpus).datasets {
+        if let (Some(_), Some(warning)) = (dataset.key_loss, dataset.warning) {
+            let item = AttentionItem::new(AttentionKind::DatasetKeyLoss, name, format!("in corpus {name}, {warning}"));
+            items.push(AttentionItem { corpus: Some(name.to_owned()), ..item });
+        }
+    }
+    items
+}
+
+/// Returns an item for each corpus whose checks wait for newer workers.
+fn of_older_workers(hunts: &[v1::Hunt]) -> Vec<AttentionItem> {
+    let waiting = hunts.iter().filter(|hunt| DatasetCheck::from_hunt(hunt).delay == Some(CheckDelay::OlderWorkers));
+    let delays: BTreeSet<_> = waiting
+        .filter_map(|hunt| Some((key_name(hunt.corpus.as_ref()), DatasetCheck::describe_delay(hunt)?)))
+        .collect();
+    let item = |(corpus, message): (&str, String)| {
+        let item = AttentionItem::new(AttentionKind::StalledWork, corpus, format!("{message}; upgrade them"));
+        AttentionItem { corpus: Some(corpus.to_owned()), ..item }
+    };
+    delays.into_iter().map(item).collect()
 }
 
 fn of_held_rules(hunt: &v1::Hunt) -> Option<AttentionItem> {
@@ -284,6 +319,41 @@ mod tests {
 
     fn summary(items: impl IntoIterator<Item = AttentionItem>) -> Vec<String> {
         items.into_iter().map(|item| format!("{:?} {:?} {}", item.kind, item.count, item.message)).collect()
+    }
+
+    #[test]
+    fn key_loss_replaces_the_stall_that_it_causes() {
+        let key_loss = Some(v1::KeyLoss { previous_keys: 9, keys: 1 });
+        let dataset = v1::DatasetInUse {
+            dataset: "nsrl".into(),
+            served_versions: vec!["2-ab".into()],
+            key_loss,
+            ..Default::default()
+        };
+        let mut stall = v1::Stall::default();
+        stall.set_work(v1::StalledWork::Scan);
+        stall.set_phase(v1::StallPhase::Waiting);
+        let mut corpus = v1::Corpus { key: key("mail"), stalls: vec![stall], ..Default::default() };
+        assert_eq!((of_stalls(&corpus).len(), of_key_losses(&corpus).len()), (1, 0));
+
+        corpus.dataset_state = Some(v1::CorpusDatasets { datasets: vec![dataset], ..Default::default() });
+        let expected = "DatasetKeyLoss None in corpus mail, dataset nsrl shrank from 9 to 1 key, so earlier results are not \
+                        checked against it; confirm that with `dragnet dataset announce URL 2-ab`, or undo it with \
+                        `dragnet dataset rollback URL`";
+        assert_eq!(summary([of_stalls(&corpus), of_key_losses(&corpus)].concat()), [expected]);
+    }
+
+    #[test]
+    fn older_workers_are_reported_once_for_each_corpus() {
+        let hunt = |delay: v1::CheckDelay| v1::Hunt {
+            corpus: key("mail"),
+            dataset_check: Some(v1::DatasetCheck { unchecked_files: 1, delay: delay.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let hunts = [v1::CheckDelay::OlderWorkers, v1::CheckDelay::OlderWorkers, v1::CheckDelay::Switching].map(hunt);
+        let expected = "StalledWork None corpus mail is not checked against its current datasets, because the workers are \
+                        too old to check dataset values; upgrade them";
+        assert_eq!(summary(of_older_workers(&hunts)), [expected]);
     }
 
     #[test]

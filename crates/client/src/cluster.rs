@@ -13,7 +13,7 @@ use tonic::{Response, Status, Streaming};
 use types::{Name, Tenant, Timestamp};
 
 use crate::{
-    Error, ErrorKind, HuntWatch, Notice, Result,
+    Error, HuntWatch, Notice, Result,
     names::key_name,
     notice::NoticeHandler,
     site::require_all_cells,
@@ -183,31 +183,6 @@ impl Cluster {
             let request = v1::SetRulesetStateRequest { key: Some(self.key(name)), state: state.into() };
             self.call(&format!("change the state of ruleset {name}"), self.request_timeout(), request).await?;
             Ok(())
-        })
-    }
-
-    /// Requests a rescan. Returns the number of completed segments that became pending again.
-    pub fn rescan<'a>(
-        &'a self,
-        ruleset: &'a Name,
-        corpus: Option<&'a Name>,
-        exceptions_only: bool,
-    ) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            let request = v1::HuntAgainRequest {
-                ruleset: Some(self.key(ruleset)),
-                corpus: corpus.map(ToString::to_string).unwrap_or_default(),
-                exceptions_only,
-                answered_before_ms: 0,
-                datasets_only: false,
-            };
-            // The leader first queries the other members, with a timeout of 5 s each.
-            let time_limit = REQUEST_TIMEOUT * 3;
-            let operation = format!("request a rescan with {ruleset}");
-            match self.call(&operation, time_limit, request).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => Err(Error::Unsupported { operation }),
-                response => Ok(response?.segments),
-            }
         })
     }
 

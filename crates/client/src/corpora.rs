@@ -1,5 +1,7 @@
 //! Saves a [`CorpusPatch`], and reports what it changed. Fails if the cluster's release ignores one of its settings.
 
+use std::collections::BTreeMap;
+
 use futures::future::BoxFuture;
 use protocol::{
     ConvertError,
@@ -7,9 +9,9 @@ use protocol::{
     v1,
 };
 use serde::Serialize;
-use types::{ArchivePatch, CorpusPatch, CorpusSpec, Name};
+use types::{ArchivePatch, CorpusPatch, CorpusSpec, DatasetRole, Name};
 
-use crate::{Cluster, Error, ErrorKind, Result, names::has_name};
+use crate::{Cluster, Error, ErrorKind, Result, datasets::removed_good_sets, names::has_name};
 
 /// The settings of a corpus that have the same JSON in the CLI and the HTTP API.
 #[derive(Debug, Serialize, utoipa::ToSchema)]
@@ -23,6 +25,9 @@ pub struct CorpusSettings {
     listing_interval_ms: u64,
     #[schema(value_type = Vec<String>)]
     datasets: Vec<Name>,
+    /// The role of each of `datasets` that has one.
+    #[schema(value_type = BTreeMap<String, DatasetRole>)]
+    dataset_roles: BTreeMap<Name, DatasetRole>,
     include: Vec<String>,
     exclude: Vec<String>,
     /// Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
@@ -52,6 +57,7 @@ impl From<CorpusSpec> for CorpusSettings {
             max_file_bytes: spec.max_file_bytes,
             listing_interval_ms: spec.listing_interval_ms,
             datasets: spec.datasets,
+            dataset_roles: spec.dataset_roles,
             include: spec.include,
             exclude: spec.exclude,
             adaptive_listing: spec.adaptive_listing,
@@ -73,7 +79,7 @@ pub struct Saved {
     pub before: Option<CorpusSpec>,
     pub after: CorpusSpec,
     pub dataset_notes: Vec<v1::DatasetNote>,
-    /// Omitted settings that were reset, defaults that could not be applied, and unknown gating rulesets.
+    /// Omitted settings that were reset, defaults that could not be applied, removed good sets, and unknown gating rulesets.
     pub warnings: Vec<String>,
 }
 
@@ -88,11 +94,7 @@ impl Cluster {
     /// Adds a corpus. If it exists, applies `patch` and [resets](v1::PutCorpusRequest::into_patch) some other settings.
     pub fn add_corpus<'a>(&'a self, name: &'a Name, url: String, patch: CorpusPatch) -> BoxFuture<'a, Result<Saved>> {
         Box::pin(async move {
-            let before = match self.corpus(name).await {
-                // Let the cluster decide on the change itself, and audit it.
-                Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => None,
-                found => found?.map(|corpus| corpus.spec()),
-            };
+            let before = self.settings_before(name).await?;
             let request =
                 v1::PutCorpusRequest { key: Some(self.key(name)), ..v1::PutCorpusRequest::new(url, patch.clone()) };
             let response = self.put_corpus(request.clone()).await?;
@@ -109,6 +111,9 @@ impl Cluster {
                     warnings.push(format!("reset {setting} from {before} to {after}, because it was omitted"));
                 }
             }
+            if let Some(before) = &before {
+                warnings.extend(removed_good_sets(name, before, &after));
+            }
             Ok(Saved { id, created, before, after, dataset_notes, warnings })
         })
     }
@@ -121,8 +126,14 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<(v1::Corpus, Vec<String>)>> {
         Box::pin(async move {
             let unsupported = || Error::Unsupported { operation: format!("change corpus {name}") };
+            let changes_datasets = patch.datasets.is_some() || patch.dataset_roles.is_some();
+            let before = if changes_datasets { self.settings_before(name).await? } else { None };
             let corpus = self.send_patch(name, patch).await?.ok_or_else(unsupported)?;
-            let warnings = self.confirm_patch(name, patch, &corpus.spec()).await?;
+            let after = corpus.spec();
+            let mut warnings = self.confirm_patch(name, patch, &after).await?;
+            if let Some(before) = &before {
+                warnings.extend(removed_good_sets(name, before, &after));
+            }
             Ok((corpus, warnings))
         })
     }
@@ -134,7 +145,8 @@ impl Cluster {
             let before = self.corpus(name).await?.ok_or_else(|| Error::NoSuchCorpus(name.clone()))?.spec();
             if let Some(corpus) = self.send_patch(name, &patch).await? {
                 let (after, id, dataset_notes) = (corpus.spec(), corpus.id, corpus.dataset_notes);
-                let warnings = self.confirm_patch(name, &patch, &after).await?;
+                let mut warnings = self.confirm_patch(name, &patch, &after).await?;
+                warnings.extend(removed_good_sets(name, &before, &after));
                 return Ok(Saved { id, created: false, before: Some(before), after, dataset_notes, warnings });
             }
             let spec = patch.clone().apply(before).map_err(Error::InvalidInput)?;
@@ -145,6 +157,15 @@ impl Cluster {
             patch.archives = patch.archives.map(|_| spec.archives.map_or(ArchivePatch::Off, ArchivePatch::On));
             self.add_corpus(name, spec.url, patch).await
         })
+    }
+
+    /// Returns a corpus's settings before a change, if it exists and the caller may read it.
+    async fn settings_before(&self, name: &Name) -> Result<Option<CorpusSpec>> {
+        match self.corpus(name).await {
+            // Let the cluster decide on the change itself, and audit it.
+            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => Ok(None),
+            found => Ok(found?.map(|corpus| corpus.spec())),
+        }
     }
 
     /// Calls `UpdateCorpus`. Returns `None` if the cluster's release lacks it.
@@ -158,7 +179,9 @@ impl Cluster {
 
     /// Fails unless `stored` has the settings of `patch`. Returns warnings about gating rulesets that do not exist.
     async fn confirm_patch(&self, name: &Name, patch: &CorpusPatch, stored: &CorpusSpec) -> Result<Vec<String>> {
-        let ignored = corpus_settings::ignored(patch, stored).map_err(Error::InvalidInput)?.join(", ");
+        let ignored = corpus_settings::ignored(patch, stored).map_err(Error::InvalidInput)?;
+        // Every release stores the names of datasets.
+        let ignored = ignored.join(", ").replace("datasets", "the dataset roles");
         if !ignored.is_empty() {
             let operation = format!("set {ignored} of corpus {name}, whose other settings were saved");
             return Err(Error::Unsupported { operation });
@@ -197,6 +220,19 @@ mod tests {
         assert!(warnings[0].contains("set files --archives") && warnings[1].contains("--all-hashes"), "{warnings:?}");
         let off = CorpusPatch { archives: Some(ArchivePatch::Off), all_hashes: Some(false), ..Default::default() };
         assert!(missing_defaults(&name, &off, &stored).is_empty());
+    }
+
+    #[tokio::test]
+    async fn ignored_role_is_an_error() {
+        let cluster = Cluster::new(Vec::new(), types::Tenant::default());
+        let [corpus, dataset] = ["files", "nsrl"].map(|name| Name::new(name).unwrap());
+        let stored = CorpusSpec { datasets: vec![dataset.clone()], ..CorpusSpec::default() };
+        let patch = CorpusPatch { dataset_roles: Some([(dataset, DatasetRole::Good)].into()), ..Default::default() };
+        assert_eq!(
+            cluster.confirm_patch(&corpus, &patch, &stored).await.unwrap_err().to_string(),
+            "failed to set the dataset roles of corpus files, whose other settings were saved: the leader runs an older \
+             release; upgrade every member first"
+        );
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use protocol::v1::{self, WorkClass};
 use serde::Serialize;
 
-use crate::{names, text::plural};
+use crate::{datasets::DatasetCheck, names, text::plural};
 
 /// The cluster statistics from which the estimates are computed.
 #[derive(Debug)]
@@ -77,12 +77,17 @@ impl EtaEstimator {
         let files = (files_ahead + same_rank_files).max(hunt.pending_files.saturating_sub(hunt.held_files));
         let share = hunt.worker_share.unwrap_or_else(|| self.assumed_share());
         let planned = crate::reads::waiting_reason(hunt);
+        let check = DatasetCheck::from_hunt(hunt);
         let waits_because = match (self.workers, hunt.listed_once) {
             _ if planned.is_some() => planned.map(str::to_owned),
             (0, _) => Some("no worker is connected".to_owned()),
-            _ if hunt.needs_conventions => Some("the workers are too old for THOR's conventions".to_owned()),
-            _ if hunt.needs_yara_x => Some("the workers are too old to run YARA-X".to_owned()),
-            _ if hunt.needs_newer_workers => Some("the workers are too old to open archives".to_owned()),
+            _ if hunt.needs_dataset_values => {
+                Some("the workers are too old for known_bad and the checks of datasets".to_owned())
+            }
+            _ if check.delay.is_some() && hunt.awaited_datasets.is_empty() => check.waiting_reason(),
+            _ if hunt.needs_newer_workers || hunt.needs_conventions || hunt.needs_yara_x => {
+                Some(outdated_workers(hunt).to_owned())
+            }
             _ if !hunt.awaited_datasets.is_empty() => Some(match &hunt.awaited_datasets[..] {
                 [dataset] => format!("dataset {dataset} is not served yet"),
                 datasets => format!("datasets {} are not served yet", datasets.join(", ")),
@@ -96,6 +101,7 @@ impl EtaEstimator {
                 }
             )),
             (_, false) if hunt.pending_files == 0 => Some("its files are being listed".to_owned()),
+            _ if hunt.pending_files == 0 && check.unchecked_files > 0 => Some("checking dataset values".to_owned()),
             _ => queue_reasons(files_ahead, share),
         };
         let can_estimate = self.files_per_second > 0.0
@@ -103,6 +109,8 @@ impl EtaEstimator {
             && planned.is_none()
             && hunt.retries.is_none()
             && hunt.missing_files == 0
+            // A check reads few files, so the throughput of scans does not predict it.
+            && check.unchecked_files == 0
             && hunt.awaited_datasets.is_empty()
             && !hunt.needs_newer_workers;
         Some(HuntEta {
@@ -130,6 +138,17 @@ impl EtaEstimator {
             total_files = total_files.min(files.saturating_add(self.other_tenants_files) as f64);
         }
         Duration::try_from_secs_f64(total_files / self.files_per_second).ok()
+    }
+}
+
+/// Returns the reason why a hunt needs newer workers.
+pub fn outdated_workers(hunt: &v1::Hunt) -> &'static str {
+    if hunt.needs_conventions {
+        "the workers are too old for THOR's conventions"
+    } else if hunt.needs_yara_x {
+        "the workers are too old to run YARA-X"
+    } else {
+        "the workers are too old for the corpus's archives or datasets"
     }
 }
 
@@ -257,6 +276,20 @@ mod tests {
         };
         assert_eq!(text(&["known"]).unwrap(), "dataset known is not served yet");
         assert_eq!(text(&["a", "b"]).unwrap(), "datasets a, b are not served yet");
+    }
+
+    #[test]
+    fn hunt_with_unchecked_files_has_a_reason_and_no_eta() {
+        let text = |delay: v1::CheckDelay| {
+            eta_text(2, "first", |hunt| {
+                let delaying_datasets = vec!["nsrl".to_owned()];
+                let check = v1::DatasetCheck { unchecked_files: 9, delaying_datasets, ..Default::default() };
+                hunt.dataset_check = Some(v1::DatasetCheck { delay: delay.into(), ..check });
+                hunt.pending_files = 0;
+            })
+        };
+        assert_eq!(text(v1::CheckDelay::Unspecified).unwrap(), "checking dataset values");
+        assert_eq!(text(v1::CheckDelay::Unavailable).unwrap(), "dataset nsrl is unavailable");
     }
 
     #[test]

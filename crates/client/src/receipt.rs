@@ -7,7 +7,7 @@ use serde::Serialize;
 use types::{ArchiveTotals, Digest, OutcomeCounts, Skipped};
 use utoipa::ToSchema;
 
-use crate::{Result, RuleFailures};
+use crate::{Result, RuleFailures, datasets::DatasetCheck};
 
 /// A hunt's receipt. Its serialized form is a public format.
 #[derive(Debug, Clone, Serialize)]
@@ -60,6 +60,9 @@ pub struct Receipt<'a> {
     pub bucket_bytes: u64,
     /// The state of the rescan for newer archive formats, or `None` if no rescan is needed.
     pub formats_rescan: Option<FormatsRescan>,
+    /// The results that may rest on earlier dataset values. They do not add to the receipt's total.
+    #[serde(skip_serializing_if = "DatasetCheck::is_current")]
+    pub dataset_check: DatasetCheck,
     /// Number of disabled rule names, which the hunt does not run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disabled_rules: Option<u32>,
@@ -131,6 +134,7 @@ impl<'a> Receipt<'a> {
             packed_programs: hunt.packed_programs,
             disabled_rules: hunt.version.as_ref().map(|it| it.disabled_rules).filter(|rules| *rules > 0),
             no_rules: hunt.no_rules,
+            dataset_check: DatasetCheck::from_hunt(hunt),
             held_rules: hunt.read_plan.as_ref().filter(|plan| plan.held_count > 0).map(|plan| {
                 let v1::ReadEstimate { bytes, requests } = plan.held_estimate.unwrap_or_default();
                 let rules = plan.held.iter().map(|it| it.rule.as_str()).collect();
@@ -185,9 +189,11 @@ impl<'a> Receipt<'a> {
     }
 }
 
-/// Returns whether the corpus has been listed completely and every file has an outcome.
+/// Returns whether the corpus has been listed completely, and every file has an outcome with the current datasets.
 pub fn is_caught_up(hunt: &v1::Hunt) -> bool {
-    hunt.state() == v1::HuntState::CaughtUp && hunt.pending_files == 0
+    hunt.state() == v1::HuntState::CaughtUp
+        && hunt.pending_files == 0
+        && DatasetCheck::from_hunt(hunt).unchecked_files == 0
 }
 
 /// Returns the name of a hunt's state, as it appears in JSON.

@@ -1,5 +1,6 @@
 //! `dragnet corpus`: adds, changes, lists, shows and removes corpora.
 
+mod datasets;
 mod options;
 mod release;
 mod save;
@@ -15,7 +16,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
-use client::names;
+use client::{datasets::DatasetStatus, names};
 use protocol::v1;
 use serde::Serialize;
 use types::{Name, Skipped};
@@ -33,7 +34,7 @@ pub enum Command {
     /// List corpora
     #[command(after_help = "Examples:\n  dragnet corpus list\n  dragnet corpus list --json | jq .files")]
     List,
-    /// Show a corpus's size, skipped files and last listing
+    /// Show a corpus's size, skipped files, last listing and datasets
     #[command(after_help = "Example:\n  dragnet corpus show programs")]
     Show {
         /// Name of the corpus
@@ -74,6 +75,7 @@ struct Row<'a> {
     bytes: u64,
     gone_files: u64,
     dataset_notes: Vec<DatasetWarning<'a>>,
+    dataset_status: DatasetStatus,
     skipped: Skipped,
     listing_now: bool,
     last_listed_at_ms: Option<u64>,
@@ -189,7 +191,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
             count(gone_files),
             count(skipped.total()),
             listing_status(corpus),
-            if corpus.datasets.is_empty() { "-".to_owned() } else { join_names(&corpus.datasets) },
+            datasets::declarations(&corpus.spec()).unwrap_or_else(|| "-".to_owned()),
             if corpus.archives.is_some() { "on" } else { "off" }.to_owned(),
             corpus.url.clone(),
         ]);
@@ -228,18 +230,17 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
             limit => format!("containers   scanned member by member above the size limit, up to {}", bytes(limit)),
         },
         format!("listed       {last}, {interval}{}", if row.listing_now { "; in progress" } else { "" }),
-        format!(
-            "datasets     {}",
-            if spec.datasets.is_empty() { "none".to_owned() } else { join_names(&spec.datasets) }
-        ),
-        format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
+        format!("datasets     {}", datasets::declarations(&spec).as_deref().unwrap_or("none")),
     ];
+    lines.extend(datasets::lines(&row.dataset_status));
+    lines.push(format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }));
     lines.extend(row.status.lines(&spec, row.segments));
     lines.extend(spec.include.iter().map(|pattern| format!("include      {}", one_line(pattern))));
     lines.extend(spec.exclude.iter().map(|pattern| format!("exclude      {}", one_line(pattern))));
     lines.extend(
         row.dataset_notes.iter().map(|DatasetWarning { dataset, note }| format!("note         {dataset}: {note}")),
     );
+    lines.extend(row.dataset_status.warnings().iter().map(|warning| format!("warning      {}", one_line(warning))));
     if let Some(error) = row.listing_error {
         lines.push(format!("failed       last listing: {}", one_line(error)));
     }
@@ -276,6 +277,7 @@ fn row(corpus: &v1::Corpus) -> Row<'_> {
         bytes: corpus.bytes,
         gone_files: corpus.gone_files,
         dataset_notes: dataset_warnings(&corpus.dataset_notes),
+        dataset_status: DatasetStatus::from_corpus(corpus),
         skipped: corpus.skipped.unwrap_or_default().into(),
         listing_now: corpus.listing_now,
         last_listed_at_ms: corpus.last_listed_at_ms,

@@ -1,7 +1,9 @@
 //! The options that `dragnet corpus add` and `set` share.
 
 use anyhow::{Error, Result, anyhow};
-use types::{ArchiveLimits, ArchivePatch, CorpusPatch, EventSource, HostPattern, IndexSpec, Name, ReadBudget};
+use types::{
+    ArchiveLimits, ArchivePatch, CorpusPatch, DatasetDeclaration, EventSource, HostPattern, IndexSpec, Name, ReadBudget,
+};
 
 use crate::{archive_args::ArchiveLimitArgs, parse};
 
@@ -28,10 +30,11 @@ pub(super) struct SettingArgs {
     /// a listing takes (at least 5s), or 2,000 times as long with --events (at least 1h)
     #[arg(long, value_name = "DURATION", value_parser = interval_ms)]
     list_every: Option<u64>,
-    /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated,
-    /// and replaces the earlier datasets; on a conflict the first one wins
-    #[arg(long = "dataset", value_name = "NAME")]
-    datasets: Vec<Name>,
+    /// Dataset in which to look up each file, so that findings and rules can use the value. NAME:good sets known_good
+    /// for every listed file, and NAME:bad gives every listed file a finding. May be repeated, and replaces the earlier
+    /// datasets; on a conflict the first one wins
+    #[arg(long = "dataset", value_name = "NAME[:good|bad]")]
+    datasets: Vec<DatasetDeclaration>,
     /// Detach all datasets
     #[arg(long, conflicts_with = "datasets")]
     no_datasets: bool,
@@ -150,6 +153,8 @@ impl SettingArgs {
         // Parse `--events` here instead of in clap. clap's error would print the URL, which may contain a password.
         let events = features.events.as_deref().map(str::parse::<EventSource>).transpose();
         let events = events.map_err(|error| anyhow!("invalid value for --events: {error}"))?;
+        let (datasets, dataset_roles) =
+            list(self.datasets, self.no_datasets).as_deref().map(DatasetDeclaration::split).unzip();
         Ok(CorpusPatch {
             max_file_bytes: self.max_file_size,
             max_container_bytes: self.max_container_size,
@@ -157,7 +162,8 @@ impl SettingArgs {
             default_containers: false,
             listing_interval_ms: self.list_every,
             adaptive_listing: self.list_every.map(|ms| ms == AUTO),
-            datasets: list(self.datasets, self.no_datasets),
+            datasets,
+            dataset_roles,
             include: list(self.include, self.no_include),
             exclude: list(self.exclude, self.no_exclude),
             archives: switch(archives || limits.is_set(), no_archives)
@@ -169,7 +175,6 @@ impl SettingArgs {
             read_budget: parsed(features.read_budget, ReadBudget::parse_setting)?,
             host_pattern: parsed(protocol::non_empty(features.host_pattern.join("\n")), HostPattern::parse_setting)?,
             gating_rulesets: list(features.gating_rulesets, features.no_gating_rulesets),
-            dataset_roles: None,
         })
     }
 }
@@ -240,6 +245,7 @@ mod tests {
     fn invalid_options_are_rejected() {
         for (options, expected) in [
             ("--index 9", "2 to 8 percent"),
+            ("--dataset nsrl:known", "write nsrl:good, nsrl:bad or only nsrl"),
             ("--index much", "2 to 8 percent"),
             ("--index --no-index", "cannot be used with"),
             ("--events kafka", "expected webhook, inotify"),

@@ -26,6 +26,7 @@ mod stopped;
 mod test;
 mod test_files;
 pub(super) mod unrouted;
+mod unset_variables;
 mod weak;
 
 use std::path::PathBuf;

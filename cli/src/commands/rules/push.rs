@@ -25,7 +25,7 @@ use super::{
     read_ahead::ReadAhead,
     reads, selective,
     show::{format_corpora, priority_name, state_name},
-    state, stopped, unrouted, weak,
+    state, stopped, unrouted, unset_variables, weak,
 };
 use crate::{
     confirm::{confirm, is_interactive},
@@ -42,7 +42,8 @@ The new version replaces all rules of the ruleset. The output names the changed 
 findings. In a terminal, the command asks before it removes more than half of the rules.
 
 A list of up to 200,000 SHA-256, SHA-1 or MD5 hashes, as text or CSV, becomes one rule per hash. Give it its own \
-ruleset, so that its hunt can skip the files whose stored hashes are not listed.
+ruleset, so that its hunt can skip the files whose stored hashes are not listed. For more hashes, build a dataset, and \
+declare it with `dragnet corpus set CORPUS --dataset NAME:bad`.
 
 Examples:
   dragnet rules push my-rules/                          name the ruleset after the directory
@@ -165,6 +166,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
     for corpus in &missing {
         notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));
     }
+    let unset_variables = Box::pin(unset_variables::warn(&ctx.cluster, &name, &corpora, &artifact)).await;
     let version = pushed.version.clone().unwrap_or_default();
     let digest = version.digest().context("the leader sent an invalid response")?;
     let estimates = reads::brief(&ctx.cluster, &name).await;
@@ -191,6 +193,7 @@ pub(super) async fn run(args: Push, ctx: &mut Context) -> Result<()> {
             "changes": report.as_ref().map(Report::to_json),
             "reads": estimates.map(|it| it.corpora),
             "unrouted": unrouted,
+            "dataset_warnings": unset_variables,
         }));
     }
     if let Some(unrouted) = &unrouted {

@@ -3,6 +3,7 @@
 use client::{
     Cluster,
     attention::{Attention, AttentionItem, AttentionKind},
+    datasets::{CheckDelay, DatasetCheck},
     jobs::BackgroundJob,
     text::error_chain,
 };
@@ -33,7 +34,9 @@ pub(super) async fn hunts(cluster: &Cluster) -> Vec<v1::Hunt> {
 /// Formats the section, with a blank line at its end. It is empty if all is well.
 pub(super) fn lines(attention: &Attention, hunts: &[v1::Hunt]) -> Vec<String> {
     let items = attention.items.iter().map(|item| format!("  {} (see `dragnet {}`)", item.message, command(item)));
-    let waits = awaited_datasets::lines(hunts).into_iter().map(|line| format!("  {line}"));
+    let has_item = |hunt: &v1::Hunt| DatasetCheck::from_hunt(hunt).delay.is_some_and(CheckDelay::needs_attention);
+    let checks = awaited_datasets::delayed_checks(hunts.iter().filter(|hunt| !has_item(hunt)));
+    let waits = awaited_datasets::lines(hunts).into_iter().chain(checks).map(|line| format!("  {line}"));
     let errors = attention.errors.iter().map(|error| format!("  failed to check for problems: {error}"));
     let mut lines: Vec<_> = items.chain(waits).chain(errors).map(|line| one_line(&line)).collect();
     if !lines.is_empty() {
@@ -64,7 +67,10 @@ fn command(AttentionItem { kind, name, corpus, version, .. }: &AttentionItem) ->
         }
         AttentionKind::StalledWork | AttentionKind::ShortLivedWorkers => format!("corpus show {name}"),
         AttentionKind::HeldRules => format!("rules estimate {name}"),
-        AttentionKind::GateHolding | AttentionKind::MissingDataset | AttentionKind::FailedListing => {
+        AttentionKind::GateHolding
+        | AttentionKind::MissingDataset
+        | AttentionKind::DatasetKeyLoss
+        | AttentionKind::FailedListing => {
             format!("corpus show {name}")
         }
         AttentionKind::UnscannedFiles => {

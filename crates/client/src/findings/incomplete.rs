@@ -1,4 +1,4 @@
-//! Explains why findings may be incomplete: pending files, and listings that failed or have not finished.
+//! Explains why findings may be incomplete: pending or unchecked files, and listings that failed or have not finished.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use protocol::v1;
 use types::Name;
 
 use crate::{
+    datasets::DatasetCheck,
     names::{has_name, key_name},
     text::plural,
 };
@@ -60,6 +61,11 @@ pub fn reasons(hunts: &[v1::Hunt]) -> Vec<String> {
         if let Some(files) = changing.filter(|files| *files > 0) {
             reasons.push(format!("{} in corpus {corpus}", changing_files(files)));
         }
+        let checks = hunts.iter().filter(|other| other.corpus == hunt.corpus).map(DatasetCheck::from_hunt);
+        let worst = checks.max_by_key(|check| (check.unchecked_files, check.delay.is_some()));
+        if let Some(unchecked) = worst.and_then(|check| check.describe()) {
+            reasons.push(format!("in corpus {corpus}, {unchecked}"));
+        }
         if !hunt.listing_error.is_empty() {
             reasons.push(format!("listing corpus {corpus} failed: {}", hunt.listing_error));
         } else if hunts.iter().any(|other| other.listing_overdue_since_ms.is_some() && other.corpus == hunt.corpus) {
@@ -92,6 +98,16 @@ mod tests {
         let changing = v1::Hunt { changing_files: 2, ..hunt("a", 0) };
         let expected = ["2 frequently changing files not rescanned yet in corpus a"];
         assert_eq!(reasons(&[changing.clone(), changing, hunt("a", 0)]), expected);
+    }
+
+    #[test]
+    fn unchecked_files_are_reported_once_for_each_corpus() {
+        let unchecked = |unchecked_files| v1::Hunt {
+            dataset_check: Some(v1::DatasetCheck { unchecked_files, ..Default::default() }),
+            ..hunt("a", 0)
+        };
+        let expected = ["in corpus a, 5 files not checked against the current datasets yet"];
+        assert_eq!(reasons(&[unchecked(2), unchecked(5), hunt("a", 0)]), expected);
     }
 
     #[test]

@@ -4,7 +4,7 @@ mod types;
 
 use ::types::{ArchiveLimits, ArchivePatch, CorpusPatch, HostPattern, Name, ReadBudget};
 use axum::http::StatusCode;
-use client::{Cluster, corpora::Saved, names};
+use client::{Cluster, corpora::Saved, datasets::DatasetStatus, names};
 use protocol::v1;
 use serde::Deserialize;
 use url::Url;
@@ -134,6 +134,7 @@ fn patch(settings: UpdateCorpus) -> Result<CorpusPatch, ApiError> {
         default_containers: false,
         listing_interval_ms: settings.listing_interval_ms,
         datasets: settings.datasets,
+        dataset_roles: settings.dataset_roles,
         include: settings.include,
         exclude: settings.exclude,
         archives: settings.archives.map(archive_patch).transpose()?,
@@ -145,7 +146,6 @@ fn patch(settings: UpdateCorpus) -> Result<CorpusPatch, ApiError> {
         read_budget: valid(settings.read_budget.as_deref().map(ReadBudget::parse_setting))?,
         host_pattern: valid(settings.host_pattern.as_deref().map(HostPattern::parse_setting))?,
         gating_rulesets: settings.gating_rulesets,
-        dataset_roles: None,
     })
 }
 
@@ -191,6 +191,7 @@ pub(super) fn corpus_url(location: &str) -> Result<String, ApiError> {
 
 impl From<v1::Corpus> for Corpus {
     fn from(corpus: v1::Corpus) -> Self {
+        let dataset_status = DatasetStatus::from_corpus(&corpus);
         let (settings, features) = (corpus.spec().into(), corpus.features.unwrap_or_default());
         Self {
             name: names::key_name(corpus.key.as_ref()).to_owned(),
@@ -215,6 +216,7 @@ impl From<v1::Corpus> for Corpus {
             outdated_index_segments: corpus.outdated_index_segments.into(),
             merging_into_segments: corpus.merging_into_segments.into(),
             discovery: corpus.discovery.unwrap_or_default().into(),
+            dataset_status,
             gate_problems: corpus.gate_problems,
             warnings: Vec::new(),
         }

@@ -1,9 +1,11 @@
 //! Requests and responses for corpora.
 
-use client::corpora::CorpusSettings;
+use std::collections::BTreeMap;
+
+use client::{corpora::CorpusSettings, datasets::DatasetStatus};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::{Map, Value};
-use types::Name;
+use types::{DatasetRole, Name};
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{RefOr, Schema},
@@ -44,10 +46,11 @@ pub(crate) struct Corpus {
     /// The approximate number of segments that remain once they are merged into larger ones, or 0 if none are due.
     pub(crate) merging_into_segments: u64,
     pub(crate) discovery: CorpusDiscovery,
+    pub(crate) dataset_status: DatasetStatus,
     /// The reasons why files stay pending, if the corpus has gating rulesets.
     pub(crate) gate_problems: Vec<String>,
-    /// Omitted settings that were reset, defaults that the cluster could not apply, and gating rulesets that do not
-    /// exist. Present only in the response to a change, if there are any.
+    /// Omitted settings that were reset, defaults that the cluster could not apply, removed good sets, and gating
+    /// rulesets that do not exist. Present only in the response to a change, if there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) warnings: Vec<String>,
 }
@@ -192,9 +195,13 @@ pub(crate) struct UpdateCorpus {
     /// The time between two listings, or the minimum time if `adaptive_listing` is on. Default: 5,000.
     #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
     pub(crate) listing_interval_ms: Option<u64>,
-    /// Datasets in which each file's SHA-256 is looked up, highest precedence first.
+    /// Datasets in which each file is looked up, highest precedence first. A change rescans the files whose values differ.
     #[schema(value_type = Option<Vec<String>>, max_items = 16)]
     pub(crate) datasets: Option<Vec<Name>>,
+    /// The roles of some of `datasets`, by name. `{}` removes all roles. If omitted, the datasets that remain keep
+    /// theirs. With a bad set, the ruleset `known-bad` hunts in the corpus.
+    #[schema(value_type = Option<BTreeMap<String, DatasetRole>>)]
+    pub(crate) dataset_roles: Option<BTreeMap<Name, DatasetRole>>,
     /// Glob patterns for the relative paths to scan, such as `**/*.exe`. An empty list selects all files.
     #[schema(max_items = 64)]
     pub(crate) include: Option<Vec<String>>,

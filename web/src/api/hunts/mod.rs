@@ -14,7 +14,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use self::{
     events::Streams,
     rates::Rates,
-    types::{Hunt, HuntPath, RescanRequest, RescanResponse, RescanScope},
+    types::{Hunt, HuntPath, RescanRequest, RescanResponse},
     view::HuntReader,
 };
 use crate::{ApiError, AppState, Json, Page, Path, Scope};
@@ -62,7 +62,7 @@ async fn get(scope: Scope, Path(path): Path<HuntPath>) -> Result<Json<Hunt>, Api
     responses(
         (status = 200, description = "The files are pending again", body = RescanResponse),
         (status = 404, description = "There is no such hunt"),
-        (status = 409, description = "The ruleset is retired, or a member is unreachable or runs an older release"),
+        (status = 409, description = "The ruleset is retired, the corpus has no datasets to check, or a member is unreachable or runs an older release"),
     ))]
 async fn rescan(
     scope: Scope,
@@ -70,8 +70,7 @@ async fn rescan(
     Json(request): Json<RescanRequest>,
 ) -> Result<Json<RescanResponse>, ApiError> {
     find(scope.cluster(), &path).await?;
-    let exceptions_only = request.scope == RescanScope::Exceptions;
-    let segments = scope.cluster().rescan(&path.ruleset, Some(&path.corpus), exceptions_only).await?;
+    let segments = scope.cluster().rescan(&path.ruleset, Some(&path.corpus), request.scope).await?;
     Ok(Json(RescanResponse { segments }))
 }
 

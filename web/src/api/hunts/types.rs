@@ -1,6 +1,6 @@
 //! Requests and responses for hunts.
 
-use client::receipt::FormatsRescan;
+use client::{RescanScope, datasets::DatasetCheck, receipt::FormatsRescan};
 use serde::{Deserialize, Serialize};
 use types::Name;
 use utoipa::{IntoParams, ToSchema};
@@ -64,6 +64,7 @@ pub(crate) struct Hunt {
     /// The rescan that follows an upgrade to a release that opens more file formats. Null if none is needed.
     #[schema(required)]
     pub(crate) formats_rescan: Option<FormatsRescan>,
+    pub(crate) dataset_check: DatasetCheck,
     pub(crate) started_at: Time,
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
@@ -207,17 +208,10 @@ pub(crate) struct RescanRequest {
     pub(crate) scope: RescanScope,
 }
 
-/// The files to rescan: those that lack a complete result, or all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum RescanScope {
-    Exceptions,
-    All,
-}
-
 /// The effect of a request to rescan.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct RescanResponse {
-    /// The number of segments that are pending again. It is 0 if there was nothing to rescan.
+    /// The number of segments that are pending again, or that will be checked against the datasets. It is 0
+    /// if there was nothing to rescan.
     pub(crate) segments: u64,
 }

@@ -1,5 +1,5 @@
 //! Reports which datasets are still starting, and periodically samples the others to warn about keys and values that
-//! scans cannot use. Also reports their versions, so that a verdict can name a dataset that has changed.
+//! scans cannot use. Also reports their versions, so that the leader notices when one changes.
 //!
 //! A dataset is starting until it has answered this process once, or until `--dataset-wait` has passed. Meanwhile the
 //! leader grants no scans that use it. It then stays ready, so an outage does not stop scanning.
@@ -9,24 +9,27 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use enrichment::{Datasets, Limits, Options, Reason, Source};
+use enrichment::{
+    AnsweredBy, Datasets, KeyLoss, Limits, Options, Reason, Served, Source,
+    dark::{DarkRead, Side},
+};
 use futures::future::{join, join_all};
 use protocol::v1;
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 use types::Name;
 
-use crate::job::variables::warnings;
+use crate::job::variables::{set_by, warnings};
 
-/// Interval between samples of a dataset. Sampling repeats because a new dataset version may have a different format.
+/// Interval between samples of a dataset. A new version, which may have a different format, is sampled at once.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Retry interval while a dataset is unreachable. It is short, because servers may be starting along with the worker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between requests for a dataset's versions.
-const VERSION_INTERVAL: Duration = Duration::from_secs(3);
+const VERSION_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct DatasetProbe {
     datasets: Datasets,
@@ -61,39 +64,65 @@ impl DatasetProbe {
 
     /// Keeps one dataset's part of the report current. Never returns.
     async fn probe(&self, name: &Name) {
-        self.wait_until_served(name).await;
-        // On-demand scans do not wait, so they may have opened circuit breakers.
-        self.scan_datasets.reset(name).await;
-        // The leader must know the versions before it grants a scan.
-        self.publish_versions(name).await;
-        join(self.keep_sampling(name), self.follow_versions(name)).await;
+        let changed = Notify::new();
+        let sampling = async {
+            self.wait_until_served(name).await;
+            // On-demand scans do not wait, so they may have opened circuit breakers.
+            self.scan_datasets.reset(name).await;
+            // The leader must know the versions before it grants a scan.
+            self.publish_versions(name).await;
+            self.keep_sampling(name, &changed).await;
+        };
+        join(sampling, self.follow_versions(name, &changed)).await;
     }
 
-    async fn follow_versions(&self, name: &Name) {
+    /// Notifies `changed` when the dataset has another version, and when an outage begins.
+    async fn follow_versions(&self, name: &Name, changed: &Notify) {
+        let mut last = None;
         loop {
             sleep(VERSION_INTERVAL).await;
-            self.publish_versions(name).await;
+            let served = self.publish_versions(name).await;
+            if last.is_some() && last != served {
+                changed.notify_one();
+            }
+            last = served;
         }
     }
 
     /// Updates a dataset's versions in the report. An outage keeps the last ones, because it does not change the data.
-    async fn publish_versions(&self, name: &Name) {
-        let versions = self.datasets.versions(name).await.unwrap_or_default();
-        let served = v1::ServedDataset { dataset: name.to_string(), versions, ..Default::default() };
-        self.report.send_if_modified(|report| {
-            let is_new = !served.versions.is_empty() && !report.served.contains(&served);
-            if is_new {
-                report.served.retain(|it| it.dataset != served.dataset);
-                report.served.push(served);
+    async fn publish_versions(&self, name: &Name) -> Option<Served> {
+        let served = match self.datasets.served(name, self.dark_read(name)).await {
+            Ok(served) => served,
+            Err(reason) => {
+                debug!(dataset = %name, %reason, "failed to get the dataset's version");
+                return None;
             }
-            is_new
+        };
+        let Served { versions, answered_by, is_unversioned, key_loss } = served.clone();
+        let version = match answered_by {
+            AnsweredBy::Version(version) => version,
+            AnsweredBy::Nothing | AnsweredBy::Unversioned | AnsweredBy::Mixed => String::new(),
+        };
+        let key_loss = key_loss.map(|KeyLoss { previous_keys, keys }| v1::KeyLoss { previous_keys, keys });
+        self.update_served(name, |old| v1::ServedDataset { versions, version, is_unversioned, key_loss, ..old });
+        Some(served)
+    }
+
+    fn update_served(&self, name: &Name, update: impl FnOnce(v1::ServedDataset) -> v1::ServedDataset) {
+        self.report.send_if_modified(|report| {
+            let Some(served) = report.served.iter_mut().find(|served| served.dataset == name.as_str()) else {
+                report.served.push(update(v1::ServedDataset { dataset: name.to_string(), ..Default::default() }));
+                return true;
+            };
+            let old = std::mem::replace(served, update(served.clone()));
+            *served != old
         });
     }
 
-    async fn keep_sampling(&self, name: &Name) {
+    async fn keep_sampling(&self, name: &Name, changed: &Notify) {
         let mut was_down = false;
         loop {
-            let sampled = self.datasets.sample(name).await;
+            let sampled = self.datasets.sample(name, self.dark_read(name)).await;
             if was_down && sampled.is_ok() {
                 // The leader retries failed lookups when the outage ends, so their circuit breakers must be closed.
                 self.scan_datasets.reset(name).await;
@@ -101,19 +130,25 @@ impl DatasetProbe {
             was_down = sampled.is_err();
             let (notes, interval) = match sampled {
                 Ok(records) => {
+                    let sampled = Some(v1::SampledVariables { variables: set_by(&records) });
+                    self.update_served(name, |old| v1::ServedDataset { sampled, ..old });
                     (warnings(&records).into_iter().map(|text| note(name, text, false)).collect(), PROBE_INTERVAL)
                 }
                 Err(reason) => (vec![unavailable(name, &reason)], RETRY_INTERVAL),
             };
             self.publish(name, notes, true);
-            sleep(interval).await;
+            tokio::select! {
+                () = sleep(interval) => {}
+                () = changed.notified() => {}
+            }
         }
     }
 
     /// Waits until the dataset answers, and reports why it does not.
     async fn wait_until_served(&self, name: &Name) {
-        let (mut is_starting, mut has_failed) = (!self.max_wait.is_zero(), false);
-        while let Err(reason) = self.datasets.check(name).await {
+        let mut is_starting = !self.max_wait.is_zero();
+        let mut has_failed = false;
+        while let Err(reason) = self.datasets.check(name, self.dark_read(name)).await {
             if is_starting && !self.is_worth_waiting_for(name) {
                 warn!(dataset = %name, %reason, "dataset is not served; scans no longer wait for it");
                 is_starting = false;
@@ -130,8 +165,12 @@ impl DatasetProbe {
 
     /// Returns false once the wait is over, or if the dataset's candidate source answers all lookups.
     fn is_worth_waiting_for(&self, name: &Name) -> bool {
-        let dark_read = self.scan_datasets.dark_reads().and_then(|dark_reads| dark_reads.get(name));
-        self.started_at.elapsed() < self.max_wait && dark_read.is_none_or(|it| it.percentages().live < 100.0)
+        let percentages = self.dark_read(name).map(DarkRead::percentages).unwrap_or_default();
+        self.started_at.elapsed() < self.max_wait && percentages.is_answering(Side::Current)
+    }
+
+    fn dark_read(&self, name: &Name) -> Option<&DarkRead> {
+        self.scan_datasets.dark_reads()?.get(name).map(Arc::as_ref)
     }
 
     /// Replaces a dataset's notes. If `is_ready`, the dataset is no longer starting.
@@ -142,7 +181,7 @@ impl DatasetProbe {
             report.notes.extend(notes);
             report.notes.sort_by(|a, b| a.dataset.cmp(&b.dataset));
             let states = report.states.get_or_insert_default();
-            if is_ready && let Some(index) = states.starting.iter().position(|it| it == name.as_str()) {
+            if is_ready && let Some(index) = states.starting.iter().position(|starting| starting == name.as_str()) {
                 states.ready.push(states.starting.remove(index));
                 states.ready.sort();
             }

@@ -11,14 +11,16 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use tokio::time::Instant;
 use tracing::debug;
 use types::{Lock as _, Name};
 
 use crate::{
     Error, Limits, Lookup, Metrics, Options, Reason, Source,
+    lookup::Lookups,
     node::{BatchReply, KeyReply, Node, Role},
+    served::ServedVersion,
     topology::Topology,
 };
 
@@ -34,6 +36,7 @@ const MAX_SAMPLE_STEPS: usize = 32;
 const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Settings shared by all nodes of a dataset.
+#[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) name: Name,
     /// The name of the dataset on the servers.
@@ -96,6 +99,17 @@ fn read_password(name: &Name, path: PathBuf) -> Result<String, Error> {
     }
 }
 
+/// Returns the distinct versions that gave `results`.
+fn versions_of(results: &[Lookup]) -> BTreeSet<crate::Version> {
+    let mut versions = BTreeSet::new();
+    for version in results.iter().filter_map(Lookup::version) {
+        if !versions.contains(version) {
+            versions.insert(version.clone());
+        }
+    }
+    versions
+}
+
 impl Dataset {
     pub(crate) fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
         let Source { name, served_name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } =
@@ -123,16 +137,33 @@ impl Dataset {
         })
     }
 
+    /// Returns a client for the same servers that shares no connections, circuit breakers or metrics with this one.
+    pub(crate) fn with_own_connections(&self, deadline: Duration) -> Self {
+        Self {
+            settings: Arc::new(Settings { deadline, metrics: Metrics::default(), ..Settings::clone(&self.settings) }),
+            prefix: self.prefix.clone(),
+            seeds: self.seeds.clone(),
+            nodes: Mutex::default(),
+            topology: tokio::sync::Mutex::default(),
+            maybe_stale: AtomicBool::new(false),
+            ..*self
+        }
+    }
+
     /// Looks up keys, and retries each miss with alternative spellings. `variants` takes a key's index and returns
     /// those spellings.
     pub(crate) async fn lookup_with_variants<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
         variants: impl Fn(usize) -> Vec<Vec<u8>>,
-    ) -> Vec<Lookup> {
-        let mut results = Box::pin(self.lookup(keys)).await;
-        Box::pin(self.lookup_variants(&mut results, variants)).await;
-        results
+    ) -> Lookups {
+        if keys.is_empty() {
+            return Lookups::default();
+        }
+        let results = Box::pin(self.lookup(keys)).await;
+        let mut lookups = Lookups { versions: versions_of(&results), results };
+        Box::pin(self.lookup_variants(&mut lookups, variants)).await;
+        lookups
     }
 
     async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
@@ -174,15 +205,18 @@ impl Dataset {
         results.into_iter().map(|result| result.unwrap_or(Lookup::Unavailable(Reason::NotConfigured))).collect()
     }
 
-    /// Looks up the alternative spellings of missing keys and updates `results`.
-    async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
+    /// Looks up the alternative spellings of missing keys and updates `lookups`.
+    async fn lookup_variants(&self, lookups: &mut Lookups, variants: impl Fn(usize) -> Vec<Vec<u8>>) {
+        let Lookups { results, versions } = lookups;
         let missing = results.iter().enumerate().filter(|(_, result)| matches!(result, Lookup::Missing { .. }));
         let variant_keys = missing.flat_map(|(index, _)| variants(index).into_iter().map(move |key| (index, key)));
         let (indexes, keys): (Vec<usize>, Vec<Vec<u8>>) = variant_keys.unzip();
         if keys.is_empty() {
             return;
         }
-        for (index, result) in indexes.into_iter().zip(self.lookup(&keys).await) {
+        let variant_results = self.lookup(&keys).await;
+        versions.extend(versions_of(&variant_results));
+        for (index, result) in indexes.into_iter().zip(variant_results) {
             // If the lookup of an alternative spelling failed, the key might exist under that spelling. The failure
             // therefore replaces a miss, but not a hit.
             if !matches!(result, Lookup::Missing { .. }) && !matches!(results[index], Lookup::Found { .. }) {
@@ -229,22 +263,50 @@ impl Dataset {
         })
     }
 
-    pub(crate) async fn versions(&self) -> Result<BTreeSet<Arc<str>>, Reason> {
+    /// Returns the version of each slot owner.
+    pub(crate) async fn served(&self) -> Result<Vec<ServedVersion>, Reason> {
         let topology = self.topology(None).await?;
-        let calls: Vec<_> = topology.owners().into_iter().map(|owner| self.version_of(&topology, owner)).collect();
-        join_all(calls).await.into_iter().filter_map(Result::transpose).collect()
+        self.ask_owners(&topology, |node| async move { node.served().await }).await
     }
 
-    /// Returns the version of a slot owner, or of the replica that answers lookups while the owner fails.
-    async fn version_of(&self, topology: &Topology, owner: &Arc<str>) -> Result<crate::Version, Reason> {
-        let reason = match self.node(owner)?.version().await {
-            Ok(version) => return Ok(version),
+    /// Returns the keys that differ between two versions, without the prefix.
+    pub(crate) async fn changes(&self, from: &str, to: &str) -> Result<BTreeSet<Vec<u8>>, Reason> {
+        let topology = self.topology(None).await?;
+        let keys = self.ask_owners(&topology, |node| async move { node.changes(from, to).await }).await?;
+        let own_keys = keys.iter().flatten().filter_map(|key| key.strip_prefix(self.prefix.as_bytes()));
+        Ok(own_keys.map(<[u8]>::to_vec).collect())
+    }
+
+    /// Sends a request to each slot owner, or to the replica that answers lookups while the owner fails. Fails unless
+    /// the replies cover every slot.
+    async fn ask_owners<T, F: Future<Output = Result<T, Reason>>>(
+        &self,
+        topology: &Topology,
+        request: impl Fn(Arc<Node>) -> F,
+    ) -> Result<Vec<T>, Reason> {
+        if let Some(slot) = topology.unowned_slot() {
+            self.maybe_stale.store(true, Ordering::Relaxed);
+            return Err(Reason::NotServed { slot });
+        }
+        let calls: Vec<_> =
+            topology.owners().into_iter().map(|owner| self.ask_owner(topology, owner, &request)).collect();
+        try_join_all(calls).await
+    }
+
+    async fn ask_owner<T, F: Future<Output = Result<T, Reason>>>(
+        &self,
+        topology: &Topology,
+        owner: &Arc<str>,
+        request: &impl Fn(Arc<Node>) -> F,
+    ) -> Result<T, Reason> {
+        let reason = match request(self.node(owner)?).await {
+            Ok(reply) => return Ok(reply),
             Err(reason) => reason,
         };
         self.maybe_stale.store(true, Ordering::Relaxed);
         for replica in topology.replicas(owner) {
-            if let Ok(version) = self.node(&replica)?.version().await {
-                return Ok(version);
+            if let Ok(reply) = request(self.node(&replica)?).await {
+                return Ok(reply);
             }
         }
         Err(reason)
@@ -350,7 +412,7 @@ impl Dataset {
     fn to_lookup(&self, reply: KeyReply, version: &crate::Version) -> Option<Lookup> {
         Some(match reply {
             KeyReply::Found(value) if value.len() > self.max_value => {
-                Lookup::Unavailable(Reason::TooLarge { bytes: value.len() })
+                Lookup::Unavailable(Reason::TooLarge { bytes: value.len(), version: version.clone() })
             }
             KeyReply::Found(value) => Lookup::Found { value, version: version.clone() },
             KeyReply::Missing => Lookup::Missing { version: version.clone() },

@@ -1,14 +1,20 @@
 //! The client for all configured datasets, with its options and errors.
 
-use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use types::Name;
 
 use crate::{
-    Answer, Limits, Lookup, Metrics, Reason, Source,
-    dark::{DarkReads, FileError, Sources},
+    Answer, Limits, Lookup, Metrics, Reason, Source, Version,
+    dark::{DarkRead, DarkReads, FileError, Percentages, Side, Sources},
     dataset::Dataset,
+    lookup::Lookups,
 };
 
 /// A function that returns the alternative spellings of a key.
@@ -154,30 +160,39 @@ impl Datasets {
         }
         let start = Instant::now();
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
-        let without_source = |lookup| Answer { lookup, source: None };
-        let answers = match (self.by_name.get(name), self.dark_reads().and_then(|dark_reads| dark_reads.get(name))) {
-            (Some(current), Some(dark_read)) => Box::pin(dark_read.lookup(current, &keys, variants)).await,
-            (Some(dataset), None) => {
-                let results = dataset.lookup_with_variants(&keys, |index| variants(keys[index])).await;
-                results.into_iter().map(without_source).collect()
-            }
-            (None, _) => vec![without_source(Lookup::Unavailable(Reason::NotConfigured)); keys.len()],
-        };
+        let answers = Box::pin(self.route(name).lookup(&keys, &keys, variants)).await.answers;
         self.metrics.record_lookup(name, &answers, start.elapsed());
         answers
+    }
+
+    pub(crate) fn dataset(&self, name: &Name) -> Option<&Dataset> {
+        self.by_name.get(name)
+    }
+
+    pub(crate) fn route(&self, name: &Name) -> Route<'_> {
+        match (self.dataset(name), self.dark_reads().and_then(|dark_reads| dark_reads.get(name))) {
+            (Some(current), Some(dark_read)) => {
+                Route::Split { current, dark_read, percentages: dark_read.percentages() }
+            }
+            (Some(dataset), None) => Route::Single(dataset),
+            (None, _) => Route::Nowhere,
+        }
     }
 
     /// Checks that the whole dataset is served, by looking up one made-up key on each slot owner.
     ///
     /// Unlike [`Datasets::sample`], this does not need `SCAN`, which ACLs and proxies often reject.
-    pub async fn check(&self, name: &Name) -> Result<(), Reason> {
-        Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.check()).await
+    /// If the candidate of `dark_read` answers all lookups, that is checked instead.
+    pub async fn check(&self, name: &Name, dark_read: Option<&DarkRead>) -> Result<(), Reason> {
+        Box::pin(self.main_source(name, dark_read)?.check()).await
     }
 
-    /// Returns the sorted, distinct versions that a dataset's slot owners serve. Looks up no key.
-    pub async fn versions(&self, name: &Name) -> Result<Vec<String>, Reason> {
-        let versions = Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.versions()).await?;
-        Ok(versions.iter().map(ToString::to_string).collect())
+    fn main_source<'d>(&'d self, name: &Name, dark_read: Option<&'d DarkRead>) -> Result<&'d Dataset, Reason> {
+        let source = match dark_read {
+            Some(dark_read) if !dark_read.percentages().is_answering(Side::Current) => dark_read.background_candidate(),
+            Some(_) | None => self.dataset(name),
+        };
+        source.ok_or(Reason::NotConfigured)
     }
 
     /// Discards a dataset's connections, circuit breakers and topology, so that earlier failures do not affect the next
@@ -189,7 +204,45 @@ impl Datasets {
     }
 
     /// Returns about 30 sample records from a dataset, or the reason that the dataset is unavailable.
-    pub async fn sample(&self, name: &Name) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
-        Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.sample()).await
+    /// If the candidate of `dark_read` answers all lookups, that is sampled instead.
+    pub async fn sample(&self, name: &Name, dark_read: Option<&DarkRead>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
+        Box::pin(self.main_source(name, dark_read)?.sample()).await
+    }
+}
+
+/// The sources that answer one call's lookups.
+pub(crate) enum Route<'d> {
+    /// The dataset is not configured.
+    Nowhere,
+    Single(&'d Dataset),
+    /// The dataset has a candidate source. The percentages stay the same for the whole call.
+    Split {
+        current: &'d Dataset,
+        dark_read: &'d DarkRead,
+        percentages: Percentages,
+    },
+}
+
+/// The answers that a [`Route`] gave.
+pub(crate) struct Routed {
+    pub(crate) answers: Vec<Answer>,
+    /// The versions that answered, indexed by [`Side`].
+    pub(crate) versions: [BTreeSet<Version>; 2],
+}
+
+impl Route<'_> {
+    /// Looks up keys. `selectors` has one entry per key, which selects the source that answers it.
+    pub(crate) async fn lookup(&self, keys: &[&[u8]], selectors: &[&[u8]], variants: Variants) -> Routed {
+        let Lookups { results, versions } = match self {
+            Self::Split { current, dark_read, percentages } => {
+                return Box::pin(dark_read.lookup(current, *percentages, keys, selectors, variants)).await;
+            }
+            Self::Single(dataset) => dataset.lookup_with_variants(keys, |index| variants(keys[index])).await,
+            Self::Nowhere => {
+                Lookups { results: vec![Lookup::Unavailable(Reason::NotConfigured); keys.len()], ..Lookups::default() }
+            }
+        };
+        let answers = results.into_iter().map(|lookup| Answer { lookup, source: None }).collect();
+        Routed { answers, versions: [versions, BTreeSet::new()] }
     }
 }

@@ -14,6 +14,8 @@
 //! also carry the dataset version. The version is requested before and after the keys in one pipeline, and the keys are
 //! requested again if the version changed. After 3 consecutive changes, the keys are unavailable.
 //!
+//! [`Datasets::lookup_files`] looks up files by their hashes, and also returns the version that answered the whole batch.
+//!
 //! In a cluster, requests go to the owner of a key's slot, and to its replicas only if the owner fails.
 //!
 //! A dataset may also have a candidate source, which [`dark`] compares with the current one.
@@ -26,20 +28,26 @@
 //! bypass the circuit breaker.
 
 mod breaker;
+mod changes;
 pub mod dark;
 mod dataset;
 mod datasets;
+mod files;
 mod lookup;
 mod metrics;
 mod node;
 mod pool;
+mod served;
 mod source;
 mod topology;
 
 pub use breaker::{Breaker, Limits, Permit};
+pub use changes::{ChangesError, MAX_CHANGES};
 pub use datasets::{Datasets, Error, Options, Variants};
+pub use files::{FileAnswers, hash_of_key};
 pub use lookup::{Answer, Lookup, Reason, Version};
 pub use metrics::{Counts, Metrics};
+pub use served::{AnsweredBy, KeyLoss, Served};
 pub use source::{Source, SourceError};
 
 #[cfg(test)]

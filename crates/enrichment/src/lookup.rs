@@ -1,6 +1,6 @@
 //! Results of key lookups.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use crate::dark::Side;
 
@@ -13,6 +13,26 @@ pub enum Lookup {
     Found { value: Vec<u8>, version: Version },
     Missing { version: Version },
     Unavailable(Reason),
+}
+
+impl Lookup {
+    /// Returns the version that answered, or `None` if no server did.
+    pub(crate) fn version(&self) -> Option<&Version> {
+        match self {
+            Self::Found { version, .. }
+            | Self::Missing { version }
+            | Self::Unavailable(Reason::TooLarge { version, .. }) => Some(version),
+            Self::Unavailable(_) => None,
+        }
+    }
+}
+
+/// The results of looking up keys in one source.
+#[derive(Default)]
+pub(crate) struct Lookups {
+    pub(crate) results: Vec<Lookup>,
+    /// The versions that answered, also for the alternative spellings that are not among the results.
+    pub(crate) versions: BTreeSet<Version>,
 }
 
 /// The result of looking up one key, and the source that gave it.
@@ -41,7 +61,7 @@ pub enum Reason {
     /// No cluster node serves the key's slot.
     NotServed { slot: u16 },
     /// The value is too large to store in a finding.
-    TooLarge { bytes: usize },
+    TooLarge { bytes: usize, version: Version },
 }
 
 impl Reason {
@@ -72,7 +92,7 @@ impl fmt::Display for Reason {
             Self::Rejected { server, message } => write!(f, "{server} refused the request: {message}"),
             Self::Switching { server } => write!(f, "{server} switched versions during every attempt"),
             Self::NotServed { slot } => write!(f, "no server owns hash slot {slot}"),
-            Self::TooLarge { bytes } => write!(f, "the value is too large to store: {bytes} bytes"),
+            Self::TooLarge { bytes, .. } => write!(f, "the value is too large to store: {bytes} bytes"),
         }
     }
 }

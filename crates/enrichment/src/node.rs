@@ -20,9 +20,10 @@ use tracing::{info, warn};
 use types::Lock as _;
 
 use crate::{
-    Breaker, Permit, Reason, Version,
+    Breaker, KeyLoss, Permit, Reason, Version,
     dataset::Settings,
     pool::{Connection, Pool, Slot},
+    served::ServedVersion,
 };
 
 /// Maximum number of attempts to read a batch of keys. An attempt is repeated if the server switches dataset versions
@@ -134,14 +135,40 @@ impl Node {
         Ok(BatchReply { version: None, replies: vec![switching; groups.iter().map(Vec::len).sum()] })
     }
 
-    /// Returns the served version. Sends nothing if a lookup has shown that the server has no versions.
-    pub(crate) async fn version(&self) -> Result<Version, Reason> {
+    /// Returns the served version. Sends nothing once the server has shown that it has no versions.
+    pub(crate) async fn served(&self) -> Result<ServedVersion, Reason> {
+        const UNVERSIONED: ServedVersion = ServedVersion { version: None, key_loss: None };
         if !self.may_report_versions() {
-            return Ok(None);
+            return Ok(UNVERSIONED);
         }
+        let name = self.settings.served_name.as_str();
         let mut commands = Pipeline::new();
-        commands.cmd("KV.VERSION").arg(self.settings.served_name.as_str());
-        Ok(self.parse_version(self.call(&commands, 0).await?.pop().unwrap_or_default()))
+        // Servers up to release 0.7 reject the first form.
+        commands.cmd("KV.VERSION").arg(name).arg("WITHKEYLOSS").cmd("KV.VERSION").arg(name);
+        let mut replies = match self.call(&commands, 0).await {
+            Ok(replies) => replies,
+            Err(Reason::Rejected { message, .. }) if is_unknown_command(&message) => {
+                self.supports_version.store(false, Ordering::Relaxed);
+                return Ok(UNVERSIONED);
+            }
+            Err(reason) => return Err(reason),
+        };
+        let plain = replies.pop().unwrap_or_default();
+        let (version, key_loss) = replies.pop().and_then(split_key_loss).unwrap_or((plain, None));
+        let version = self.parse_version(version).ok_or_else(|| self.no_version())?;
+        Ok(ServedVersion { version: Some(version), key_loss })
+    }
+
+    /// Returns the reply to `KV.CHANGES`: the keys of this server's shards that differ between two versions.
+    pub(crate) async fn changes(&self, from: &str, to: &str) -> Result<Vec<Vec<u8>>, Reason> {
+        let mut commands = Pipeline::new();
+        commands.cmd("KV.CHANGES").arg(self.settings.served_name.as_str()).arg(from).arg(to);
+        let Some(Value::Array(keys)) = self.call(&commands, 0).await?.pop() else { return Err(self.unexpected_type()) };
+        let bytes = |key| match key {
+            Value::BulkString(key) => Ok(key),
+            _ => Err(self.unexpected_type()),
+        };
+        keys.into_iter().map(bytes).collect()
     }
 
     pub(crate) fn may_report_versions(&self) -> bool {
@@ -158,12 +185,16 @@ impl Node {
     /// Turns "key not found" results into errors. Used when a server supports dataset versions but has not loaded this
     /// dataset. Such a server cannot confirm that a key is absent.
     fn reject_misses(&self, reply: &mut [KeyReply]) {
-        let message = format!("it serves no version of {}", self.settings.served_name);
-        let no_version = KeyReply::Failed(Reason::Rejected { server: Arc::clone(&self.server), message });
+        let no_version = KeyReply::Failed(self.no_version());
         reply
             .iter_mut()
             .filter(|reply| matches!(reply, KeyReply::Missing))
             .for_each(|reply| reply.clone_from(&no_version));
+    }
+
+    fn no_version(&self) -> Reason {
+        let message = format!("it serves no version of {}", self.settings.served_name);
+        Reason::Rejected { server: Arc::clone(&self.server), message }
     }
 
     /// Returns the response to `CLUSTER SLOTS`.
@@ -212,8 +243,7 @@ impl Node {
     fn parse_version(&self, reply: Value) -> Version {
         match reply {
             Value::ServerError(error) => {
-                let unknown = error.details().is_some_and(|text| text.to_lowercase().contains("unknown command"));
-                if unknown {
+                if error.details().is_some_and(is_unknown_command) {
                     self.supports_version.store(false, Ordering::Relaxed);
                 }
                 None
@@ -446,6 +476,24 @@ fn server_error(value: &Value) -> Option<&ServerError> {
         Value::ServerError(error) if error.kind() != Some(ServerErrorKind::Moved) => Some(error),
         _ => None,
     }
+}
+
+fn is_unknown_command(message: &str) -> bool {
+    message.to_lowercase().contains("unknown command")
+}
+
+/// Splits a `KV.VERSION .. WITHKEYLOSS` response into the version and its key loss.
+fn split_key_loss(reply: Value) -> Option<(Value, Option<KeyLoss>)> {
+    let Value::Array(fields) = reply else { return None };
+    let mut fields = fields.into_iter();
+    let version = fields.next()?;
+    let key_loss = match (fields.next(), fields.next()) {
+        (Some(Value::Int(previous_keys)), Some(Value::Int(keys))) => {
+            Some(KeyLoss { previous_keys: previous_keys.try_into().ok()?, keys: keys.try_into().ok()? })
+        }
+        _ => None,
+    };
+    Some((version, key_loss))
 }
 
 /// Extracts the version from a `KV.VERSION` response.

@@ -46,7 +46,8 @@ impl Topology {
 
     /// Returns the first slot without an owner.
     pub(crate) fn unowned_slot(&self) -> Option<u16> {
-        (0..resp::HASH_SLOTS).find(|slot| self.owner(*slot).is_none())
+        let after_ranges = self.ranges.iter().filter_map(|range| range.last.checked_add(1));
+        std::iter::once(0).chain(after_ranges).find(|slot| *slot < resp::HASH_SLOTS && self.owner(*slot).is_none())
     }
 
     /// Returns made-up keys that, after `prefix`, lead to one owner each. They look like SHA-256 hashes in hex.

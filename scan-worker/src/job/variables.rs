@@ -6,9 +6,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use enrichment::hash_of_key;
 use findings::{Enrichment, LookupResult};
 use serde_json::value::RawValue;
-use types::Digest;
+use types::{DatasetRole, DatasetRoles, HashKind};
 
 /// Maximum number of characters of a value to quote in a warning.
 const MAX_QUOTED_CHARS: usize = 80;
@@ -73,8 +74,12 @@ fn parse_integer(text: &str) -> Option<i64> {
 }
 
 /// Builds the variables from the dataset values that are JSON objects. If several datasets provide a variable, the
-/// first dataset takes precedence.
-pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
+/// first dataset takes precedence. A file that a good or bad set lists is good or bad, whatever any value says.
+pub fn from_lookups(lookups: &[Enrichment], roles: &DatasetRoles) -> engine::EnrichmentVars {
+    let is_listed_as = |role: DatasetRole| {
+        let mut found = lookups.iter().filter(|lookup| matches!(lookup.result, LookupResult::Found(_)));
+        found.any(|lookup| roles.iter().any(|(name, declared)| *declared == role && name.as_str() == lookup.dataset))
+    };
     let objects: Vec<_> = lookups
         .iter()
         .filter_map(|lookup| match &lookup.result {
@@ -90,32 +95,48 @@ pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
         Some((package, object)) => (package, object.text("package_version").or_else(|| object.text("version"))),
         None => (Cow::default(), objects.iter().find_map(|object| object.text("package_version"))),
     };
+    let good = good || is_listed_as(DatasetRole::Good);
     engine::EnrichmentVars::new(good, &package, &version.unwrap_or_default(), prevalence)
+        .with_known_bad(is_listed_as(DatasetRole::Bad))
 }
 
-/// Converts a lowercase hex SHA-256 to the other encodings that dataset keys may use: uppercase hex and raw bytes.
-pub fn other_key_encodings(key: &[u8]) -> Vec<Vec<u8>> {
-    let hash = str::from_utf8(key).ok().and_then(|hex| hex.parse::<Digest>().ok());
-    hash.map_or_else(Vec::new, |hash| vec![key.to_ascii_uppercase(), hash.as_bytes().to_vec()])
+/// Returns the sorted names of the variables that fields of `records` set.
+pub fn set_by(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
+    let objects: Vec<_> = records.iter().filter_map(|(_, value)| Object::read(value)).collect();
+    // A field that is null in every sampled record may have values in others.
+    let has = |name: &str| objects.iter().any(|object| object.value(name).is_some());
+    let fields = [
+        ("known_good", has("known_good")),
+        ("package", has("package")),
+        ("package_version", has("package_version") || (has("package") && has("version"))),
+        ("prevalence", has("prevalence")),
+    ];
+    fields.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Returns whether `key` is a SHA-256 in an accepted encoding.
-fn is_sha256_key(key: &[u8]) -> bool {
-    let is_hex = key.iter().all(u8::is_ascii_hexdigit);
-    let is_mixed = key.iter().any(u8::is_ascii_lowercase) && key.iter().any(u8::is_ascii_uppercase);
-    match key.len() {
-        64 => is_hex && !is_mixed,
-        32 => !is_hex, // 32 hex digits are a shorter hash, such as MD5
-        _ => false,
+/// Returns a warning about a key that is no hash, and one about a key that only a good or bad set may have.
+fn key_warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
+    let kinds = || records.iter().map(|(key, _)| (key, hash_of_key(key).map(|hash| hash.kind())));
+    let mut warnings = Vec::new();
+    if let Some((key, _)) = kinds().find(|(_, kind)| kind.is_none()) {
+        warnings.push(format!(
+            "files are looked up by their hashes, but the dataset has other keys, such as {}",
+            quote_key(key)
+        ));
     }
+    if let Some((key, _)) = kinds().find(|(_, kind)| kind.is_some_and(|kind| kind != HashKind::Sha256)) {
+        warnings.push(format!(
+            "files are looked up by SHA-256, but the dataset has other keys, such as {}; to look them up by SHA-1 and \
+             MD5 too, declare it as NAME:good or NAME:bad",
+            quote_key(key)
+        ));
+    }
+    warnings
 }
 
-/// Returns user-facing warnings about a dataset's records. Reports keys that are not SHA-256 hashes, because lookups
-/// cannot find them. Also reports values that rules cannot use.
+/// Returns user-facing warnings about a dataset's records. Reports keys that lookups cannot find, and values that rules
+/// cannot use.
 pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
-    let invalid_key = records.iter().find(|(key, _)| !is_sha256_key(key)).map(|(key, _)| {
-        format!("files are looked up by SHA-256, but the dataset has other keys, such as {}", quote_key(key))
-    });
     let objects: Vec<_> = records.iter().filter_map(|(key, value)| Some((key, Object::read(value)?))).collect();
     let invalid_value = |name: &'static str, is_valid: fn(&str) -> bool, kind: &str| {
         let (key, value) = objects.iter().find_map(|(key, object)| {
@@ -127,7 +148,7 @@ pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
     };
     let good = invalid_value("known_good", |text| parse_bool(text).is_some(), "a boolean");
     let prevalence = invalid_value("prevalence", |text| parse_integer(text).is_some(), "an integer");
-    invalid_key.into_iter().chain(good).chain(prevalence).collect()
+    key_warnings(records).into_iter().chain(good).chain(prevalence).collect()
 }
 
 /// Returns whether `text` is a common placeholder for a missing value.
@@ -147,7 +168,13 @@ fn quote(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use types::Digest;
+
     use super::*;
+
+    fn without_roles(lookups: &[Enrichment]) -> engine::EnrichmentVars {
+        from_lookups(lookups, &DatasetRoles::new())
+    }
 
     fn found(values: &[&str]) -> Vec<Enrichment> {
         let lookup = |value: &&str| Enrichment {
@@ -162,32 +189,32 @@ mod tests {
     #[test]
     fn fields_of_a_json_object_are_variables() {
         let all = r#"{"known_good":true,"package":"coreutils","package_version":"9.1-1","prevalence":7,"other":1}"#;
-        assert_eq!(from_lookups(&found(&[all])), engine::EnrichmentVars::new(true, "coreutils", "9.1-1", 7));
+        assert_eq!(without_roles(&found(&[all])), engine::EnrichmentVars::new(true, "coreutils", "9.1-1", 7));
         let short = r#"{"package":"coreutils","version":"9.1-1"}"#;
-        assert_eq!(from_lookups(&found(&[short])), engine::EnrichmentVars::new(false, "coreutils", "9.1-1", 0));
+        assert_eq!(without_roles(&found(&[short])), engine::EnrichmentVars::new(false, "coreutils", "9.1-1", 0));
     }
 
     #[test]
     fn values_are_parsed_leniently() {
         for good in ["true", "1", "1.0", r#""true""#, r#""TRUE""#, r#""True""#, r#""t""#, r#""1""#, r#"" yes ""#] {
             let value = format!(r#"{{"known_good":{good}}}"#);
-            assert!(from_lookups(&found(&[&value])).known_good, "{value}");
+            assert!(without_roles(&found(&[&value])).known_good, "{value}");
         }
         for prevalence in ["120", "120.0", "1.2e2", r#""120""#, r#""120.000""#, r#"" 120 ""#, r#""1.2E+2""#] {
             let value = format!(r#"{{"prevalence":{prevalence}}}"#);
-            assert_eq!(from_lookups(&found(&[&value])).prevalence, 120, "{value}");
+            assert_eq!(without_roles(&found(&[&value])).prevalence, 120, "{value}");
         }
         let uppercase = r#"{"KNOWN_GOOD":"false","PACKAGE":"a","VERSION":9.10,"PREVALENCE":"9007199254740993"}"#;
         assert_eq!(
-            from_lookups(&found(&[uppercase])),
+            without_roles(&found(&[uppercase])),
             engine::EnrichmentVars::new(false, "a", "9.10", 9_007_199_254_740_993)
         );
     }
 
     #[test]
     fn a_package_may_be_called_true() {
-        assert_eq!(from_lookups(&found(&[r#"{"package":"true","version":"false"}"#])).package(), "true");
-        assert_eq!(from_lookups(&found(&[r#"{"package":true,"version":false}"#])), engine::EnrichmentVars::default());
+        assert_eq!(without_roles(&found(&[r#"{"package":"true","version":"false"}"#])).package(), "true");
+        assert_eq!(without_roles(&found(&[r#"{"package":true,"version":false}"#])), engine::EnrichmentVars::default());
     }
 
     #[test]
@@ -198,11 +225,44 @@ mod tests {
             r#"{"prevalence":9,"package":"a","version":"1","known_good":"no"}"#,
             r#"{"package":"b","package_version":"2","known_good":true}"#,
         ];
-        assert_eq!(from_lookups(&found(&values)), engine::EnrichmentVars::new(false, "a", "1", 7));
+        assert_eq!(without_roles(&found(&values)), engine::EnrichmentVars::new(false, "a", "1", 7));
         assert_eq!(
-            from_lookups(&found(&[r#"{"package":"a"}"#, r#"{"package_version":"2"}"#])),
+            without_roles(&found(&[r#"{"package":"a"}"#, r#"{"package_version":"2"}"#])),
             engine::EnrichmentVars::new(false, "a", "", 0)
         );
+    }
+
+    #[test]
+    fn listing_decides_whatever_the_value_is() {
+        for value in ["", "no object", r#"{"known_good":false,"known_bad":false}"#] {
+            for role in [DatasetRole::Good, DatasetRole::Bad] {
+                let roles = DatasetRoles::from([("d".parse().unwrap(), role)]);
+                let vars = from_lookups(&found(&[value]), &roles);
+                assert_eq!(vars.known_good, role == DatasetRole::Good, "{value}");
+                assert_eq!(vars.known_bad, role == DatasetRole::Bad, "{value}");
+                for result in [LookupResult::Missing, LookupResult::Unavailable("away".to_owned())] {
+                    let unlisted = Enrichment { result, ..found(&[value]).remove(0) };
+                    assert_eq!(from_lookups(&[unlisted], &roles), engine::EnrichmentVars::default());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn sampled_fields_name_their_variables() {
+        let set = |value: &str| set_by(&[(Vec::new(), value.as_bytes().to_vec())]);
+        assert_eq!(
+            set(r#"{"PACKAGE":"a","version":"1","prevalence":null}"#),
+            ["package", "package_version", "prevalence"]
+        );
+        assert_eq!(set(r#"{"known_good":true,"version":"1"}"#), ["known_good"]);
+        assert_eq!(set(r#"{"file_name":"a.exe"}"#), [""; 0]);
+    }
+
+    #[test]
+    fn shorter_hashes_need_a_role() {
+        let [warning] = &warnings(&[(vec![b'a'; 32], Vec::new())])[..] else { panic!("expected one warning") };
+        assert!(warning.starts_with("files are looked up by SHA-256") && warning.ends_with("NAME:bad"), "{warning}");
     }
 
     #[test]
@@ -210,11 +270,11 @@ mod tests {
         let invalid = r#"{"known_good":"maybe","package":false,"package_version":[],"prevalence":1.5}"#;
         let large = r#"{"known_good":2,"package":{},"prevalence":1e300}"#;
         for values in [&["{"][..], &["true"], &["[]"], &[invalid], &[large], &["\u{0}"], &[]] {
-            assert_eq!(from_lookups(&found(values)), engine::EnrichmentVars::default(), "{values:?}");
+            assert_eq!(without_roles(&found(values)), engine::EnrichmentVars::default(), "{values:?}");
         }
         let unavailable =
             Enrichment { result: LookupResult::Unavailable("away".to_owned()), ..found(&["{}"]).remove(0) };
-        assert_eq!(from_lookups(&[unavailable]), engine::EnrichmentVars::default());
+        assert_eq!(without_roles(&[unavailable]), engine::EnrichmentVars::default());
     }
 
     #[test]
@@ -223,14 +283,14 @@ mod tests {
         let record = |key: &[u8], value: &str| (key.to_vec(), value.as_bytes().to_vec());
         let valid = r#"{"known_good":"nan","prevalence":"1.0"}"#;
         let mut records = vec![record(hash.to_string().as_bytes(), valid), record(hash.as_bytes(), "no object")];
-        records.extend(other_key_encodings(hash.to_string().as_bytes()).iter().map(|key| record(key, "{}")));
+        records.push(record(hash.to_string().to_uppercase().as_bytes(), "{}"));
         assert_eq!(warnings(&records), [""; 0]);
 
         records.push(record(b"left-pad", r#"{"known_good":"maybe","prevalence":"1,200"}"#));
         assert_eq!(
             warnings(&records),
             [
-                r#"files are looked up by SHA-256, but the dataset has other keys, such as "left-pad""#,
+                r#"files are looked up by their hashes, but the dataset has other keys, such as "left-pad""#,
                 r#"known_good is "maybe" for "left-pad", but must be a boolean; rules treat it as absent"#,
                 r#"prevalence is "1,200" for "left-pad", but must be an integer; rules treat it as absent"#,
             ]

@@ -240,7 +240,14 @@ async fn looks_up_in_kv_server_with_tls_and_password() {
             assert_eq!(states(&row.enrichment), [("packages", state)], "{source}");
             if state == "found" {
                 let versions = vec![row.enrichment[0].version.clone()];
-                let served = v1::ServedDataset { dataset: "packages".to_owned(), versions, ..Default::default() };
+                let variables = ["known_good", "package", "package_version", "prevalence"].map(str::to_owned).to_vec();
+                let served = v1::ServedDataset {
+                    dataset: "packages".to_owned(),
+                    version: versions[0].clone(),
+                    versions,
+                    sampled: Some(v1::SampledVariables { variables }),
+                    ..Default::default()
+                };
                 assert_eq!(ready_report(&fixture).await.served, [served]);
             }
         }

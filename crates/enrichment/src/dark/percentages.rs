@@ -5,6 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Side;
+
 /// Hash seed for choosing which keys are served from the candidate source.
 ///
 /// The seed must never change. Otherwise, old and new releases would send the same key to different sources during a
@@ -30,6 +32,14 @@ impl Percentages {
     /// over all shards.
     pub fn is_live(&self, key: &[u8]) -> bool {
         is_selected(self.live, || xxh3_64_with_seed(key, LIVE_SEED))
+    }
+
+    /// Returns whether the source `side` serves any keys.
+    pub fn is_answering(&self, side: Side) -> bool {
+        match side {
+            Side::Current => self.live < 100.0,
+            Side::Candidate => self.live > 0.0,
+        }
     }
 
     /// Decides whether to look up a key in both sources and compare the answers. The choice is random, so repeated

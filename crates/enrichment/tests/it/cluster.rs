@@ -271,17 +271,17 @@ async fn check_needs_every_shard_and_reset_forgets_failures() {
     let breaker = Limits { failures: 1, cool_down: Duration::from_secs(3600) };
     let datasets = datasets(&format!("{}?cluster=true", seed.address), Options { breaker, ..options() });
     seed.set_script(script(false));
-    assert_eq!(datasets.check(&name()).await, Err(Reason::NotServed { slot: 8192 }));
+    assert_eq!(datasets.check(&name(), None).await, Err(Reason::NotServed { slot: 8192 }));
 
     seed.set_script(script(true));
     let server: Arc<str> = other.address.to_string().into();
     let rejected = Reason::Rejected { server: Arc::clone(&server), message: "ERR not yet".to_owned() };
-    assert_eq!(datasets.check(&name()).await, Err(rejected));
+    assert_eq!(datasets.check(&name(), None).await, Err(rejected));
     other.set_script(script(true));
-    assert_eq!(datasets.check(&name()).await, Err(Reason::CircuitOpen { server }));
+    assert_eq!(datasets.check(&name(), None).await, Err(Reason::CircuitOpen { server }));
 
     datasets.reset(&name()).await;
-    assert_eq!(datasets.check(&name()).await, Ok(()));
+    assert_eq!(datasets.check(&name(), None).await, Ok(()));
     assert_eq!((seed.received("MGET"), other.received("MGET")), (3, 2));
     assert!(!metrics(&datasets).contains(&other.address.to_string()));
 }

@@ -141,7 +141,7 @@ async fn serve(
                 Decoded::Incomplete => break,
                 Decoded::Empty { consumed } => consumed,
                 Decoded::Request { request, consumed } => {
-                    let args: Vec<_> = request.iter().map(|arg| str::from_utf8(arg).unwrap()).collect();
+                    let args: Vec<_> = request.iter().map(|arg| str::from_utf8(arg).unwrap_or("binary")).collect();
                     received.lock().unwrap().push(args[0].to_owned());
                     (script.lock().unwrap())(&args, &mut Reply::new(&mut out, Protocol::Resp2));
                     consumed

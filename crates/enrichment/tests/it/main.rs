@@ -7,6 +7,7 @@ mod cluster;
 mod dark;
 mod fake;
 mod faults;
+mod files;
 mod proxy;
 mod server;
 mod single;

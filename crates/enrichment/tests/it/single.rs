@@ -90,7 +90,7 @@ async fn oversized_value_is_unavailable() {
     server.set("small", &"x".repeat(10)).await;
     let datasets = datasets(&server.address(), enrichment::Options { max_value: 10, ..options() });
     let results = datasets.lookup(&name(), &["large", "small"]).await;
-    assert_eq!(results, [Lookup::Unavailable(Reason::TooLarge { bytes: 11 }), found(&"x".repeat(10))]);
+    assert_eq!(results, [Lookup::Unavailable(Reason::TooLarge { bytes: 11, version: None }), found(&"x".repeat(10))]);
 }
 
 #[tokio::test]
@@ -156,11 +156,11 @@ async fn sample_contains_only_keys_with_the_prefix() {
     let load: Vec<_> = load.iter().map(String::as_str).collect();
     let () = server.command(&load).await;
     let datasets = datasets(&format!("{}?prefix=p*:", server.address()), options());
-    let sample = datasets.sample(&name()).await.unwrap();
+    let sample = datasets.sample(&name(), None).await.unwrap();
     let ours = [(b"a".to_vec(), b"one".to_vec()), (b"b".to_vec(), b"two".to_vec())];
     assert!(!sample.is_empty() && sample.iter().all(|record| ours.contains(record)), "{sample:?}");
     drop(server);
-    assert!(datasets.sample(&name()).await.is_err());
+    assert!(datasets.sample(&name(), None).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -168,8 +168,8 @@ async fn check_passes_on_an_empty_dataset_without_scan_and_fails_without_a_serve
     let server = Server::start(&[]).await;
     let () = server.command(&["ACL", "SETUSER", "default", "-scan"]).await;
     let datasets = datasets(&server.address(), options());
-    assert_eq!(datasets.check(&name()).await, Ok(()));
+    assert_eq!(datasets.check(&name(), None).await, Ok(()));
     drop(server);
-    assert_eq!(datasets.check(&name()).await.unwrap_err().label(), "disconnected");
-    assert_eq!(Datasets::default().check(&name()).await, Err(Reason::NotConfigured));
+    assert_eq!(datasets.check(&name(), None).await.unwrap_err().label(), "disconnected");
+    assert_eq!(Datasets::default().check(&name(), None).await, Err(Reason::NotConfigured));
 }

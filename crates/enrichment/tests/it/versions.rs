@@ -142,9 +142,9 @@ async fn check_fails_until_a_version_is_served() {
     .await;
     let datasets = client_for(&server);
     let expected = format!("{} refused the request: it serves no version of packages", server.address);
-    assert_eq!(datasets.check(&name()).await.unwrap_err().to_string(), expected);
+    assert_eq!(datasets.check(&name(), None).await.unwrap_err().to_string(), expected);
     server.set_script(versioned(["one"]));
-    assert_eq!(datasets.check(&name()).await, Ok(()));
+    assert_eq!(datasets.check(&name(), None).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,9 +152,9 @@ async fn served_version_is_followed_without_lookups() {
     let server = Fake::with_versions(["one", "two"]).await;
     let datasets = client_for(&server);
     for expected in ["one", "two"] {
-        assert_eq!(datasets.versions(&name()).await.unwrap(), [expected]);
+        assert_eq!(datasets.served(&name(), None).await.unwrap().versions, [expected]);
     }
-    assert_eq!((server.received("KV.VERSION"), server.received("MGET")), (2, 0));
+    assert_eq!((server.received("KV.VERSION"), server.received("MGET")), (4, 0));
     server.set_script(|_, reply| reply.error("ERR no such dataset"));
-    assert!(datasets.versions(&name()).await.is_err());
+    assert!(datasets.served(&name(), None).await.is_err());
 }

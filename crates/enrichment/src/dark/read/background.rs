@@ -66,7 +66,7 @@ impl DarkRead {
             (batch, rest) = rest.split_at(size.keys().min(rest.len()));
             let (distinct, positions) = deduplicate(batch);
             let keys: Vec<&[u8]> = distinct.iter().map(|(key, ..)| *key).collect();
-            let results = self.read(side, client, &keys, |index| distinct[index].2(keys[index])).await;
+            let results = self.read(side, client, &keys, |index| distinct[index].2(keys[index])).await.results;
             size.update(&results);
             self.comparers[side as usize].is_down.store(results.iter().all(is_server_failure), Ordering::Relaxed);
             let results: Vec<&Lookup> = positions.into_iter().map(|position| &results[position]).collect();
@@ -102,7 +102,7 @@ impl DarkRead {
         };
         let indexes: Vec<usize> = (0..batch.len()).filter(needs_version).collect();
         let keys: Vec<&[u8]> = indexes.iter().map(|index| batch[*index].0).collect();
-        let results = self.read(Side::Current, client, &keys, |key| batch[indexes[key]].2(keys[key])).await;
+        let results = self.read(Side::Current, client, &keys, |key| batch[indexes[key]].2(keys[key])).await.results;
         indexes.into_iter().zip(results).collect()
     }
 }

@@ -34,7 +34,7 @@ impl BatchSize {
     pub(super) fn update(&mut self, results: &[Lookup]) {
         let bytes = |result: &Lookup| match result {
             Lookup::Found { value, .. } => value.len(),
-            Lookup::Unavailable(Reason::TooLarge { bytes }) => *bytes,
+            Lookup::Unavailable(Reason::TooLarge { bytes, .. }) => *bytes,
             // The reply may have been too large to arrive in time.
             Lookup::Unavailable(Reason::TimedOut { .. }) => TARGET_BYTES / INITIAL_KEYS,
             Lookup::Missing { .. } | Lookup::Unavailable(_) => 0,
@@ -59,7 +59,7 @@ mod tests {
             }
             size.update(&[found(100), found(1 << 20)]);
             assert_eq!(size.keys(), 4);
-            size.update(&[Lookup::Unavailable(Reason::TooLarge { bytes: 1 << 30 })]);
+            size.update(&[Lookup::Unavailable(Reason::TooLarge { bytes: 1 << 30, version: None })]);
             assert_eq!(size.keys(), 1);
         }
     }

@@ -26,7 +26,12 @@ use super::{
     metrics::Series,
     queue::Queue,
 };
-use crate::{Answer, Error, Lookup, Options, Reason, Variants, dataset::Dataset, datasets::no_variants};
+use crate::{
+    Answer, Error, Lookup, Options, Reason, Variants,
+    dataset::Dataset,
+    datasets::{Routed, no_variants},
+    lookup::Lookups,
+};
 
 /// Maximum number of keys to queue for comparison while a source is down. Reading these few keys detects when the
 /// source recovers.
@@ -95,7 +100,17 @@ impl DarkRead {
 
     /// Looks up keys in the candidate source. Returns one result per key, in order.
     pub async fn read_candidate<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
-        self.read(Side::Candidate, &self.candidate, keys, |_| Vec::new()).await
+        self.read(Side::Candidate, &self.candidate, keys, |_| Vec::new()).await.results
+    }
+
+    /// Returns the client for the keys that the candidate source answers.
+    pub(crate) fn candidate(&self) -> &Dataset {
+        &self.candidate
+    }
+
+    /// Returns a client for the candidate source whose failures do not affect lookups.
+    pub(crate) fn background_candidate(&self) -> Option<&Dataset> {
+        self.comparers[Side::Candidate as usize].client.as_ref()
     }
 
     /// Queues one source's answers for comparison with the other source. Pass only the keys selected by
@@ -116,25 +131,32 @@ impl DarkRead {
     }
 
     /// Looks up keys, and queues a sample of the answers for comparison. The `live` percentage sets the share of keys
-    /// that go to the candidate source. The rest go to the current source.
-    pub(crate) async fn lookup(&self, current: &Dataset, keys: &[&[u8]], variants: Variants) -> Vec<Answer> {
-        let percentages = self.percentages();
-        let is_live: Vec<bool> = keys.iter().map(|key| percentages.is_live(key)).collect();
+    /// that go to the candidate source. The rest go to the current source. A key goes where its entry in `selectors`
+    /// would.
+    pub(crate) async fn lookup(
+        &self,
+        current: &Dataset,
+        percentages: Percentages,
+        keys: &[&[u8]],
+        selectors: &[&[u8]],
+        variants: Variants,
+    ) -> Routed {
+        let is_live: Vec<bool> = selectors.iter().map(|selector| percentages.is_live(selector)).collect();
         let lookup_in = async |side: Side, client: &Dataset| {
             let own = keys.iter().zip(&is_live).filter(|(_, is_live)| **is_live == (side == Side::Candidate));
             let keys: Vec<&[u8]> = own.map(|(key, _)| *key).collect();
-            let results = self.read(side, client, &keys, |index| variants(keys[index])).await;
+            let Lookups { results, versions } = self.read(side, client, &keys, |index| variants(keys[index])).await;
             if percentages.compare > 0.0 {
                 let sample = keys.iter().copied().zip(&results).filter(|_| percentages.should_compare());
                 self.enqueue(side, sample, variants);
             }
-            results.into_iter().map(move |lookup| Answer { lookup, source: Some(side) })
+            (results.into_iter().map(move |lookup| Answer { lookup, source: Some(side) }), versions)
         };
-        let (mut current, mut live) =
+        let ((mut current, current_versions), (mut live, live_versions)) =
             join(lookup_in(Side::Current, current), lookup_in(Side::Candidate, &self.candidate)).await;
         let mut answers = Vec::with_capacity(keys.len());
         answers.extend(is_live.iter().filter_map(|is_live| if *is_live { live.next() } else { current.next() }));
-        answers
+        Routed { answers, versions: [current_versions, live_versions] }
     }
 
     /// Looks up keys with `client`, and records the duration as the latency of `side`.
@@ -144,18 +166,18 @@ impl DarkRead {
         client: &Dataset,
         keys: &[K],
         variants: impl Fn(usize) -> Vec<Vec<u8>>,
-    ) -> Vec<Lookup> {
+    ) -> Lookups {
         if keys.is_empty() {
-            return Vec::new();
+            return Lookups::default();
         }
         let start = Instant::now();
-        let results = client.lookup_with_variants(keys, variants).await;
+        let lookups = client.lookup_with_variants(keys, variants).await;
         // Do not record the latency if the circuit breaker was open. Such lookups fail immediately, which would make a
         // dead source look fast.
-        if !results.iter().all(|result| matches!(result, Lookup::Unavailable(Reason::CircuitOpen { .. }))) {
+        if !lookups.results.iter().all(|result| matches!(result, Lookup::Unavailable(Reason::CircuitOpen { .. }))) {
             self.record_latency(side, start.elapsed());
         }
-        results
+        lookups
     }
 
     fn enqueue<'a>(

@@ -81,6 +81,7 @@ else
 	@"$(BIN)/bench" report
 	@"$(BIN)/bench" query
 	@"$(BIN)/bench" hash-hunt
+	@"$(BIN)/bench" dataset-hunt --skip rescan
 	@"$(BIN)/bench" alerts
 	@"$(BIN)/bench" listing
 	@"$(BIN)/bench" events

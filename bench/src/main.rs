@@ -11,6 +11,7 @@
 //! catalog ──► cluster, web server, grep (the peer) ──► measure ───────► report ──► table, target/bench/catalog.json
 //! lookup ──► cluster with a synthetic corpus, SQLite and grep (peers) ► report ──► table, target/bench/lookup.json
 //! hash-hunt ──► cluster with a synthetic corpus, sha256sum (the peer) ► report ──► table, target/bench/hash-hunt.json
+//! dataset-hunt ──► the same and a KV server, sha256sum (the peer) ────► report ──► table, target/bench/dataset-hunt.json
 //! report ──► cluster, one rule with the same strings (the peer) ──────► report ──► table, target/bench/report.json
 //! query ──► cluster, yara (the peer) ──► measure ─────────────────────► report ──► table, target/bench/query.json
 //! losses ──► cluster, yara before and after an edit (the peer) ───────► report ──► table, target/bench/losses.json
@@ -38,6 +39,7 @@ mod catalog;
 mod cells;
 mod cluster;
 mod compaction;
+mod dataset_hunt;
 mod events;
 mod findings;
 mod generate;
@@ -96,6 +98,8 @@ enum Bench {
     Lookup(lookup::Args),
     /// Compare a hunt for 100,000 hashes in 5,000,000 files with sha256sum, and measure the bytes that it reads
     HashHunt(hash_hunt::Args),
+    /// Compare a hunt for a known-bad set in 5,000,000 files with sha256sum, and measure the cost of its new versions
+    DatasetHunt(dataset_hunt::Args),
     /// Compare a report of 200 mixed indicators with one rule that has the same strings
     Report(threat_report::Args),
     /// Compare the files that a rule edit loses, and the time to find them, with yara over the whole corpus
@@ -147,6 +151,7 @@ fn main() -> ExitCode {
         Bench::Catalog(args) => catalog::run(&args),
         Bench::Lookup(args) => lookup::run(&args),
         Bench::HashHunt(args) => hash_hunt::run(&args),
+        Bench::DatasetHunt(args) => dataset_hunt::run(&args),
         Bench::Report(args) => threat_report::run(&args),
         Bench::Query(args) => query::run(&args),
         Bench::Similar(args) => similar::run(&args),

@@ -33,7 +33,8 @@ pub(super) fn key(name: &str) -> v1::Key {
 /// Creates the tenant in `cell`, with one corpus and [`RULESETS`] hunts that have caught up.
 pub(super) async fn create(site: &Site, cell: &Cell, segments: u32, files_per_segment: u32) -> Result<()> {
     site.place(key("files"), cell).await?;
-    let (members, storage) = (&cell.members.addresses, cell.members.local_storage());
+    let members = &cell.members.addresses;
+    let storage = cell.members.local_storage();
     let segments = (0..segments).map(|number| store_segment(&storage, number, files_per_segment));
     let request = control::put_corpus_request(key("files"));
     control::corpus_with(members, request, &segments.collect::<Result<Vec<_>>>()?).await?;

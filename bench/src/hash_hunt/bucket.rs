@@ -17,13 +17,13 @@ use tokio::runtime::Runtime;
 use crate::synthetic::{self, BUCKET, Files, PREFIX};
 
 /// The server, on loopback. It stops when dropped.
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     address: String,
     _runtime: Runtime,
 }
 
 impl Bucket {
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).context("failed to listen")?;
         let address = listener.local_addr()?.to_string();
@@ -37,7 +37,7 @@ impl Bucket {
         Ok(Self { address, _runtime: runtime })
     }
 
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.address
     }
 }

@@ -1,7 +1,7 @@
 //! Benchmarks a hunt with a long hash list in a synthetic corpus, on both engines, against `sha256sum`.
 
-mod bucket;
-mod peer;
+pub(crate) mod bucket;
+pub(crate) mod peer;
 
 use std::fs;
 use std::path::Path;
@@ -111,14 +111,14 @@ fn hunt(cluster: &Cluster, proxy: &S3Proxy, engine: &str, list: &Path, total: u3
 }
 
 /// Checks that the `lines` of `dragnet findings` name exactly the files and members that have a wanted hash.
-fn check_findings(lines: &[Value], wanted: &[Wanted]) -> Result<()> {
+pub(crate) fn check_findings<'w>(lines: &[Value], wanted: impl IntoIterator<Item = &'w Wanted>) -> Result<()> {
     let place = |line: &Value| {
         let members = line["member"]["path"].as_array().into_iter().flatten().filter_map(Value::as_str);
         synthetic::place(line["path"].as_str().unwrap_or_default(), members)
     };
     let mut found: Vec<_> = lines.iter().map(place).collect();
     found.sort();
-    let expected: Vec<_> = wanted.iter().filter_map(|it| it.place.clone()).collect();
+    let expected: Vec<_> = wanted.into_iter().filter_map(|wanted| wanted.place.clone()).collect();
     ensure!(found == expected, "found {found:?} instead of {expected:?}");
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::synthetic::{self, Files, in_parallel};
 const FILES_PER_PROCESS: u32 = 1000;
 
 /// Returns the time to hash `count` files in the page cache, with one process per core, and checks the hashes.
-pub(super) fn measure(files: &Files, count: u32) -> Result<Duration> {
+pub(crate) fn measure(files: &Files, count: u32) -> Result<Duration> {
     println!("hashing {count} files with sha256sum");
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
     in_parallel(count, |number| synthetic::write_object(dir.path(), &synthetic::key(number), &files.content(number)))?;

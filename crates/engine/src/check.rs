@@ -220,7 +220,8 @@ pub(crate) fn unsafe_syntax(source: &LoadedSource) -> Vec<Problem> {
 }
 
 fn compiler_for(source: &LoadedSource, definitions: &[Definition]) -> Result<Compiler, String> {
-    new_compiler(usable(&source.text).into_iter().map(|it| (it.name, it.kind)), definitions)
+    let built_in = usable(&source.text, definitions);
+    new_compiler(built_in.into_iter().map(|variable| (variable.name, variable.kind)), definitions)
 }
 
 /// Describes libyara's errors and warnings for a source that is not valid.

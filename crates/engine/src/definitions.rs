@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rules::Definition;
 
-use crate::EXTERNALS;
+use crate::{EXTERNALS, externals::KNOWN_BAD};
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DefinitionsError {
@@ -15,10 +15,14 @@ pub enum DefinitionsError {
 }
 
 /// Rejects built-in and duplicate names. Call this before checking rules with these variables.
+///
+/// `known_bad` may be defined, because releases up to 0.7 allowed that. The definition then replaces the variable.
 pub fn check_definitions(definitions: &[Definition]) -> Result<(), DefinitionsError> {
     let mut seen = BTreeSet::new();
     for name in definitions.iter().map(Definition::name) {
-        if let Some(built_in) = EXTERNALS.iter().find(|external| external.name == name) {
+        if let Some(built_in) = EXTERNALS.iter().find(|external| external.name == name)
+            && name != KNOWN_BAD
+        {
             return Err(DefinitionsError::BuiltIn { name: name.to_owned(), description: built_in.description });
         }
         if !seen.insert(name) {

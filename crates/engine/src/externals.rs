@@ -3,8 +3,8 @@
 //! Users cannot add to this list. Their values are substituted into the rule text instead (`rules::Definition`),
 //! because the digest that identifies a rule unit must cover everything that affects its results.
 //!
-//! The digest does not cover values from datasets ([`EnrichmentVars`]), so findings are not updated when a dataset
-//! changes. Each finding records the dataset version that it used.
+//! The digest does not cover values from datasets ([`EnrichmentVars`]), so hunts record the values that their
+//! rules saw, and compare them when a dataset changes.
 
 use std::{
     borrow::Cow,
@@ -14,7 +14,7 @@ use std::{
 };
 
 use prefilter::TextVariables;
-use rules::{InternalVariable, Replaced, Units};
+use rules::{Definition, InternalVariable, Replaced, Units};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExternalKind {
@@ -47,7 +47,7 @@ const fn dataset_external(name: &'static str, kind: ExternalKind, description: &
     External { name, kind, description, from_datasets: true }
 }
 
-pub const EXTERNALS: [External; 11] = [
+pub const EXTERNALS: [External; 12] = [
     external("filename", ExternalKind::Text, "last component of the file's path"),
     external("filepath", ExternalKind::Text, "the file's absolute path"),
     external("extension", ExternalKind::Text, "extension with its dot, in lower case, or empty"),
@@ -64,12 +64,14 @@ pub const EXTERNALS: [External; 11] = [
         ExternalKind::Boolean,
         "true if a dataset of the corpus lists the content as known-good",
     ),
+    dataset_external(KNOWN_BAD, ExternalKind::Boolean, "true if a known-bad set of the corpus lists the content"),
     dataset_external("package", ExternalKind::Text, "the package that this content belongs to, or empty"),
     dataset_external("package_version", ExternalKind::Text, "that package's version, or empty"),
     dataset_external("prevalence", ExternalKind::Integer, "number of places where the content was seen, or 0"),
 ];
 
 pub(crate) const FILETYPE: &str = "filetype";
+pub(crate) const KNOWN_BAD: &str = "known_bad";
 pub(crate) const MD5: &str = "md5";
 pub(crate) const OWNER: &str = "owner";
 
@@ -96,10 +98,15 @@ pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }
 
-/// Returns the built-in variables whose names occur in `text`. Excludes variables that are shadowed by a rule of the
-/// same name.
-pub(crate) fn usable(text: &str) -> Vec<External> {
-    usable_among(EXTERNALS, text)
+/// Returns the built-in variables that none of `definitions` replaces.
+pub(crate) fn not_redefined(definitions: &[Definition]) -> impl Iterator<Item = External> {
+    EXTERNALS.into_iter().filter(|variable| definitions.iter().all(|definition| definition.name() != variable.name))
+}
+
+/// Returns the built-in variables whose names occur in `text`. Excludes variables that are shadowed by a rule or a
+/// definition of the same name.
+pub(crate) fn usable(text: &str, definitions: &[Definition]) -> Vec<External> {
+    usable_among(not_redefined(definitions), text)
 }
 
 fn usable_among(variables: impl IntoIterator<Item = External>, text: &str) -> Vec<External> {
@@ -145,6 +152,7 @@ pub struct FileVars {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EnrichmentVars {
     pub known_good: bool,
+    pub known_bad: bool,
     package: CString,
     package_version: CString,
     pub prevalence: i64,
@@ -154,7 +162,12 @@ impl EnrichmentVars {
     /// Creates enrichment data. Strings are truncated at the first NUL byte.
     pub fn new(known_good: bool, package: &str, package_version: &str, prevalence: i64) -> Self {
         let (package, package_version) = (c_string(package.as_bytes()), c_string(package_version.as_bytes()));
-        Self { known_good, package, package_version, prevalence }
+        Self { known_good, known_bad: false, package, package_version, prevalence }
+    }
+
+    #[must_use]
+    pub fn with_known_bad(self, known_bad: bool) -> Self {
+        Self { known_bad, ..self }
     }
 
     pub fn package(&self) -> Cow<'_, str> {

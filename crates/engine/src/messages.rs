@@ -4,7 +4,7 @@ use std::ffi::CString;
 
 use rules::{DefinedValue, Definition};
 
-use crate::{EXTERNALS, ExternalKind, check::in_parallel, raw_compiler::RawCompiler};
+use crate::{ExternalKind, check::in_parallel, externals::not_redefined, raw_compiler::RawCompiler};
 
 /// libyara's error message for `import 1`.
 pub(crate) const INJECTED_ERROR: &str = "syntax error, unexpected integer number, expecting text string";
@@ -39,7 +39,7 @@ pub(crate) fn empty_value(kind: ExternalKind) -> Variable {
 /// Returns the external variables to use when checking a ruleset. These are the built-in variables, set to empty
 /// values, and the variables in `definitions`.
 pub fn variables(definitions: &[Definition]) -> Vec<(String, Variable)> {
-    let built_in = EXTERNALS.iter().map(|external| (external.name.to_owned(), empty_value(external.kind)));
+    let built_in = not_redefined(definitions).map(|external| (external.name.to_owned(), empty_value(external.kind)));
     let defined = definitions.iter().map(|definition| {
         let value = match definition.value() {
             DefinedValue::Text(text) => Variable::Text(CString::new(text.as_str()).unwrap_or_default()),

@@ -226,6 +226,7 @@ impl<'c> Scanner<'c> {
 
     fn define_enrichment(&mut self, enrichment: &EnrichmentVars) -> Result<(), yara::YaraError> {
         self.scanner.define_variable(alias("known_good"), enrichment.known_good)?;
+        self.scanner.define_variable(alias("known_bad"), enrichment.known_bad)?;
         let (package, package_version) = enrichment.texts();
         self.scanner.define_variable(alias("package"), package)?;
         self.scanner.define_variable(alias("package_version"), package_version)?;

@@ -17,8 +17,8 @@ use rules::{Definition, Dropped, LoadedSource, PLACEHOLDER, Problem, Severity, S
 use types::{Engine, RulesetSource};
 
 use crate::{
-    EXTERNALS,
     check::{check_one, in_parallel, is_error, warnings_if_valid, with_lints},
+    externals::not_redefined,
 };
 
 const MIN_BATCH: usize = 4;
@@ -84,7 +84,7 @@ impl<'a> Selection<'a> {
         statements: &'a [Statement<'a>],
         definitions: &'a [Definition],
     ) -> Self {
-        let is_built_in = |name: &&str| EXTERNALS.iter().any(|external| external.name == *name);
+        let is_built_in = |name: &&str| not_redefined(definitions).any(|external| external.name == *name);
         let oversized = rules::oversized_sets(&source.text)
             .into_iter()
             .map(|set| (set.span.start, Problem::at(source, Severity::Error, set.message, set.span)));

@@ -37,6 +37,7 @@ mod cached_warnings;
 mod check;
 mod compare;
 mod conventions;
+mod dataset_variables;
 mod dedup_includes;
 mod definition;
 mod delta;
@@ -77,6 +78,7 @@ pub use analyzer::{Analyzer, Cache, content_key};
 pub use check::{Checked, CompilerSettings, Warning};
 pub use compare::{ChangeKind, RuleChange, compare};
 pub use conventions::{InternalVariable, list_names, rules_needing_thor, thor_problem, thor_warning, with_conventions};
+pub use dataset_variables::{DATASET_VARIABLES, DatasetVariable, dataset_variables, uses_known_bad};
 pub use dedup_includes::{duplicates_among, recompute_units, recompute_units_with, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Disabled, Owners, Program, all_owners, has_enabled_rules, program, program_using, program_without};
@@ -113,7 +115,7 @@ pub use stream::is_stream;
 pub use syntax::{SyntaxProblem, syntax_problems};
 pub use units::{DecodedUnits, EncodedUnits, Unit, Units};
 pub use unknown_names::NameDependence;
-pub use variables::{DATASET_VARIABLES, Replaced, replace_variables};
+pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
 /// A hash of the analyzer's source code. Cached results are valid only if they were produced with the same hash.

@@ -1,6 +1,7 @@
 //! Prepares units for scanning. Provides each unit's precondition and the text to compile for it.
 
 mod encoded;
+mod known_bad;
 mod select;
 
 pub use encoded::{DecodedUnits, EncodedUnits};
@@ -87,6 +88,9 @@ pub struct Unit {
     pub precondition: Precondition,
     /// Whether the rule is private, so that it runs only as a dependency of other rules.
     pub is_private: bool,
+    /// Whether the unit matches only files with `known_bad`. The precondition does not cover that.
+    #[serde(default)]
+    pub requires_known_bad: bool,
     /// Index into the sources.
     source: u32,
     /// The byte ranges of the source that make up the unit's text. See [`UnitSource::ranges`].
@@ -162,7 +166,9 @@ impl Units {
         let mut units = Vec::new();
         for (((wanted, index), derived), source) in by_source.values().zip(&indexes).zip(derived).zip(0..) {
             let preconditions = preconditions::merge(index, derived, &mut literals, budget);
+            let first = units.len();
             units.extend(units_of(source, wanted, index, preconditions, budget));
+            known_bad::mark(&mut units[first..], texts[source as usize].text, memo.engine, budget);
         }
         if conventions == Conventions::Thor {
             for unit in &mut units {
@@ -179,6 +185,7 @@ impl Units {
             rules: lexer::rule_names(&source.text),
             precondition: Precondition::Always,
             is_private: false,
+            requires_known_bad: false,
             source: index,
             ranges: Vec::new(),
         };
@@ -193,6 +200,7 @@ impl Units {
             rules,
             precondition: Precondition::Always,
             is_private: false,
+            requires_known_bad: false,
             source,
             ranges,
         };
@@ -270,6 +278,7 @@ impl Units {
                 units.unfiltered_hash_rules.insert(unit.digest);
             }
             unit.precondition = Precondition::Always;
+            unit.requires_known_bad = false;
         }
         units.unfiltered.extend(digests);
         units
@@ -395,7 +404,7 @@ fn units_of(
         // A unit for a whole source mixes private and public rules, so only a single parsed rule can be private.
         let is_private = unit.rules.len() == 1 && position.is_some_and(|it| index.rules[it].summary.is_private);
         let UnitSource { digest, rules, ranges, source: _, file_types: _ } = (*unit).clone();
-        (position, Unit { digest, rules, precondition, is_private, source, ranges })
+        (position, Unit { digest, rules, precondition, is_private, requires_known_bad: false, source, ranges })
     };
     let mut units: Vec<_> = wanted.iter().map(prepare).collect();
     units.sort_by_key(|(position, _)| *position);

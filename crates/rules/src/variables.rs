@@ -11,8 +11,6 @@ use crate::{
     preconditions::unescaped,
 };
 
-/// The external variables whose values come from a corpus's datasets.
-pub const DATASET_VARIABLES: &[&str] = &["known_good", "package", "package_version", "prevalence"];
 /// Maximum nesting depth tracked for loops and `with` statements. libyara allows only 4, and YARA-X fewer than 100.
 const MAX_LOOPS: usize = 100;
 

@@ -130,7 +130,8 @@ fn compile_to_end(source: &LoadedSource, definitions: &[Definition]) -> Result<C
 
 /// Compiles `text`, a variant of `source`.
 fn compile(source: &LoadedSource, text: &str, definitions: &[Definition]) -> Result<Compiler<'static>, String> {
-    let mut compiler = new_compiler(usable(&source.text).into_iter().map(|it| (it.name, it.kind)), definitions)?;
+    let built_in = usable(&source.text, definitions);
+    let mut compiler = new_compiler(built_in.into_iter().map(|variable| (variable.name, variable.kind)), definitions)?;
     // `text_as_hex` is only about style, and is so common that it would crowd out the other warnings.
     compiler.switch_all_warnings(true).switch_warning("text_as_hex", false).map_err(|error| error.to_string())?;
     compiler.max_warnings(MAX_PROBLEMS);

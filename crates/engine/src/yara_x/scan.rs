@@ -118,6 +118,7 @@ impl Compiled {
             .set_global(alias("extension"), extension.as_bytes())?
             .set_global(alias("file_size"), *file_size)?
             .set_global(alias("known_good"), enrichment.known_good)?
+            .set_global(alias("known_bad"), enrichment.known_bad)?
             .set_global(alias("package"), package.to_bytes())?
             .set_global(alias("package_version"), package_version.to_bytes())?
             .set_global(alias("prevalence"), enrichment.prevalence)?;

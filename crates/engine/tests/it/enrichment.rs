@@ -99,6 +99,14 @@ fn enrichment_rules_match_in_isolation() {
 }
 
 #[test]
+fn known_bad_is_set_for_each_file() {
+    let text = "rule listed { condition: known_bad } rule unlisted { condition: not known_bad }";
+    let listed = EnrichmentVars::default().with_known_bad(true);
+    let files = [(&b"x"[..], known_file()), (b"x", listed), (b"x", EnrichmentVars::default())];
+    assert_eq!(prefiltered_matches(text, &files), [["unlisted"], ["listed"], ["unlisted"]]);
+}
+
+#[test]
 fn externals_mark_dataset_variables() {
     let listed: Vec<_> = EXTERNALS
         .iter()
@@ -107,6 +115,7 @@ fn externals_mark_dataset_variables() {
         .collect();
     let expected = [
         ("known_good", ExternalKind::Boolean),
+        ("known_bad", ExternalKind::Boolean),
         ("package", ExternalKind::Text),
         ("package_version", ExternalKind::Text),
         ("prevalence", ExternalKind::Integer),

@@ -203,6 +203,19 @@ fn rejects_conflicting_definitions() {
 }
 
 #[test]
+fn definition_of_known_bad_replaces_the_variable() {
+    for (value, condition) in [("true", "known_bad"), ("7", "known_bad == 7"), ("evil", "known_bad contains \"vi\"")] {
+        let definitions = [definition(&format!("known_bad={value}"))];
+        assert_eq!(check_definitions(&definitions), Ok(()));
+        let text = format!("rule r {{ condition: {condition} }}");
+        assert_eq!(matches_with_constants(&text, &definitions), Some([true; 3]), "{value}");
+        let sources = [LoadedSource::from_source(&source("n", &text))];
+        assert!(summarize(check_each(Engine::YaraX, &sources, &definitions)).is_ok(), "{value}");
+        assert_eq!(engine::variables(&definitions).iter().filter(|(name, _)| name == "known_bad").count(), 1);
+    }
+}
+
+#[test]
 fn an_unknown_module_is_reported_once() {
     let text = "import \"androguard\"
         rule a { condition: androguard.activity(/x/) }

@@ -171,11 +171,12 @@ fn variables_are_set_for_each_file() {
         rule path { condition: filepath == "/d/a.EXE" and filename == "a.EXE" and extension == ".exe" }
         rule content { condition: md5 == "900150983cd24fb0d6963f7d28e17f72" and filetype == "UNKNOWN" }
         rule file { condition: owner == "root" and file_size == 3 }
-        rule listed { condition: known_good and package == "p" and package_version == "1" and prevalence == 7 }"#;
+        rule listed { condition: known_good and known_bad and package == "p" and package_version == "1" and prevalence == 7 }"#;
     let sources = [source("n", text), source("shadowing", "rule md5 { condition: filesize == 1 }")];
     let program = loaded(&units_of(Engine::YaraX, &sources), PrefilterMode::Off);
     let mut scanner = program.scanner();
-    let all = FileVars::new(b"/d/a.EXE", 3).with_owner("root").with_enrichment(EnrichmentVars::new(true, "p", "1", 7));
+    let enrichment = EnrichmentVars::new(true, "p", "1", 7).with_known_bad(true);
+    let all = FileVars::new(b"/d/a.EXE", 3).with_owner("root").with_enrichment(enrichment);
     assert_eq!(names(&scanner.scan_mem(b"abc", &all, TIMEOUT).unwrap()), ["content", "file", "listed", "path"]);
     assert_eq!(names(&scan(&mut scanner, b"x")), ["md5"]);
 }

@@ -176,6 +176,7 @@ pub fn owner_in(metadata: &Metadata) -> Option<u32> {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EnrichmentVars {
     good: bool,
+    bad: bool,
     package: String,
     package_version: String,
     prevalence: i64,
@@ -184,14 +185,14 @@ pub struct EnrichmentVars {
 impl From<&engine::EnrichmentVars> for EnrichmentVars {
     fn from(vars: &engine::EnrichmentVars) -> Self {
         let (package, package_version) = (vars.package().into_owned(), vars.package_version().into_owned());
-        Self { good: vars.known_good, package, package_version, prevalence: vars.prevalence }
+        Self { good: vars.known_good, bad: vars.known_bad, package, package_version, prevalence: vars.prevalence }
     }
 }
 
 impl From<&EnrichmentVars> for engine::EnrichmentVars {
     fn from(vars: &EnrichmentVars) -> Self {
-        let EnrichmentVars { good, package, package_version, prevalence } = vars;
-        Self::new(*good, package, package_version, *prevalence)
+        let EnrichmentVars { good, bad, package, package_version, prevalence } = vars;
+        Self::new(*good, package, package_version, *prevalence).with_known_bad(*bad)
     }
 }
 

@@ -4,7 +4,17 @@ import { type CompletionContext, type CompletionResult, ifNotIn } from "@codemir
 
 import { KEYWORDS } from "./yara";
 
-const VARIABLES = ["extension", "filename", "filepath", "filetype", "known_good", "md5", "owner", "prevalence"];
+const VARIABLES = [
+  "extension",
+  "filename",
+  "filepath",
+  "filetype",
+  "known_bad",
+  "known_good",
+  "md5",
+  "owner",
+  "prevalence",
+];
 const WORDS = [
   ...KEYWORDS.map((label) => ({ label })),
   ...VARIABLES.map((label) => ({ label, detail: "built-in variable" })),

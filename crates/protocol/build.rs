@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, env, fs, path::PathBuf};
 
-use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+use protox::prost_reflect::{
+    DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost_types::FieldDescriptorProto,
+};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut files = Vec::new();
@@ -23,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     fs::write(out_dir.join("rpc_messages.rs"), format!("impl_rpc_message!({});", Vec::from_iter(messages).join(" ")))?;
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     fs::write(out_dir.join("schema.rs"), schema(&pool))?;
+    assert_eq!(fields_of(&pool, "DatasetFact"), fields_of(&pool, "FileFact"), "the two messages share a Rust type");
 
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
@@ -84,6 +87,12 @@ fn rpc_impls(pool: &DescriptorPool, tonic_code: &str) -> String {
         }
     }
     code
+}
+
+/// Returns the definitions of the fields of the message `name`.
+fn fields_of(pool: &DescriptorPool, name: &str) -> Vec<FieldDescriptorProto> {
+    let message = pool.get_message_by_name(&format!("dragnet.v1.{name}")).expect("the message is defined");
+    message.descriptor_proto().field.clone()
 }
 
 /// Returns the tables of `src/schema.rs`.

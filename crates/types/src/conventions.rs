@@ -62,12 +62,15 @@ pub enum RuleSupport {
     YaraX,
     /// Rulesets with THOR's conventions, on either engine.
     Conventions,
+    /// Rulesets that use the variable `known_bad`, with any settings.
+    KnownBad,
 }
 
 impl RuleSupport {
-    /// Returns the lowest level that can read and run a ruleset version with these settings.
-    pub const fn needed_by(engine: Engine, conventions: Conventions) -> Self {
+    /// Returns the lowest level that can read and run a ruleset version with these properties.
+    pub const fn needed_by(engine: Engine, conventions: Conventions, uses_known_bad: bool) -> Self {
         match (conventions, engine) {
+            _ if uses_known_bad => Self::KnownBad,
             (Conventions::Thor, _) => Self::Conventions,
             (Conventions::Dragnet, Engine::YaraX) => Self::YaraX,
             (Conventions::Dragnet, Engine::Libyara) => Self::Libyara,

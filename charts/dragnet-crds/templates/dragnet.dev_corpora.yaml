@@ -123,14 +123,18 @@ spec:
                 description: |-
                   Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
                   the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
-                  first such dataset in this list.
+                  first such dataset in this list. `NAME:good` sets `known_good` for every listed file. `NAME:bad` sets
+                  `known_bad`, for which the Orchestrator creates the ruleset `known-bad`.
                 items:
-                  maxLength: 63
+                  maxLength: 68
                   minLength: 1
                   type: string
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: set
+                x-kubernetes-validations:
+                - message: each entry of datasets must be NAME, NAME:good or NAME:bad, with a name of at most 63 characters
+                  rule: self.all(entry, entry.matches('^[^:]{1,63}(:good|:bad)?$'))
               events:
                 description: 'Source of change events, which report new files without a listing. Default: none.'
                 nullable: true

@@ -275,7 +275,7 @@ pub mod reason {
     pub const NO_FILES: &str = "NoFiles";
     /// A worker ran out of memory, or its memory limit is below what its scanners may use.
     pub const INSUFFICIENT_MEMORY: &str = "InsufficientMemory";
-    /// Scans of a corpus wait for a dataset that is not served yet.
+    /// Scans of a corpus wait for a dataset that is not served yet, or its files wait to be checked against one.
     pub const WAITING_FOR_DATASET: &str = "WaitingForDataset";
     /// Some rules exceed a read budget, and wait for `dragnet rules approve`.
     pub const RULES_HELD: &str = "RulesHeld";
@@ -320,6 +320,8 @@ pub mod reason {
     pub const NO_WORKERS: &str = "NoWorkers";
     /// Every connected worker runs a release that lacks a feature which the pending scans need.
     pub const WORKERS_TOO_OLD: &str = "WorkersTooOld";
+    /// A dataset has lost over half of its keys, and earlier results are not checked until that is confirmed.
+    pub const DATASET_KEY_LOSS: &str = "DatasetKeyLoss";
     /// Workers cannot reach a dataset of the corpus.
     pub const DATASET_UNAVAILABLE: &str = "DatasetUnavailable";
     /// The queue or directory in a corpus's `spec.events` cannot be watched. Listings still find new files.

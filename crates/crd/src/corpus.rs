@@ -99,9 +99,11 @@ pub struct CorpusSpec {
     pub gating_rulesets: Vec<String>,
     /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
     /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
-    /// first such dataset in this list.
+    /// first such dataset in this list. `NAME:good` sets `known_good` for every listed file. `NAME:bad` sets
+    /// `known_bad`, for which the Orchestrator creates the ruleset `known-bad`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 68)), extend("x-kubernetes-list-type" = "set"))]
+    #[x_kube(validation = ("self.all(entry, entry.matches('^[^:]{1,63}(:good|:bad)?$'))", "each entry of datasets must be NAME, NAME:good or NAME:bad, with a name of at most 63 characters"))]
     pub datasets: Vec<String>,
     /// Suspends reconciliation. Listings and scans continue.
     #[serde(default)]
@@ -109,6 +111,14 @@ pub struct CorpusSpec {
 }
 
 impl CorpusSpec {
+    /// Returns the names in `datasets`, without their roles.
+    pub fn dataset_names(&self) -> Vec<String> {
+        self.datasets
+            .iter()
+            .map(|entry| entry.split_once(':').map_or(entry.as_str(), |(name, _)| name).to_owned())
+            .collect()
+    }
+
     /// Returns whether the time between listings may grow beyond `listing_interval`.
     pub fn is_listing_adaptive(&self) -> bool {
         // Treat the default interval as unset. The API server fills in defaults, so the operator cannot tell whether
@@ -276,6 +286,18 @@ mod tests {
         corpus.validate_cel().unwrap();
         assert_eq!((corpus.spec.max_file_size.0.as_str(), corpus.spec.listing_interval.0.as_str()), ("512Mi", "5m"));
         assert_eq!(corpus.spec.archives, None, "a default would turn archives on in existing corpora");
+    }
+
+    #[test]
+    fn dataset_may_have_a_role() {
+        let mut declared = corpus();
+        declared.spec.datasets = vec![format!("{}:good", "n".repeat(63)), "bazaar:bad".into(), "packages".into()];
+        declared.validate_cel().unwrap();
+        assert_eq!(declared.spec.dataset_names(), [&"n".repeat(63), "bazaar", "packages"]);
+        for entry in ["nsrl:known", ":good", "nsrl:good:bad", &"n".repeat(64)] {
+            let error = rejection(|corpus| corpus.spec.datasets = vec![entry.to_owned()]);
+            assert!(error.contains("must be NAME, NAME:good or NAME:bad"), "{entry}: {error}");
+        }
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use crd::{Archives, CorpusSpec, EventSourceKind, bytes_of, manifest::ValidationError};
 use protocol::corpus_settings::check_gating;
 use types::{
-    ArchiveLimits, ArchivePatch, CorpusPatch, DEFAULT_CONTAINER_BYTES, EventSource, HostPattern, Name, ReadBudget,
+    ArchiveLimits, ArchivePatch, CorpusPatch, DEFAULT_CONTAINER_BYTES, DatasetDeclaration, EventSource, HostPattern,
+    Name, ReadBudget,
 };
 
 use crate::in_field;
@@ -17,6 +18,8 @@ pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
     let bytes = bytes_of(&spec.max_file_size).and_then(|bytes| u64::try_from(bytes).ok());
     let interval = spec.listing_interval.duration().map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     let archives = spec.archives.as_ref().map(archive_patch).transpose()?;
+    let declarations: Result<Vec<DatasetDeclaration>, _> = spec.datasets.iter().map(|entry| entry.parse()).collect();
+    let (datasets, dataset_roles) = field("datasets", declarations)?.as_deref().map(DatasetDeclaration::split).unzip();
     Ok(CorpusPatch {
         max_file_bytes: field("maxFileSize", bytes.ok_or("not a valid size"))?,
         max_container_bytes: match archives {
@@ -29,7 +32,8 @@ pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
         },
         default_containers: false,
         listing_interval_ms: field("listingInterval", interval)?,
-        datasets: field("datasets", names(&spec.datasets))?,
+        datasets,
+        dataset_roles,
         include: Some(spec.include.clone()),
         exclude: Some(spec.exclude.clone()),
         archives,
@@ -44,7 +48,6 @@ pub fn patch(spec: &CorpusSpec) -> Result<CorpusPatch, String> {
         read_budget: field("readBudget", ReadBudget::parse_setting(spec.read_budget.as_deref().unwrap_or("")))?,
         host_pattern: field("hostPattern", HostPattern::parse_setting(spec.host_pattern.as_deref().unwrap_or("")))?,
         gating_rulesets: field("gatingRulesets", names(&spec.gating_rulesets))?,
-        dataset_roles: None,
     })
 }
 

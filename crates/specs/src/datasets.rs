@@ -90,7 +90,7 @@ pub fn manifest_warning(object: &Value, all: &[&Value]) -> Option<String> {
             clusters.entry(cell).or_default().push((*name, spec));
         }
     }
-    warning(&corpus.datasets, &Vec::from_iter(clusters.into_values()), false)
+    warning(&corpus.dataset_names(), &Vec::from_iter(clusters.into_values()), false)
 }
 
 fn is_kind(object: &Value, kind: &str) -> bool {
@@ -110,7 +110,7 @@ mod tests {
     /// Returns the remedy for a Corpus with the dataset `known`, beside the ScanWorkers `a` and `b`.
     fn remedy(mut corpus: Value, pools: &[Value]) -> Option<String> {
         corpus["url"] = json!("s3://samples");
-        corpus["datasets"] = json!(["known"]);
+        corpus["datasets"] = json!(["known:good"]);
         let pools: Vec<_> = pools.iter().zip(["a", "b"]).map(|(spec, name)| object("ScanWorker", name, spec)).collect();
         let warning = manifest_warning(&object("Corpus", "files", &corpus), &Vec::from_iter(&pools))?;
         Some(warning.split_once("; set ").unwrap().1.to_owned())

@@ -263,7 +263,8 @@ fn classify_change(old: Option<&Vec<HuntStatus>>, new: Option<&Vec<HuntStatus>>)
             gaps.clone(),
             hunt_status.hunt.held_rules().is_some(),
         );
-        (*state, version.clone(), numbers, listing_error.clone(), hunt_status.hunt.awaited_datasets.clone())
+        let datasets = (hunt_status.hunt.awaited_datasets.clone(), hunt_status.hunt.dataset_check.clone());
+        (*state, version.clone(), numbers, listing_error.clone(), datasets)
     };
     let phases = |hunt_statuses: &[HuntStatus]| -> Vec<_> {
         hunt_statuses.iter().map(|it| (it.hunt.corpus_id, it.hunt.state, it.hunt.version.clone())).collect()

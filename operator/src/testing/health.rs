@@ -80,6 +80,7 @@ const TABLE: &[Row] = &[
     (Corpus, "missing gating ruleset", New, [Warning, Broken], "GateHolding", "ruleset typo"),
     (Corpus, "unserved dataset", New, [Green, Broken], "WaitingForDataset", "spec.datasets"),
     (Corpus, "dataset outage", Running, [Warning, Warning], "DatasetUnavailable", "spec.datasets"),
+    (Corpus, "key loss", Running, [Warning, Warning], "DatasetKeyLoss", "dragnet dataset announce"),
     (Corpus, "no workers", Running, [Green, Broken], "NoWorkers", "ScanWorker"),
     (Corpus, "no leader", Running, [Warning, Broken], "OrchestratorUnreachable", "Orchestrator main"),
     (YaraRuleset, "syntax error", Running, [Broken, Broken], "RulesBroken", "key web.yar, line 2"),

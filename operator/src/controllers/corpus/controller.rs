@@ -249,8 +249,7 @@ async fn sync(
 fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<String> {
     let site = corpus.spec.site_ref.as_ref().map(|site| SiteKey::new(site, namespace));
     let namespace = site.as_ref().map_or(namespace, |site| &site.namespace);
-    let is_missing = |name: &&String| ctx.datasets.get(namespace, name).is_none();
-    corpus.spec.datasets.iter().filter(is_missing).cloned().collect()
+    corpus.spec.dataset_names().into_iter().filter(|name| ctx.datasets.get(namespace, name).is_none()).collect()
 }
 
 /// Removes a deleted corpus from the Orchestrator, which ends its listings and hunts, and then removes the finalizer.

@@ -31,7 +31,7 @@ pub(super) fn conditions(
         }
     }
     let observed = stored.map_or(&[][..], |corpus| corpus.missing_datasets.as_slice());
-    match message(&spec.datasets, &clusters, observed) {
+    match message(&spec.dataset_names(), &clusters, observed) {
         Some(message) => health::warning(reason::DATASET_NOT_ON_WORKERS, message),
         None => Vec::new(),
     }

@@ -35,13 +35,34 @@ pub(super) fn condition_updates(corpus: &v1::Corpus, lacks_workers: bool) -> Vec
             false => health::warning(reason::DATASET_UNAVAILABLE, message),
         });
     }
+    let key_losses = key_losses(corpus);
+    // New files are still scanned while the checks of earlier results wait for a confirmation.
+    let awaits_confirmation = |stall: &v1::Stall| {
+        !key_losses.is_empty() && stall.work() == v1::StalledWork::Scan && stall.phase() == v1::StallPhase::Waiting
+    };
+    let stalls: Vec<_> = corpus.stalls.iter().filter(|stall| !awaits_confirmation(stall)).collect();
+    updates.extend(key_losses);
     // These come last, because the reports above name a cause.
-    updates.extend(corpus.stalls.iter().flat_map(|stall| stalled_work(corpus, stall)));
+    updates.extend(stalls.into_iter().flat_map(|stall| stalled_work(corpus, stall)));
     // Without a watcher, the error only says that workers are starting, or describes one rejected webhook request.
     let watched = corpus.discovery.as_ref().filter(|discovery| !discovery.watched_by.is_empty());
     if let Some(discovery) = watched.filter(|discovery| !discovery.events_error.is_empty()) {
         let message = format!("spec.events: events are not arriving: {}", truncate(&discovery.events_error));
         updates.extend(health::warning(reason::EVENTS_FAILING, message));
+    }
+    updates
+}
+
+fn key_losses(corpus: &v1::Corpus) -> Vec<ConditionUpdate> {
+    let mut updates = Vec::new();
+    for dataset in corpus.dataset_state.iter().flat_map(|state| &state.datasets) {
+        let Some(v1::KeyLoss { previous_keys, keys }) = dataset.key_loss else { continue };
+        let message = format!(
+            "spec.datasets: dataset {} shrank from {previous_keys} to {keys} keys, so earlier results are not checked \
+             against it; confirm the version with `dragnet dataset announce`, or undo it with `dragnet dataset rollback`",
+            dataset.dataset
+        );
+        updates.extend(health::warning(reason::DATASET_KEY_LOSS, message));
     }
     updates
 }

@@ -183,7 +183,20 @@ fn notes(spec: &CorpusSpec, corpus: &v1::Corpus) -> String {
     };
     let shown = corpus.dataset_notes.iter().filter(|note| !note.passing || note.note.starts_with(NOT_SERVED_YET));
     let datasets = shown.map(|note| format!("; dataset {}: {}", note.dataset, note.note));
-    format!("{archives}{events}{}", datasets.collect::<String>())
+    let unset = corpus.dataset_state.iter().flat_map(|state| &state.unset_variables).map(unset_variable);
+    format!("{archives}{events}{}", datasets.chain(unset).collect::<String>())
+}
+
+fn unset_variable(v1::UnsetVariable { variable, rulesets }: &v1::UnsetVariable) -> String {
+    let entry = match variable.as_str() {
+        "known_good" => "NAME:good",
+        "known_bad" => "NAME:bad",
+        _ => "a dataset with that field",
+    };
+    format!(
+        "; no dataset sets {variable}, which the rules of {} use: add {entry} to spec.datasets",
+        rulesets.join(", ")
+    )
 }
 
 /// Returns a warning if a complete listing found no file to scan.
@@ -307,6 +320,15 @@ mod tests {
             "missing gating ruleset" => corpus.gate_problems = vec!["gating ruleset typo does not exist".into()],
             "unserved dataset" => corpus.dataset_notes = note("not served yet (no version); scans wait for it"),
             "dataset outage" => corpus.dataset_notes = note("currently unavailable: timed out"),
+            "key loss" => {
+                let key_loss = Some(v1::KeyLoss { previous_keys: 9, keys: 2 });
+                let datasets = vec![v1::DatasetInUse { dataset: "known".into(), key_loss, ..Default::default() }];
+                corpus.dataset_state = Some(v1::CorpusDatasets { datasets, ..Default::default() });
+                let mut stall = v1::Stall::default();
+                stall.set_work(v1::StalledWork::Scan);
+                stall.set_phase(v1::StallPhase::Waiting);
+                corpus.stalls = vec![stall];
+            }
             other => panic!("unknown situation {other}"),
         }
         let (spec, generation) = (spec(), crate::testing::health::GENERATION);
@@ -381,6 +403,17 @@ mod tests {
         let note = v1::DatasetNote { dataset: "known".into(), note: "it has other keys".into(), passing: false };
         let reported = ready(&v1::Corpus { dataset_notes: vec![note], ..listed_corpus() });
         assert_eq!(reported, "its files are scanned continuously; dataset known: it has other keys");
+    }
+
+    #[test]
+    fn unset_variable_appears_in_the_ready_message() {
+        let unset_variables = vec![v1::UnsetVariable { variable: "known_good".into(), rulesets: vec!["team".into()] }];
+        let dataset_state = Some(v1::CorpusDatasets { unset_variables, ..Default::default() });
+        assert_eq!(
+            ready(&v1::Corpus { dataset_state, ..listed_corpus() }),
+            "its files are scanned continuously; no dataset sets known_good, which the rules of team use: add NAME:good \
+             to spec.datasets"
+        );
     }
 
     #[test]

@@ -36,6 +36,13 @@ pub(super) fn is_url_corrected(corpus: &Corpus, existing: &v1::Corpus) -> bool {
 /// Checks that the orchestrator did not ignore a setting, as older releases do.
 pub(super) fn check_supported(wanted: &CorpusPatch, stored: &types::CorpusSpec) -> Result<(), String> {
     let Some(setting) = corpus_settings::ignored(wanted, stored)?.pop() else { return Ok(()) };
+    if setting == "datasets" {
+        // Every release stores the names.
+        return Err(
+            "the roles in spec.datasets need a newer release of the Orchestrator; upgrade it, or remove :good and :bad"
+                .to_owned(),
+        );
+    }
     let setting = match setting {
         "max_container_bytes" => "archives.max_container_size",
         "scan_large_files" => "archives.scan_large_files",
@@ -225,6 +232,24 @@ mod tests {
         assert_eq!(clusters.map(|it| has(&wanted(fields.clone()), it)), [true, false]);
         assert_eq!(clusters.map(|it| has(&wanted(json!({})), it)), [false, true]);
         assert_eq!(clusters.map(|it| supports(&wanted(fields.clone()), it).is_ok()), [true, false]);
+    }
+
+    #[test]
+    fn roles_follow_the_spec_and_need_a_newer_orchestrator() {
+        let good = wanted(json!({"datasets": ["nsrl:good"]}));
+        let stored = |dataset_roles| {
+            let features = v1::CorpusFeatures { adaptive_listing: true, dataset_roles, ..Default::default() };
+            v1::Corpus { datasets: vec!["nsrl".to_owned()], ..corpus(Some(&features)) }
+        };
+        let corpora = [stored(good.dataset_roles.as_ref().map(Into::into)), stored(None)];
+        assert_eq!(corpora.each_ref().map(|corpus| is_same(URL, &good, corpus)), [true, false]);
+        let bare = wanted(json!({"datasets": ["nsrl"]}));
+        assert_eq!(corpora.each_ref().map(|corpus| is_same(URL, &bare, corpus)), [false, true]);
+        assert_eq!(check_supported(&good, &corpora[0].spec()), Ok(()));
+        assert_eq!(
+            check_supported(&good, &corpora[1].spec()).unwrap_err(),
+            "the roles in spec.datasets need a newer release of the Orchestrator; upgrade it, or remove :good and :bad"
+        );
     }
 
     #[test]

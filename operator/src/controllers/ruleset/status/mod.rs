@@ -406,6 +406,9 @@ fn completeness_condition(
                     );
                     no(reason::WAITING_FOR_DATASET, message)
                 }
+                _ if let Some((reason, message)) = running.iter().find_map(|status| stalls::delayed_check(status)) => {
+                    no(reason, message)
+                }
                 _ if let Some(held) = running.iter().find(|it| it.hunt.held_rules().is_some()) => {
                     let message = format!(
                         "some rules exceed the read budget in corpus {}; see `dragnet rules estimate`, and approve \
@@ -413,6 +416,11 @@ fn completeness_condition(
                         corpus_of(held)
                     );
                     no(reason::RULES_HELD, message)
+                }
+                _ if running.iter().any(|running| running.hunt.needs_dataset_values) => {
+                    let message = "files are pending, but all workers are too old for known_bad and the checks of \
+                                   datasets; upgrade the ScanWorkers";
+                    no(reason::SCANNING, message.to_owned())
                 }
                 _ if running.iter().any(|it| it.hunt.needs_conventions) => {
                     let message = "files are pending, but all workers are too old for THOR's conventions; upgrade the ScanWorkers";
@@ -424,11 +432,14 @@ fn completeness_condition(
                     no(reason::SCANNING, message.to_owned())
                 }
                 _ if running.iter().any(|it| it.hunt.needs_newer_workers) => {
-                    let message =
-                        "files are pending, but all workers are too old to open archives; upgrade the ScanWorkers";
+                    let message = "files are pending, but all workers are too old for the archives or datasets; upgrade the ScanWorkers";
                     no(reason::SCANNING, message.to_owned())
                 }
-                // The message has no counts, because each change to it would publish an Event.
+                // These messages have no counts, because each change to one would publish an Event.
+                _ if let Some(checking) = running.iter().find(|status| has_unchecked_files(&status.hunt)) => {
+                    let corpus = corpus_of(checking);
+                    no(reason::SCANNING, format!("corpus {corpus} is being checked against its current datasets"))
+                }
                 _ => no(reason::SCANNING, "files are pending; see status.corpora".to_owned()),
             }
         }
@@ -458,9 +469,19 @@ fn completeness_condition(
                      receipt --exceptions` lists them"
                 }
             };
-            ConditionUpdate::yes(Complete, reason::AS_EXPECTED, message)
+            let is_assumed = |check: &v1::DatasetCheck| check.has_assumed_values;
+            let assumed = if hunts.iter().any(|status| status.hunt.dataset_check.as_ref().is_some_and(is_assumed)) {
+                "; results of an earlier release may rest on other dataset values until `dragnet hunt rescan`"
+            } else {
+                ""
+            };
+            ConditionUpdate::yes(Complete, reason::AS_EXPECTED, format!("{message}{assumed}"))
         }
     }
+}
+
+fn has_unchecked_files(hunt: &v1::Hunt) -> bool {
+    hunt.dataset_check.as_ref().is_some_and(|check| check.unchecked_files > 0)
 }
 
 /// Returns whether any of `hunts` scans `corpus`, which proves that the corpus exists.

@@ -1,6 +1,7 @@
 //! Reports the reasons why an active ruleset scans nothing.
 
 use crd::{RulesetState, YaraRulesetStatus, reason};
+use protocol::v1;
 
 use super::{StatusInputs, corpus_of, is_selected, missing_corpora, missing_message, version_of};
 use crate::{
@@ -52,7 +53,29 @@ pub(crate) fn condition_updates(
             format!("rules exceed the read budget in corpus {}; see `dragnet rules estimate`", corpus_of(hunt));
         updates.extend(health::note(reason::RULES_HELD, message));
     }
+    let selected = inputs.hunts.into_iter().flatten().filter(|status| is_selected(inputs, corpus_of(status)));
+    if let Some((reason, message)) =
+        selected.filter_map(delayed_check).find(|(reason, _)| *reason != reason::WAITING_FOR_DATASET)
+    {
+        updates.extend(health::note(reason, message));
+    }
     updates
+}
+
+/// Returns the reason and message if the hunt's files wait to be checked against the current datasets.
+pub(super) fn delayed_check(status: &HuntStatus) -> Option<(&'static str, String)> {
+    let check = status.hunt.dataset_check.as_ref()?;
+    let datasets = check.delaying_datasets.join(", ");
+    let (reason, awaited) = match check.delay() {
+        v1::CheckDelay::Unspecified => return None,
+        v1::CheckDelay::Unavailable => (reason::WAITING_FOR_DATASET, format!("dataset {datasets} is available")),
+        v1::CheckDelay::Switching => (reason::WAITING_FOR_DATASET, format!("dataset {datasets} has switched versions")),
+        v1::CheckDelay::KeyLoss => {
+            (reason::DATASET_KEY_LOSS, format!("the key loss in dataset {datasets} is confirmed"))
+        }
+        v1::CheckDelay::OlderWorkers => (reason::WORKERS_TOO_OLD, "the ScanWorkers are upgraded".to_owned()),
+    };
+    Some((reason, format!("corpus {} is not checked against its current datasets until {awaited}", corpus_of(status))))
 }
 
 /// Returns the reason and message if no connected worker can run the hunt.

@@ -424,6 +424,27 @@ fn pending_hunt_names_the_dataset_that_it_waits_for() {
     );
 }
 
+#[test]
+fn hunt_with_unchecked_files_is_not_complete() {
+    let scenario = |delay: v1::CheckDelay| {
+        let mut checking = hunt("a", 2, 10, 0);
+        let check =
+            v1::DatasetCheck { unchecked_files: 10, delaying_datasets: vec!["nsrl".into()], ..Default::default() };
+        checking.hunt.dataset_check = Some(v1::DatasetCheck { delay: delay.into(), ..check });
+        checking.hunt.set_state(v1::HuntState::Running);
+        Scenario::hunting(vec![checking])
+    };
+    let checking = scenario(v1::CheckDelay::Unspecified);
+    assert!(checking.conditions().ends_with("Complete-Scanning"), "{}", checking.conditions());
+    assert_eq!(checking.message(Complete), "corpus a is being checked against its current datasets");
+    let held = scenario(v1::CheckDelay::KeyLoss);
+    assert!(held.conditions().ends_with("Complete-DatasetKeyLoss"), "{}", held.conditions());
+    assert_eq!(
+        held.message(Complete),
+        "corpus a is not checked against its current datasets until the key loss in dataset nsrl is confirmed"
+    );
+}
+
 fn conditions_in(situation: &str, before: &[crd::Condition], now: jiff::Timestamp) -> Vec<crd::Condition> {
     use super::super::feed;
 

@@ -81,13 +81,8 @@ impl EtaEstimator {
         let waits_because = match (self.workers, hunt.listed_once) {
             _ if planned.is_some() => planned.map(str::to_owned),
             (0, _) => Some("no worker is connected".to_owned()),
-            _ if hunt.needs_dataset_values => {
-                Some("the workers are too old for known_bad and the checks of datasets".to_owned())
-            }
             _ if check.delay.is_some() && hunt.awaited_datasets.is_empty() => check.waiting_reason(),
-            _ if hunt.needs_newer_workers || hunt.needs_conventions || hunt.needs_yara_x => {
-                Some(outdated_workers(hunt).to_owned())
-            }
+            _ if hunt.needs_newer_workers => Some(outdated_workers(hunt).to_owned()),
             _ if !hunt.awaited_datasets.is_empty() => Some(match &hunt.awaited_datasets[..] {
                 [dataset] => format!("dataset {dataset} is not served yet"),
                 datasets => format!("datasets {} are not served yet", datasets.join(", ")),
@@ -147,6 +142,8 @@ pub fn outdated_workers(hunt: &v1::Hunt) -> &'static str {
         "the workers are too old for THOR's conventions"
     } else if hunt.needs_yara_x {
         "the workers are too old to run YARA-X"
+    } else if hunt.needs_dataset_values {
+        "the workers are too old for known_bad and the checks of datasets"
     } else {
         "the workers are too old for the corpus's archives or datasets"
     }

@@ -72,9 +72,9 @@ fn modifies_no_keys(name: &[u8]) -> bool {
         | b"waitaof" | b"watch"
         // the server
         | b"acl" | b"bgrewriteaof" | b"bgsave" | b"cluster" | b"command" | b"commandlog" | b"config" | b"failover"
-        | b"function" | b"hotkeys" | b"info" | b"kv.datasets" | b"kv.version" | b"lastsave" | b"latency" | b"lolwut"
-        | b"memory" | b"module" | b"pfselftest" | b"replicaof" | b"role" | b"save" | b"script" | b"shutdown"
-        | b"slaveof" | b"slowlog" | b"time"
+        | b"function" | b"hotkeys" | b"info" | b"kv.changes" | b"kv.datasets" | b"kv.version" | b"lastsave"
+        | b"latency" | b"lolwut" | b"memory" | b"module" | b"pfselftest" | b"replicaof" | b"role" | b"save" | b"script"
+        | b"shutdown" | b"slaveof" | b"slowlog" | b"time"
         // Redis must see these parts of an HTTP request, because it disconnects a browser that sends them
         | b"host:" | b"post"
         // read-only scripts

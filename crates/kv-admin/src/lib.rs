@@ -19,7 +19,7 @@ mod version;
 
 pub use desired::{Assignment, DESIRED_FILE_ENV, Desired, DesiredFile, SERVER_NAME_ENV, Selection, SwitchRequest};
 pub use error::{ErrorCode, ErrorResponse, Kind, LastError};
-pub use report::{Announcement, Counters, Progress, Report, State};
+pub use report::{Announcement, Counters, KeyLoss, Progress, Report, State};
 pub use status::{DatasetList, ManualOverride, Observed, Status};
 pub use version::{DigestPrefix, VersionId, VersionIdError};
 

@@ -1,6 +1,6 @@
 //! The version manager's status report. It covers the state of object storage and the manager's progress.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,23 @@ pub struct Announcement {
     pub announced_previous: Option<VersionId>,
     pub pinned: Option<VersionId>,
     pub bad: BTreeSet<VersionId>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unconfirmed: BTreeMap<VersionId, KeyLoss>,
+}
+
+/// The key counts of a version that has lost over half of a dataset's keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyLoss {
+    /// Number of keys in the last announced version that was confirmed or needed no confirmation.
+    pub previous_keys: u64,
+    pub keys: u64,
+}
+
+impl KeyLoss {
+    /// Returns the loss if `keys` is less than half of `previous_keys`.
+    pub fn between(previous_keys: u64, keys: u64) -> Option<Self> {
+        (keys < previous_keys.div_ceil(2)).then_some(Self { previous_keys, keys })
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +162,13 @@ impl Announcement {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn losing_exactly_half_of_the_keys_is_no_key_loss() {
+        let is_loss = |previous_keys, keys| KeyLoss::between(previous_keys, keys).is_some();
+        assert!(is_loss(100, 49) && is_loss(101, 50) && is_loss(1, 0));
+        assert!(!is_loss(100, 50) && !is_loss(101, 51) && !is_loss(0, 0) && !is_loss(1, 100));
+    }
 
     #[test]
     fn detects_a_recreated_announcement() {

@@ -15,6 +15,7 @@ mod serving;
 mod version;
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
@@ -23,7 +24,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use dataset::Manifest;
+use dataset::{KeyLoss, Manifest, VersionId};
 use types::Lock as _;
 
 pub use read_mode::MemoryBudget;
@@ -69,6 +70,11 @@ pub struct Catalog {
     memory: MemoryBudget,
     serving: ArcSwap<Serving>,
     generation: AtomicU64,
+    /// For each dataset, the versions that are open, whether they are served or not.
+    opened: Vec<ArcSwap<BTreeMap<VersionId, Arc<Version>>>>,
+    /// For each dataset, the versions that await confirmation. They are not part of `serving`, because a new snapshot
+    /// invalidates the caches of clients.
+    unconfirmed: Vec<ArcSwap<BTreeMap<VersionId, KeyLoss>>>,
     /// Serializes version switches. Held while a new `Serving` snapshot is derived from the current snapshot.
     switching: Mutex<()>,
     listeners: Mutex<Vec<Box<dyn Fn() + Send + Sync>>>,
@@ -87,9 +93,17 @@ impl Catalog {
                 }
             }
         }
-        let serving = ArcSwap::from_pointee(Serving::empty(&specs));
-        let (switching, listeners) = (Mutex::new(()), Mutex::new(Vec::new()));
-        Ok(Self { specs, selection, memory, serving, generation: AtomicU64::new(0), switching, listeners })
+        Ok(Self {
+            serving: ArcSwap::from_pointee(Serving::empty(&specs)),
+            generation: AtomicU64::new(0),
+            opened: specs.iter().map(|_| ArcSwap::default()).collect(),
+            unconfirmed: specs.iter().map(|_| ArcSwap::default()).collect(),
+            switching: Mutex::new(()),
+            listeners: Mutex::new(Vec::new()),
+            specs,
+            selection,
+            memory,
+        })
     }
 
     /// Returns the datasets in command-line order, which is also their order in [`Serving::datasets`].
@@ -97,12 +111,41 @@ impl Catalog {
         &self.specs
     }
 
+    /// Returns a dataset's position in [`Catalog::specs`].
+    pub fn index_of(&self, name: &[u8]) -> Option<usize> {
+        self.specs.iter().position(|spec| spec.name.as_bytes() == name)
+    }
+
+    /// Replaces the list of a dataset's open versions.
+    pub fn set_opened(&self, name: &str, versions: BTreeMap<VersionId, Arc<Version>>) {
+        if let Some(index) = self.index_of(name.as_bytes()) {
+            self.opened[index].store(Arc::new(versions));
+        }
+    }
+
+    /// Returns a version of the dataset at `index`, if it is open.
+    pub fn opened(&self, index: usize, version: VersionId) -> Option<Arc<Version>> {
+        self.opened[index].load().get(&version).cloned()
+    }
+
+    /// Replaces the list of a dataset's versions that await confirmation.
+    pub fn set_unconfirmed(&self, name: &str, versions: BTreeMap<VersionId, KeyLoss>) {
+        if let Some(index) = self.index_of(name.as_bytes()) {
+            self.unconfirmed[index].store(Arc::new(versions));
+        }
+    }
+
+    /// Returns the key loss of a version of the dataset at `index`, if it awaits confirmation.
+    pub fn key_loss(&self, index: usize, version: VersionId) -> Option<KeyLoss> {
+        self.unconfirmed[index].load().get(&version).copied()
+    }
+
     /// Opens the version in `dir` without serving it.
     ///
     /// With a manifest, the shards are `shard-0000` and so on. Without a manifest, `dir` itself is the only shard.
     /// Blocks while RocksDB reads metadata.
     pub fn open(&self, name: &str, dir: &Path, manifest: Option<Arc<Manifest>>) -> Result<Version, OpenError> {
-        let index = self.specs.iter().position(|spec| spec.name == name);
+        let index = self.index_of(name.as_bytes());
         if let (Some(manifest), Some(index)) = (&manifest, index) {
             let (built_for, served_as) = (manifest.key_prefix.as_bytes(), self.specs[index].prefix.as_slice());
             // The prefix affects which shard a key belongs to, so it must match the prefix used for the build. The
@@ -124,7 +167,7 @@ impl Catalog {
     /// Starts serving `version` and returns the previous version. A caller that keeps the previous version can switch
     /// back to it immediately.
     pub fn switch(&self, name: &str, version: Arc<Version>) -> Result<Option<Arc<Version>>, Error> {
-        let index = self.specs.iter().position(|spec| spec.name == name);
+        let index = self.index_of(name.as_bytes());
         let index = index.ok_or_else(|| Error::UnknownDataset { name: name.to_owned() })?;
         let replaced = {
             let _guard = self.switching.locked();

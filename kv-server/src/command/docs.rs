@@ -39,6 +39,7 @@ const DOCS: &[(&str, &str, &str, &str)] = &[
     ("hello", "6.0.0", "connection", "Select the protocol version and authenticate"),
     ("info", "1.0.0", "server", "Return server information and statistics"),
     ("keys", "1.0.0", "generic", "Return all keys that match a pattern"),
+    ("kv.changes", "1.0.0", "generic", "Return the keys that differ between two versions"),
     ("kv.datasets", "1.0.0", "generic", "Return the state of every dataset"),
     ("kv.version", "1.0.0", "generic", "Return the served version"),
     ("lastsave", "1.0.0", "server", "Return the server's start time"),

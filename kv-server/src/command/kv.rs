@@ -1,25 +1,43 @@
 //! `KV.VERSION` and `KV.DATASETS`, which report the served version and the progress of updates.
 
+use dataset::KeyLoss;
 use resp::{Reply, Request};
 
 use super::{Flow, Lane, executor::Context};
 
+pub(super) const NO_SUCH_DATASET: &str = "ERR no such dataset";
+
 /// Handles `KV.VERSION`. Replies with the version that a dataset serves, or null if no version is served. The client
 /// may omit the dataset name if there is only one dataset.
+///
+/// With `WITHKEYLOSS` after the name, replies with an array: the version, and if that awaits confirmation, the previous
+/// and the present number of keys.
 pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
-    let specs = context.shared.catalog.specs();
-    let index = match (request.len(), request.get(1)) {
-        (1, _) if specs.len() == 1 => Some(0),
-        (1, _) => return context.error("ERR several datasets are served: name one"),
-        (2, Some(name)) => specs.iter().position(|spec| spec.name.as_bytes() == name),
-        _more => return context.error("ERR wrong number of arguments for 'kv.version' command"),
+    let catalog = &context.shared.catalog;
+    let with_key_loss =
+        request.len() == 3 && request.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"withkeyloss"));
+    let index = match request.get(1) {
+        None if catalog.specs().len() == 1 => Some(0),
+        None => return context.error("ERR several datasets are served: name one"),
+        Some(name) if request.len() == 2 || with_key_loss => catalog.index_of(name),
+        Some(_) => return context.error("ERR wrong number of arguments for 'kv.version' command"),
     };
-    let Some(index) = index else { return context.error("ERR no such dataset") };
-    let version =
-        context.serving.datasets().get(index).and_then(|dataset| dataset.current.as_ref()).map(|it| it.label());
-    match version {
-        Some(version) => context.reply().bulk(version.as_bytes()),
-        None => context.reply().null(),
+    let Some(index) = index else { return context.error(NO_SUCH_DATASET) };
+    let Some(version) = context.serving.datasets().get(index).and_then(|dataset| dataset.current.as_ref()) else {
+        context.reply().null();
+        return Flow::Done;
+    };
+    let counts = match version.id().and_then(|id| catalog.key_loss(index, *id)) {
+        Some(KeyLoss { previous_keys, keys }) if with_key_loss => vec![previous_keys, keys],
+        Some(_) | None => Vec::new(),
+    };
+    let mut reply = context.reply();
+    if with_key_loss {
+        reply.array(1 + counts.len());
+    }
+    reply.bulk(version.label().as_bytes());
+    for count in counts {
+        reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     }
     Flow::Done
 }

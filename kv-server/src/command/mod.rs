@@ -5,6 +5,7 @@
 //! ```
 
 mod acl;
+mod changes;
 mod client;
 mod cluster;
 mod config;

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use resp::{Protocol, Reply};
 
-use super::transaction::Transaction;
+use super::{changes::Comparison, transaction::Transaction};
 use crate::{client_auth::Login, clients::Client};
 
 /// The per-connection state that commands use. It stays with the connection when the connection moves to or from the
@@ -27,6 +27,8 @@ pub struct Session {
     pub(crate) skip_next_reply: bool,
     pub(crate) tracking: Option<Tracking>,
     pub(crate) transaction: Option<Transaction>,
+    /// The progress of the `KV.CHANGES` request that is being executed.
+    pub(crate) comparison: Option<Box<Comparison>>,
     pub(crate) no_evict: bool,
     pub(crate) no_touch: bool,
 }
@@ -63,6 +65,7 @@ impl Session {
             skip_next_reply: false,
             tracking: None,
             transaction: None,
+            comparison: None,
             no_evict: false,
             no_touch: false,
         }

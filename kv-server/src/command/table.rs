@@ -4,8 +4,8 @@
 //! Write commands are listed too, up to Redis 8.8 and Valkey 9.1, so that they are counted and refused as writes.
 
 use super::{
-    Command, Keys, acl, client, cluster, config, connection, hello, help, info, introspection, keyspace, kv, read,
-    scripting, tracking, transaction,
+    Command, Keys, acl, changes, client, cluster, config, connection, hello, help, info, introspection, keyspace, kv,
+    read, scripting, tracking, transaction,
 };
 
 pub(super) static TABLE: &[Command] = &[
@@ -624,6 +624,7 @@ pub(super) static TABLE: &[Command] = &[
             Command::served("script|help", 2, "loading stale", Keys(0, 0, 0), "@slow @scripting", help::help),
         ],
     ),
+    Command::served("kv.changes", 4, "loading stale", Keys(0, 0, 0), "@slow", changes::changes),
     Command::served("kv.datasets", 1, "loading stale fast", Keys(0, 0, 0), "@slow", kv::datasets),
     Command::served("kv.version", -1, "loading stale fast", Keys(0, 0, 0), "@fast", kv::version),
     // Refused commands: writes, server administration and scripting.

@@ -50,7 +50,7 @@ impl Transaction {
 
 /// Returns whether a command is queued, rather than executed, inside a transaction.
 pub(super) fn is_queued(command: &str) -> bool {
-    !matches!(command, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
+    !matches!(command, "exec" | "discard" | "multi" | "watch" | "quit" | "reset" | "kv.changes")
 }
 
 pub(super) fn queue(context: &mut Context<'_>, request: Request<'_>) -> Flow {

@@ -236,7 +236,7 @@ impl DatasetReconciler {
                 return true;
             }
             Step::Switch(version) => {
-                let switched = self.server.switch(version).await;
+                let switched = self.switch(version).await;
                 if switched.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NotDesired)) {
                     return true; // the owner has changed its selection since `observed`
                 }
@@ -268,6 +268,14 @@ impl DatasetReconciler {
             Step::Idle(reason) => self.report_idle(reason, observed),
         }
         false
+    }
+
+    async fn switch(&self, version: VersionId) -> Result<(), Error> {
+        // Clients must not see the version without its key loss, or hunts would recheck every file.
+        if self.report.announcement.unconfirmed.contains_key(&version) {
+            self.server.report(self.report.clone()).await?;
+        }
+        self.server.switch(version).await
     }
 
     /// Records the error if a step failed, and returns whether the step succeeded. After a failure the caller must
@@ -551,7 +559,7 @@ impl DatasetReconciler {
 
 /// Returns the parts of the announcement that the status reports.
 fn summarize(read: dataset::Announcement) -> Announcement {
-    let dataset::Announcement { format: _, epoch, lineage, version, previous, pin, bad } = read;
+    let dataset::Announcement { format: _, epoch, lineage, version, previous, pin, bad, unconfirmed } = read;
     let bad = bad.into_keys().collect();
-    Announcement { epoch, lineage, announced: version, announced_previous: previous, pinned: pin, bad }
+    Announcement { epoch, lineage, announced: version, announced_previous: previous, pinned: pin, bad, unconfirmed }
 }

@@ -1,5 +1,6 @@
 //! Opens and scans shards.
 
+mod compare;
 mod get;
 
 use std::{

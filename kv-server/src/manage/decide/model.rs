@@ -34,7 +34,8 @@ pub struct Announced {
 
 impl From<&Announcement> for Announced {
     fn from(announcement: &Announcement) -> Self {
-        let Announcement { epoch, lineage: _, announced, announced_previous, pinned, bad } = announcement.clone();
+        let Announcement { epoch, lineage: _, announced, announced_previous, pinned, bad, unconfirmed: _ } =
+            announcement.clone();
         Self { epoch, version: announced, previous: announced_previous, pin: pinned, bad }
     }
 }

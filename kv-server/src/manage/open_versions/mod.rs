@@ -195,6 +195,10 @@ impl OpenVersions {
         if report.announcement.is_recreated(&state.report.announcement) && state.persisted.order.take().is_some() {
             self.persist(&state.persisted);
         }
+        // An owner ignores the announcement, and has its own limit for lost keys.
+        if !state.owned {
+            self.catalog.set_unconfirmed(&self.name, report.announcement.unconfirmed.clone());
+        }
         state.report = report;
     }
 
@@ -233,6 +237,7 @@ impl OpenVersions {
             let opened = versions.open_blocking(version, warm, &abandoned)?;
             let mut state = versions.state.locked();
             state.opened.insert(version, Arc::new(opened));
+            versions.catalog.set_opened(&versions.name, state.opened.clone());
             Ok(())
         });
         let panicked = |error: std::io::Error| Err(VersionError::Panicked { version, reason: error.to_string() });
@@ -300,6 +305,7 @@ impl OpenVersions {
             && let Some(closed) = state.opened.remove(&version)
         {
             state.closing.push((version, closed));
+            self.catalog.set_opened(&self.name, state.opened.clone());
         }
         drop(state);
         self.reap();

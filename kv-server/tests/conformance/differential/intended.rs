@@ -192,7 +192,7 @@ pub(crate) const ADDED: &[(&str, &str)] = &[
          xcfgset xdelex xidmprecord xnack",
         "added in later releases of Redis or Valkey; they must be refused as writes",
     ),
-    ("kv.datasets kv.version", "specific to kv-server: they report the served version"),
+    ("kv.changes kv.datasets kv.version", "specific to kv-server: they report on versions"),
 ];
 
 /// Redis 7.0 commands that kv-server lacks, including their subcommands, with the reasons.

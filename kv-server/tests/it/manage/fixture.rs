@@ -77,12 +77,17 @@ impl Fixture {
     }
 
     pub(super) fn build_with(&self, tag: &str, shards: u16, value_bytes: usize, announce: bool) -> VersionId {
-        let source = self.dir.path().join(format!("{tag}.csv"));
-        let mut rows = String::from("key,value\n");
+        let mut rows = String::new();
         for key in 0..KEYS {
             rows.push_str(&format!("key-{key},{tag}:{}\n", noise(key, value_bytes)));
         }
-        fs::write(&source, rows).unwrap();
+        self.build_rows(&rows, shards, announce)
+    }
+
+    /// Builds a version from `key,value` lines without a header.
+    pub(super) fn build_rows(&self, rows: &str, shards: u16, announce: bool) -> VersionId {
+        let source = self.dir.path().join("rows.csv");
+        fs::write(&source, format!("key,value\n{rows}")).unwrap();
         let build = Build {
             name: Name::new("facts").unwrap(),
             sources: vec![SourceFile::new(source, Format::Csv)],

@@ -1,5 +1,6 @@
 //! Black-box tests of the version lifecycle, with real servers, real files and injected faults.
 
+mod changes;
 mod desired_state;
 mod faults;
 mod fixture;

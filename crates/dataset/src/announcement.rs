@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
-use crate::{VersionId, manifest};
+use crate::{KeyLoss, VersionId, manifest};
 
 /// The contents of `announced.json`. It is updated only by compare-and-swap, and each update increments `epoch`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,10 @@ pub struct Announcement {
     pub pin: Option<VersionId>,
     /// Versions marked bad. They are never selected automatically.
     pub bad: BTreeMap<VersionId, BadMark>,
+    /// Versions that lost over half of the keys, and that no user has announced or pinned. An entry outlives a
+    /// rollback, because servers take a moment to leave the version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unconfirmed: BTreeMap<VersionId, KeyLoss>,
 }
 
 /// The time and reason a version was marked bad.
@@ -61,8 +65,16 @@ pub enum ChangeError {
 
 impl Default for Announcement {
     fn default() -> Self {
-        let (format, bad) = (manifest::FORMAT, BTreeMap::new());
-        Self { format, epoch: 0, lineage: None, version: None, previous: None, pin: None, bad }
+        Self {
+            format: manifest::FORMAT,
+            epoch: 0,
+            lineage: None,
+            version: None,
+            previous: None,
+            pin: None,
+            bad: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+        }
     }
 }
 
@@ -74,6 +86,11 @@ impl Announcement {
 
     pub fn is_bad(&self, version: VersionId) -> bool {
         self.bad.contains_key(&version)
+    }
+
+    /// Returns the version's key loss, unless it was confirmed or rolled back.
+    pub fn key_loss(&self, version: VersionId) -> Option<KeyLoss> {
+        if self.is_bad(version) { None } else { self.unconfirmed.get(&version).copied() }
     }
 
     /// Announces a newly built version. Among concurrent builds, the one with the highest sequence number wins,

@@ -8,7 +8,7 @@ use store::{CasResult, Store};
 use types::{Name, Timestamp};
 
 use crate::{
-    Manifest, VersionId,
+    KeyLoss, Manifest, VersionId,
     announcement::{AnnounceOutcome, Announcement, BadMark, ChangeError},
     layout,
     manifest::{self, FORMAT, FileEntry, MAX_MANIFEST_BYTES},
@@ -26,6 +26,7 @@ const CONCURRENT_CHECKS: usize = 32;
 pub struct Repository {
     store: Store,
     name: Option<Name>,
+    allows_key_loss: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +65,14 @@ impl Error {
     }
 }
 
+/// The result of announcing a version at a user's request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Announced {
+    pub outcome: AnnounceOutcome,
+    /// The key loss that awaited confirmation until now.
+    pub confirmed: Option<KeyLoss>,
+}
+
 /// The result of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rollback {
@@ -81,7 +90,13 @@ impl Repository {
     pub fn new(store: Store) -> Self {
         let last = store.url().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let name = Name::new(last).ok();
-        Self { store: store.requiring_conditional_writes(), name }
+        Self { store: store.requiring_conditional_writes(), name, allows_key_loss: false }
+    }
+
+    /// Lets builds lose any number of keys without a confirmation, because the caller has its own limit.
+    #[must_use]
+    pub fn allowing_key_loss(self) -> Self {
+        Self { allows_key_loss: true, ..self }
     }
 
     /// Returns the dataset name, which is the last path segment of the URL. Returns `None` if that segment is not a
@@ -149,25 +164,65 @@ impl Repository {
         }
     }
 
-    /// Announces a newly built version. If builds run concurrently, the version with the highest sequence number ends
-    /// up announced.
-    pub async fn announce_built(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
-        self.manifest(&version).await?;
-        self.update_announcement(|announcement| announcement.announce_built(version)).await
+    /// Returns the key loss of a new version, compared with the announced one. If that awaits confirmation itself, the
+    /// version before it counts, so that a second small build does not hide the loss.
+    pub(crate) async fn key_loss(&self, built: &Manifest) -> Result<Option<KeyLoss>, Error> {
+        if self.allows_key_loss {
+            return Ok(None);
+        }
+        let announcement = self.announcement().await?;
+        let Some(announced) = announcement.version else { return Ok(None) };
+        let previous_keys = match announcement.key_loss(announced) {
+            Some(loss) => loss.previous_keys,
+            None => match self.manifest(&announced).await {
+                Ok(manifest) => manifest.keys,
+                // A damaged version must not prevent the build that replaces it.
+                Err(Error::NoVersion { .. } | Error::Manifest { .. } | Error::ManifestSize { .. }) => return Ok(None),
+                Err(error) => return Err(error),
+            },
+        };
+        Ok(KeyLoss::between(previous_keys, built.keys))
     }
 
-    /// Announces a version, even an older one. Fails with [`ChangeError::MarkedBad`] if it is marked bad.
-    pub async fn announce(&self, version: VersionId) -> Result<AnnounceOutcome, Error> {
+    /// Announces a newly built version, and returns its key loss, which then awaits confirmation. If builds run
+    /// concurrently, the version with the highest sequence number ends up announced.
+    pub async fn announce_built(&self, version: VersionId) -> Result<(AnnounceOutcome, Option<KeyLoss>), Error> {
+        let key_loss = self.key_loss(&self.manifest(&version).await?).await?;
+        let announce = |announcement: &mut Announcement| {
+            let outcome = announcement.announce_built(version)?;
+            // A repeated announcement must not undo a confirmation.
+            if let Some(key_loss) = key_loss
+                && outcome != AnnounceOutcome::Unchanged
+            {
+                announcement.unconfirmed.insert(version, key_loss);
+            }
+            Ok((outcome, announcement.key_loss(version)))
+        };
+        self.update_announcement(announce).await
+    }
+
+    /// Announces a version, even an older one, and returns the key loss that this confirms. Fails with
+    /// [`ChangeError::MarkedBad`] if the version is marked bad.
+    pub async fn announce(&self, version: VersionId) -> Result<Announced, Error> {
         self.manifest(&version).await?;
-        let announced = self.update_announcement(|announcement| announcement.announce(version)).await?;
+        let announce = |announcement: &mut Announcement| {
+            let outcome = announcement.announce(version)?;
+            Ok(Announced { outcome, confirmed: announcement.unconfirmed.remove(&version) })
+        };
+        let announced = self.update_announcement(announce).await?;
         self.ensure_exists(version).await?;
         Ok(announced)
     }
 
-    /// Pins a version, overriding the announced one. Returns the pinned version's [`BadMark`] if it has one.
+    /// Pins a version, overriding the announced one, and confirms its key loss. Returns the pinned version's
+    /// [`BadMark`] if it has one.
     pub async fn pin(&self, version: VersionId) -> Result<Option<BadMark>, Error> {
         self.manifest(&version).await?;
-        let bad = self.update_announcement(|announcement| Ok(announcement.pin(version).cloned())).await?;
+        let pin = |announcement: &mut Announcement| {
+            announcement.unconfirmed.remove(&version);
+            Ok(announcement.pin(version).cloned())
+        };
+        let bad = self.update_announcement(pin).await?;
         self.ensure_exists(version).await?;
         Ok(bad)
     }

@@ -137,7 +137,7 @@ fn full_and_minimal_nsrl_give_the_same_dataset() {
     assert_eq!(fs::read(fixture.path("full")).unwrap(), before);
 
     // A BatchDataset always passes a format and a policy.
-    fixture.build("minimal.db", &format!("{BY_SHA256} --format csv --on-duplicate error"));
+    fixture.build("minimal.db", &format!("{BY_SHA256} --format csv --on-duplicate first"));
     assert_eq!(fixture.get("set", &fixture.hash("sha256", "two")), "caf\u{fffd}.exe");
     fixture.build("minimal.db", &format!("{BY_SHA256} --on-duplicate last"));
     assert_eq!(fixture.get("set", &fixture.hash("sha256", "one")), "update.exe");
@@ -216,6 +216,54 @@ fn invalid_checksums_are_explained() {
         fixture.shell(&format!("({script}) > SUMS"));
         fixture.assert_fails("SUMS", BY_SHA256, expected);
     }
+}
+
+#[test]
+fn hash_sets_reject_duplicates_on_request() {
+    let fixture = Fixture::new();
+    fixture.write_nsrl("rds.db", MINIMAL);
+    fixture.shell("printf 1 > a; printf 1 > b; sha256sum a b > SUMS; cut -c-64 SUMS > list.txt");
+    for source in ["rds.db", "SUMS", "list.txt"] {
+        fixture.assert_fails(source, "--key sha256 --value-json --on-duplicate error", "duplicate key");
+    }
+}
+
+#[test]
+fn lists_and_exports_can_be_keyed_by_md5_or_sha1() {
+    let fixture = Fixture::new();
+    let [md5, sha1] = ["md5", "sha1"].map(|algorithm| fixture.hash(algorithm, "one"));
+    let header = "# \"md5_hash\",\"sha1_hash\",\"signature\"";
+    fixture.write("full.csv", format!("####\r\n{header}\r\n\"{md5}\", \"{sha1}\", \"Emotet\"\r\n"));
+    for (algorithm, hash) in [("md5", &md5), ("sha1", &sha1)] {
+        fixture.build("full.csv", &format!("--key {algorithm}_hash --value signature"));
+        assert_eq!(fixture.get("set", hash), "Emotet");
+        fixture.write("list.txt", format!("{0}\r\n{0}\r\n", hash.to_uppercase()));
+        fixture.build("list.txt", &format!("--key {algorithm} --value-json"));
+        assert_eq!(fixture.get("set", hash), "{}");
+    }
+}
+
+#[test]
+fn a_key_loss_is_shown_until_it_is_confirmed() {
+    let fixture = Fixture::new();
+    let build = |keys: u32, environment: &str| {
+        let output = fixture.try_shell(&format!(
+            "seq -f %064g {keys} > list.txt; {environment}
+             dragnet dataset build --from list.txt --key sha256 --value-json --to \"file://$PWD/set\""
+        ));
+        assert!(output.status.success(), "{}", stderr(&output));
+        stderr(&output)
+    };
+    let list = || fixture.shell("dragnet dataset list \"file://$PWD/set\"");
+    assert_eq!(build(100, ""), "");
+    let warning = build(10, "");
+    assert!(warning.contains("10 keys instead of 100") && warning.contains("dataset rollback file://"), "{warning}");
+    assert!(list().contains("announced, unconfirmed: 10 keys instead of 100"), "{}", list());
+
+    let (_, command) = warning.split_once("if the loss is intended:").unwrap();
+    assert!(fixture.shell(command).contains("announced and confirmed"));
+    assert_eq!(build(1, "export DRAGNET_BUILD_ALLOW_KEY_LOSS=true"), "");
+    assert!(!list().contains("unconfirmed"), "{}", list());
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! `dragnet dataset announce`, `pin`, `unpin` and `rollback`.
 
 use anyhow::Result;
-use dataset::{AnnounceOutcome, Rollback, VersionId};
+use dataset::{AnnounceOutcome, Announced, Rollback, VersionId};
 use serde_json::json;
 
-use super::{now, open};
+use super::{list::describe_key_loss, now, open};
 use crate::commands::Context;
 
 #[derive(Debug, clap::Args)]
@@ -32,14 +32,22 @@ pub struct RollbackArgs {
 
 pub(super) async fn announce(args: VersionArgs, ctx: &mut Context) -> Result<()> {
     let VersionArgs { url, version } = args;
-    let announced = open(&url)?.announce(version).await?;
+    let Announced { outcome, confirmed } = open(&url)?.announce(version).await?;
+    let is_new = outcome != AnnounceOutcome::Unchanged;
     if ctx.out.is_json() {
-        let changed = announced != AnnounceOutcome::Unchanged;
-        return ctx.out.value(&json!({ "announced": version, "changed": changed }));
+        let mut result = json!({ "announced": version, "changed": is_new || confirmed.is_some() });
+        if let Some(key_loss) = confirmed {
+            result["confirmed"] = json!(key_loss);
+        }
+        return ctx.out.value(&result);
     }
-    ctx.out.line(match announced {
-        AnnounceOutcome::Unchanged => format!("version {version} is already announced"),
-        _ => format!("version {version} is announced"),
+    ctx.out.line(match confirmed {
+        Some(key_loss) => format!(
+            "version {version} is announced and confirmed with {}; hunts will recheck earlier files",
+            describe_key_loss(key_loss)
+        ),
+        None if is_new => format!("version {version} is announced"),
+        None => format!("version {version} is already announced"),
     })
 }
 

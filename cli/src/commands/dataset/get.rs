@@ -79,7 +79,8 @@ async fn find(
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(verify::local_shard(repository, manifest, index, json).await?),
         };
-        let (dir, lookup_key) = (local.dir.clone(), spelling.clone());
+        let dir = local.dir.clone();
+        let lookup_key = spelling.clone();
         if let Some(value) = tokio::task::spawn_blocking(move || read(&dir, lookup_key.as_bytes())).await?? {
             return Ok(Some((spelling, value)));
         }

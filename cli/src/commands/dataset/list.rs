@@ -1,13 +1,13 @@
 //! `dragnet dataset list`: lists a dataset's versions and their states.
 
 use anyhow::Result;
-use dataset::{Announcement, Manifest, VersionId};
+use dataset::{Announcement, KeyLoss, Manifest, VersionId};
 use serde_json::json;
 
 use super::open;
 use crate::{
     commands::Context,
-    render::{Align, Table, bytes, count, utc},
+    render::{Align, Table, bytes, count, plural, utc},
 };
 
 pub(super) async fn run(url: &str, ctx: &mut Context) -> Result<()> {
@@ -67,6 +67,7 @@ fn to_json(
         "state": state,
         "target": announcement.target() == Some(version),
         "bad": announcement.bad.get(&version),
+        "key_loss": announcement.key_loss(version),
         "keys": readable.map(|manifest| manifest.keys),
         "bytes": readable.map(|manifest| manifest.bytes),
         "file_bytes": readable.map(Manifest::file_bytes),
@@ -77,7 +78,8 @@ fn to_json(
     })
 }
 
-/// Returns the version's states, separated by commas: any of `pinned`, `announced`, `previous` and `bad: REASON`.
+/// Returns the version's states, separated by commas: any of `pinned`, `announced`, `previous`, `bad: REASON` and
+/// `unconfirmed: KEY COUNTS`.
 pub(super) fn state(announcement: &Announcement, version: VersionId) -> String {
     let mut states = Vec::new();
     if announcement.pin == Some(version) {
@@ -92,5 +94,12 @@ pub(super) fn state(announcement: &Announcement, version: VersionId) -> String {
     if let Some(bad) = announcement.bad.get(&version) {
         states.push(format!("bad: {}", bad.reason));
     }
+    if let Some(key_loss) = announcement.key_loss(version) {
+        states.push(format!("unconfirmed: {}", describe_key_loss(key_loss)));
+    }
     states.join(", ")
+}
+
+pub(super) fn describe_key_loss(KeyLoss { previous_keys, keys }: KeyLoss) -> String {
+    format!("{} instead of {}", plural(keys, "key"), count(previous_keys))
 }

@@ -47,7 +47,8 @@ Examples:
     Verify(verify::Args),
     /// Announce an existing version, so that servers switch to it
     #[command(after_help = "\
-Servers switch to the announced version unless one is pinned. `build` announces its version by default.
+Servers switch to the announced version unless one is pinned. `build` announces its version by default. If that has \
+lost over half of the keys, announce it again to confirm it; until then, hunts recheck no earlier file.
 
 Example:
   dragnet dataset announce file:///srv/datasets/packages 000007-1f0c22ab")]

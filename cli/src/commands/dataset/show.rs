@@ -6,7 +6,10 @@ use anyhow::{Result, anyhow};
 use dataset::{Announcement, Manifest, Repository, VersionId};
 use serde_json::json;
 
-use super::{list::state, open, server};
+use super::{
+    list::{describe_key_loss, state},
+    open, server,
+};
 use crate::{
     commands::Context,
     parse,
@@ -162,6 +165,12 @@ fn print_announcement(announcement: &Announcement, ctx: &mut Context) -> Result<
     ctx.out.line(format!("previous     {}", shown(announcement.previous)))?;
     if let Some(pin) = announcement.pin {
         ctx.out.line(format!("pinned       {pin} (served regardless of announcements)"))?;
+    }
+    if let Some(key_loss) = announcement.target().and_then(|target| announcement.key_loss(target)) {
+        ctx.out.line(format!(
+            "unconfirmed  {}; confirm it with `dragnet dataset announce`, or undo it with `dragnet dataset rollback`",
+            describe_key_loss(key_loss)
+        ))?;
     }
     for (version, bad) in &announcement.bad {
         ctx.out.line(format!("bad          {version} since {}: {}", utc(bad.at_ms.0), bad.reason))?;

@@ -15,7 +15,7 @@ use super::{
     Build, BuildId, Built, Error, Part,
     distributed::{Finished, read_json, read_part, to_json},
     part::common_input,
-    publish::{announce, new_manifest, put_manifest},
+    publish::{conclude, new_manifest, put_manifest},
 };
 use crate::{ContentDigest, Manifest, Repository, VersionId, layout, manifest::Builder};
 
@@ -57,9 +57,9 @@ impl Build {
                 },
             },
         };
-        let announced = if should_announce { Some(announce(repository, manifest.version).await?) } else { None };
+        let built = conclude(repository, manifest, should_announce).await?;
         id.discard_parts(repository).await;
-        Ok(Built { manifest, announced, source_bytes_read: 0 })
+        Ok(built)
     }
 
     async fn assemble(self, id: &BuildId, repository: &Repository) -> Result<Manifest, Error> {

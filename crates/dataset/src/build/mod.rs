@@ -105,6 +105,7 @@ pub enum Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDuplicate {
     /// Fails, unless the source is a hash set. Then the smallest value is kept, whatever the order of the rows.
+    Auto,
     Error,
     First,
     Last,
@@ -160,7 +161,7 @@ impl Build {
     }
 
     fn check_options(&self) -> Result<(), Error> {
-        if self.partitioned && self.on_duplicate != OnDuplicate::Error {
+        if self.partitioned && matches!(self.on_duplicate, OnDuplicate::First | OnDuplicate::Last) {
             return Err(Error::UnorderedDuplicates);
         }
         if self.sources.iter().any(|source| (source.format == Format::RocksDb) != self.reads_rocksdb()) {

@@ -33,7 +33,8 @@ impl Build {
             Value::Columns(columns) => (None, Some(columns)),
         };
         let on_duplicate = match self.on_duplicate {
-            OnDuplicate::Error => "error",
+            // The two give the same version whenever both succeed.
+            OnDuplicate::Auto | OnDuplicate::Error => "error",
             OnDuplicate::First => "first",
             OnDuplicate::Last => "last",
         };

@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::{Build, BuildProgress, Error, ProgressFn, Value, shards::WrittenShards};
 use crate::{
-    AnnounceOutcome, ContentDigest, Manifest, Repository, VersionId, layout,
+    AnnounceOutcome, ContentDigest, KeyLoss, Manifest, Repository, VersionId, layout,
     manifest::{FORMAT, ShardEntry, Source},
 };
 
@@ -24,6 +24,8 @@ pub struct Built {
     pub manifest: Manifest,
     /// The outcome of the announcement, or `None` if none was requested.
     pub announced: Option<AnnounceOutcome>,
+    /// Set if the version has lost over half of the keys.
+    pub key_loss: Option<KeyLoss>,
     /// Total size of the source files that were read. 0 for [`Build::finish`], which reads no source files.
     pub source_bytes_read: u64,
 }
@@ -58,11 +60,7 @@ pub(super) async fn publish(
         clean_up(store, &layout::version(version)).await;
         return Err(error);
     }
-    let announced = match build.announce {
-        true => Some(announce(repository, version).await?),
-        false => None,
-    };
-    Ok(Built { manifest, announced, source_bytes_read })
+    Ok(Built { source_bytes_read, ..conclude(repository, manifest, build.announce).await? })
 }
 
 /// Removes files that belong to no version. A failure only wastes space, so it is logged and does not fail the build.
@@ -174,7 +172,18 @@ pub(super) async fn put_manifest(repository: &Repository, manifest: &Manifest) -
     Ok(())
 }
 
-pub(super) async fn announce(repository: &Repository, version: VersionId) -> Result<AnnounceOutcome, Error> {
-    let announced = repository.announce_built(version).await;
-    announced.map_err(|source| Error::NotAnnounced { version, source: Box::new(source) })
+/// Checks a committed version for a key loss, and announces it if `should_announce`.
+pub(super) async fn conclude(
+    repository: &Repository,
+    manifest: Manifest,
+    should_announce: bool,
+) -> Result<Built, Error> {
+    let version = manifest.version;
+    let not_announced = |source| Error::NotAnnounced { version, source: Box::new(source) };
+    if !should_announce {
+        let key_loss = repository.key_loss(&manifest).await.map_err(not_announced)?;
+        return Ok(Built { manifest, announced: None, key_loss, source_bytes_read: 0 });
+    }
+    let (outcome, key_loss) = repository.announce_built(version).await.map_err(not_announced)?;
+    Ok(Built { manifest, announced: Some(outcome), key_loss, source_bytes_read: 0 })
 }

@@ -149,7 +149,7 @@ fn write_shard(
     let mut rows = 0_u64;
     // Keeping the smallest value is like keeping the last, except that a larger value replaces nothing.
     let keeps_smallest =
-        build.on_duplicate == OnDuplicate::Error && sorted.content == Content::HashSet && !build.partitioned;
+        build.on_duplicate == OnDuplicate::Auto && sorted.content == Content::HashSet && !build.partitioned;
     let on_duplicate = if keeps_smallest { OnDuplicate::Last } else { build.on_duplicate };
     let mut put = |key: &[u8], value: &[u8]| {
         content_digest.add(key, value);
@@ -162,7 +162,7 @@ fn write_shard(
         }
         let is_same = pending.row > 0 && pending.key == key;
         match (is_same, on_duplicate) {
-            (true, OnDuplicate::Error) => {
+            (true, OnDuplicate::Auto | OnDuplicate::Error) => {
                 let (first, second) = (sorted.locate(build, pending.row), sorted.locate(build, row));
                 return Err(match build.partitioned {
                     true => Error::DuplicateInPartition { key: key.to_vec(), first, second },
@@ -181,7 +181,7 @@ fn write_shard(
                 match on_duplicate {
                     // Only `Last` needs to buffer the value. The other policies write it immediately, without a copy.
                     OnDuplicate::Last => replace(&mut pending.value, value),
-                    OnDuplicate::Error | OnDuplicate::First => put(key, value)?,
+                    OnDuplicate::Auto | OnDuplicate::Error | OnDuplicate::First => put(key, value)?,
                 }
             }
         }

@@ -45,11 +45,11 @@ pub(crate) async fn run_lifecycle(fixture: &Fixture, repository: &Repository) {
     assert_eq!(rebuilt.content_digest, three.manifest.content_digest);
     assert_eq!(repository.versions().await.unwrap(), [one, two, three.manifest.version, rebuilt.version]);
     assert_eq!(
-        repository.announce(one).await.unwrap(),
+        repository.announce(one).await.unwrap().outcome,
         AnnounceOutcome::Current,
         "an older version can be announced without a rollback"
     );
-    assert_eq!(repository.announce(one).await.unwrap(), AnnounceOutcome::Unchanged);
+    assert_eq!(repository.announce(one).await.unwrap().outcome, AnnounceOutcome::Unchanged);
 
     let missing: VersionId = "000099-00000000".parse().unwrap();
     assert!(matches!(repository.pin(missing).await, Err(Error::NoVersion { .. })));

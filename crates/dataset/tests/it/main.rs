@@ -10,6 +10,7 @@ mod feeds;
 mod fetching;
 mod fixture;
 mod invalid_manifests;
+mod key_loss;
 mod lifecycle;
 mod partitioned;
 mod pruning;

@@ -96,9 +96,10 @@ pub struct Args {
     /// Prefix that clients prepend to keys; it is not stored with each key
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Action when two rows have the same key
-    #[arg(long, value_name = "CHOICE", default_value = "error")]
-    on_duplicate: OnDuplicateArg,
+    /// Action when two rows have the same key [default: keep the smallest value for NSRL, sha256sum and lists of
+    /// hashes, otherwise error]
+    #[arg(long, value_name = "CHOICE")]
+    on_duplicate: Option<OnDuplicateArg>,
     /// Approximate memory limit for buffered rows, at least 16MiB
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_memory)]
     memory: u64,
@@ -147,7 +148,7 @@ enum FormatArg {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum OnDuplicateArg {
-    /// Fail and report both rows. For NSRL, sha256sum and lists of hashes, keep the smallest value instead
+    /// Fail and report both rows
     Error,
     /// Keep the first row
     First,
@@ -162,7 +163,7 @@ impl Args {
             "--build-id requires --part or --finish".to_owned()
         } else if self.partitioned && self.from.len() > 1 {
             "--partitioned reads one directory; pass --from only once".to_owned()
-        } else if self.partitioned && !matches!(self.on_duplicate, OnDuplicateArg::Error) {
+        } else if self.partitioned && matches!(self.on_duplicate, Some(OnDuplicateArg::First | OnDuplicateArg::Last)) {
             Error::UnorderedDuplicates.to_string()
         } else if self.format.is_some_and(|format| matches!(format, FormatArg::Rocksdb) != self.is_rocksdb()) {
             format!("{}; use --key and --value only with --format parquet, csv or jsonl", Error::RecordsAndColumns)
@@ -214,9 +215,10 @@ impl Args {
             shards: self.shards,
             key_prefix: self.prefix.clone(),
             on_duplicate: match self.on_duplicate {
-                OnDuplicateArg::Error => OnDuplicate::Error,
-                OnDuplicateArg::First => OnDuplicate::First,
-                OnDuplicateArg::Last => OnDuplicate::Last,
+                None => OnDuplicate::Auto,
+                Some(OnDuplicateArg::Error) => OnDuplicate::Error,
+                Some(OnDuplicateArg::First) => OnDuplicate::First,
+                Some(OnDuplicateArg::Last) => OnDuplicate::Last,
             },
             memory: usize::try_from(self.memory).context("--memory is more than this machine can address")?,
             temp_dir: self.temp_dir.clone(),

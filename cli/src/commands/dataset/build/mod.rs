@@ -3,7 +3,7 @@
 mod args;
 mod output;
 
-use std::{fs, pin::pin, sync::Arc, time::Duration};
+use std::{env, fs, pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::storage::missing_dir;
@@ -36,13 +36,19 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(25);
 /// The exit code with which the argument parser reports a missing argument.
 const EXIT_MISSING_ARGUMENT: u8 = 2;
 
+/// Set by the operator, whose rollouts have their own limit, `rollout.maxKeyLossPercent`.
+const ALLOW_KEY_LOSS_VARIABLE: &str = "DRAGNET_BUILD_ALLOW_KEY_LOSS";
+
 pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     args.check()?;
     // The library logs a warning for anything that it cannot clean up.
     let log = telemetry::Args { log: "dataset=warn".parse()?, log_format: Some(telemetry::Format::Text) };
     telemetry::init_for_command(&log);
     let _dir_guard = missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
-    let repository = open_or_create(&args.to)?;
+    let mut repository = open_or_create(&args.to)?;
+    if env::var_os(ALLOW_KEY_LOSS_VARIABLE).is_some_and(|value| value == "true") {
+        repository = repository.allowing_key_loss();
+    }
     let bar = Bar::new(ctx.out.is_json());
     let (started, on_step) = (Instant::now(), bar.clone());
     let mut stop = StopSignals::listen()?;
@@ -72,6 +78,9 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
         if let Err(error) = prune(&repository, &keep).await {
             notify(format!("warning: failed to prune old versions: {error:#}"));
         }
+    }
+    if let Some(warning) = output.key_loss_warning(&args.to) {
+        notify(warning);
     }
     let result = output.to_json(duration);
     if let Some(path) = &args.report {

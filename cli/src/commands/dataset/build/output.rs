@@ -10,8 +10,8 @@ use dataset::{
 use serde_json::json;
 
 use crate::{
-    commands::Context,
-    render::{bytes, count, elapsed, plural, rate},
+    commands::{Context, dataset::list::describe_key_loss},
+    render::{bytes, count, elapsed, plural, rate, shell_quote},
 };
 
 pub(super) enum BuildOutput {
@@ -25,7 +25,11 @@ impl BuildOutput {
         let (mut result, source_bytes_read) = match self {
             Self::Version(built) => {
                 let announced = matches!(built.announced, Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged));
-                (version_json(&built.manifest, announced), built.source_bytes_read)
+                let mut result = version_json(&built.manifest, announced);
+                if let Some(key_loss) = built.key_loss {
+                    result["key_loss"] = json!(key_loss);
+                }
+                (result, built.source_bytes_read)
             }
             Self::Part(part) => (part_json(part), part.source_bytes_read),
             Self::Unchanged(unchanged) => {
@@ -38,6 +42,27 @@ impl BuildOutput {
         result["unchanged"] = matches!(self, Self::Unchanged(_)).into();
         result["took_ms"] = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).into();
         result
+    }
+
+    /// Returns a warning if the new version of the dataset at `url` has lost over half of the keys.
+    pub(super) fn key_loss_warning(&self, url: &str) -> Option<String> {
+        let Self::Version(built) = self else { return None };
+        let version = built.manifest.version;
+        let problem = format!(
+            "warning: version {version} has lost over half of the keys: {}",
+            describe_key_loss(built.key_loss?)
+        );
+        let url = shell_quote(url).unwrap_or_else(|| "URL".to_owned());
+        Some(match built.announced {
+            None | Some(AnnounceOutcome::Superseded { .. }) => {
+                format!("{problem}; check the source before you announce it")
+            }
+            Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged) => format!(
+                "{problem}. New files are scanned with it, but hunts recheck no earlier file until you decide\n  \
+                 if the source was incomplete: dragnet dataset rollback {url}\n  \
+                 if the loss is intended:      dragnet dataset announce {url} {version}"
+            ),
+        })
     }
 
     pub(super) fn print(&self, duration: Duration, ctx: &mut Context) -> Result<()> {

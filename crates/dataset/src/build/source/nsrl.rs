@@ -48,7 +48,8 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     let mut statement = database.prepare(&query).map_err(failed)?;
     let mut rows = statement.query([]).map_err(failed)?;
     let mut cells = vec![Cell::default(); columns.len()];
-    let (mut row, mut skipped) = (0_u64, 0_u64);
+    let mut row = 0_u64;
+    let mut skipped = 0_u64;
     while let Some(values) = rows.next().map_err(failed)? {
         row += 1;
         for (position, &column) in selection.used.iter().enumerate() {

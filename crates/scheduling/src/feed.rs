@@ -139,6 +139,9 @@ pub struct FeedUpdate {
     /// Added in log format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<Box<FeedReport>>,
+    /// See [`crate::Version::uses_known_bad`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_known_bad: bool,
 }
 
 impl Feed {

@@ -82,6 +82,9 @@ pub struct NewQuery {
     pub source_bytes: u64,
     pub engine: Engine,
     pub conventions: Conventions,
+    /// See [`crate::Version::uses_known_bad`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_known_bad: bool,
     pub rules: u32,
     pub corpora: CorpusSelection,
     pub by: String,
@@ -155,9 +158,20 @@ impl NewQuery {
     }
 
     pub(crate) fn into_push(self) -> Push {
-        let Self { digest, units, source_bytes, engine, conventions, corpora, by, rules: _ } = self;
+        let Self { digest, units, source_bytes, engine, conventions, uses_known_bad, corpora, by, rules: _ } = self;
         let state = RulesetState::Active;
-        Push { digest, units, corpora, source_bytes, state, feed: None, engine, conventions, by: Some(by) }
+        Push {
+            digest,
+            units,
+            corpora,
+            source_bytes,
+            state,
+            feed: None,
+            engine,
+            conventions,
+            uses_known_bad,
+            by: Some(by),
+        }
     }
 }
 

@@ -145,6 +145,7 @@ impl ReportRules {
             feed: None,
             engine: Default::default(),
             conventions: Default::default(),
+            uses_known_bad: false,
             by: Some(by),
         }
     }

@@ -101,6 +101,9 @@ pub struct Version {
     /// The meaning of the built-in variables. Added in log format 15.
     #[serde(default, skip_serializing_if = "Conventions::is_default")]
     pub conventions: Conventions,
+    /// Whether the rules use `known_bad`, which older workers cannot compile. Added in log format 16.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uses_known_bad: bool,
     /// The user who pushed the version, if known. A version from a feed has none. Added in log format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
@@ -109,7 +112,7 @@ pub struct Version {
 impl Version {
     /// Returns the level of support that a worker needs to read or run this version.
     pub fn needed_support(&self) -> RuleSupport {
-        RuleSupport::needed_by(self.engine, self.conventions)
+        RuleSupport::needed_by(self.engine, self.conventions, self.uses_known_bad)
     }
 }
 
@@ -123,6 +126,7 @@ pub(crate) struct Push {
     pub(crate) feed: Option<FeedRevision>,
     pub(crate) engine: Engine,
     pub(crate) conventions: Conventions,
+    pub(crate) uses_known_bad: bool,
     pub(crate) by: Option<String>,
 }
 
@@ -165,9 +169,20 @@ impl Ruleset {
 
     /// Returns a push of the current sources and settings.
     pub(crate) fn same_sources(&self) -> Push {
-        let Version { digest, source_bytes, feed, engine, conventions, .. } = self.current().clone();
+        let Version { digest, source_bytes, feed, engine, conventions, uses_known_bad, .. } = self.current().clone();
         let (units, corpora) = (self.units.clone(), self.corpora.clone());
-        Push { digest, units, corpora, source_bytes, state: self.state, feed, engine, conventions, by: None }
+        Push {
+            digest,
+            units,
+            corpora,
+            source_bytes,
+            state: self.state,
+            feed,
+            engine,
+            conventions,
+            uses_known_bad,
+            by: None,
+        }
     }
 
     /// Adds a version with the sources and disabled rules of the current one, and returns its number.
@@ -181,7 +196,7 @@ impl Ruleset {
 
     /// Applies a push, and returns whether it added a version. That version does not run the `disabled` rules.
     pub(crate) fn push(&mut self, push: Push, disabled: &DisabledRules, now: Timestamp) -> bool {
-        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, by } = push;
+        let Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, uses_known_bad, by } = push;
         (self.state, self.corpora) = (state, corpora);
         if self.versions.last().is_some_and(|it| it.digest == digest && self.disabled.of(it.number) == *disabled) {
             return false;
@@ -200,6 +215,7 @@ impl Ruleset {
             feed,
             engine,
             conventions,
+            uses_known_bad,
             by,
         };
         self.versions.push(version);

@@ -135,9 +135,7 @@ impl WorkerProbe<'_> {
             targets: vec![target],
             file: Some(File::StoredPath(path_of(&corpus.url, key))),
             corpora: vec![corpus],
-            archives: None,
-            passwords: Vec::new(),
-            candidates: Vec::new(),
+            ..Default::default()
         };
         let (assignment, report) = match self.dispatcher.assign(tenant, &[rules]).await {
             Ok(assigned) => assigned,

@@ -203,8 +203,7 @@ impl<'a> Poll<'a> {
         let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
         let disabled = self.feeds.replica.view.read(|state| state.disabled_rules(self.key));
         let rules = crate::rule_test::Rules {
-            engine: update.engine,
-            conventions: update.conventions,
+            support: crate::rule_test::needed_support(update),
             artifact: json.into(),
             disabled,
         };
@@ -311,6 +310,7 @@ impl<'a> Poll<'a> {
             source_bytes: artifact.source_bytes() as u64,
             rules: rule_count(&artifact).try_into().unwrap_or(u32::MAX),
             report: report.filter(|_| can_report).map(Box::new),
+            uses_known_bad: rules::uses_known_bad(&artifact.sources),
         };
         let action = self.action.clone().with_digest(update.digest);
         let _push = self.feeds.artifacts.ruleset_saves.read().await;

@@ -106,6 +106,9 @@ impl Service {
         if !sent.conventions.is_default() {
             return Err(Status::invalid_argument("the rules of a report must have Dragnet's conventions"));
         }
+        if rules::uses_known_bad(&sent.sources) {
+            return Err(Status::invalid_argument("the rules of a report cannot use known_bad"));
+        }
         if !sent.engine.is_default() {
             return Err(Status::invalid_argument("the rules of a report must be for libyara"));
         }

@@ -33,6 +33,23 @@ pub(crate) async fn run(
     Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
 }
 
+/// Like [`run`], but on a free worker that is not named in `tried`. Returns `None` if there is none.
+pub(crate) async fn run_elsewhere(
+    dispatcher: &Dispatcher,
+    tenant: &Tenant,
+    kind: OrderKind,
+    order: Part,
+    tried: &[String],
+    time_limit: Duration,
+) -> Option<(String, Result<Report, Status>)> {
+    let (assignment, result) = dispatcher.assign_elsewhere(tenant, kind, Lane::of(&order), tried)?;
+    let report = match assignment.send(order).await {
+        Ok(()) => wait(&assignment.worker, result, time_limit).await,
+        Err(()) => Err(disconnected(&assignment.worker)),
+    };
+    Some((assignment.worker.clone(), report))
+}
+
 /// Returns the kind of order that a worker must support to run an order of `kind` with `engine`.
 pub(crate) fn kind_for(kind: OrderKind, engine: Engine) -> OrderKind {
     match engine {
@@ -47,6 +64,7 @@ pub(crate) fn kind_for_support(support: types::RuleSupport) -> Option<OrderKind>
         types::RuleSupport::Libyara => None,
         types::RuleSupport::YaraX => Some(OrderKind::YaraX),
         types::RuleSupport::Conventions => Some(OrderKind::Conventions),
+        types::RuleSupport::KnownBad => Some(OrderKind::DatasetRoles),
     }
 }
 
@@ -69,6 +87,11 @@ pub(crate) fn needs_large_files(corpus: &v1::CorpusRef) -> bool {
     corpus.archives.is_some_and(|limits| limits.scan_large_files)
 }
 
+/// Returns whether a scan of a file in `corpus` needs a worker with [`OrderKind::DatasetRoles`].
+pub(crate) fn needs_roles(corpus: &v1::CorpusRef) -> bool {
+    corpus.dataset_roles.is_some()
+}
+
 /// Returns the kind of order that a worker must support to estimate a hunt.
 ///
 /// An older worker could not read rules with THOR's conventions. It would also leave large containers out, and so admit
@@ -78,6 +101,7 @@ pub(crate) fn kind_for_estimate(support: types::RuleSupport, spec: &CorpusSpec) 
     match support {
         types::RuleSupport::Libyara | types::RuleSupport::YaraX => kind_for_corpus(OrderKind::EstimateReads, spec),
         types::RuleSupport::Conventions => OrderKind::Conventions,
+        types::RuleSupport::KnownBad => OrderKind::DatasetRoles,
     }
 }
 
@@ -128,6 +152,7 @@ pub(crate) fn lacks(kind: OrderKind) -> Status {
     let problem = match kind {
         OrderKind::YaraX => "cannot run YARA-X",
         OrderKind::Conventions => "lacks THOR's conventions",
+        OrderKind::DatasetRoles => "lacks known_bad and the roles of datasets",
         OrderKind::LargeFiles => "cannot scan large files",
         _ => "does not support this request",
     };

@@ -217,6 +217,7 @@ mod tests {
                     priority: Priority::default(),
                     engine,
                     conventions: Conventions::default(),
+                    uses_known_bad: false,
                     by: None,
                 };
                 commit(&mut state, index, push);

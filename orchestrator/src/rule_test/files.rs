@@ -65,6 +65,7 @@ impl Place {
 /// The rules and limits of a scan of listed files.
 pub(super) struct Job {
     artifact: Vec<u8>,
+    uses_known_bad: bool,
     deadline: Instant,
     pub(super) disabled: DisabledRules,
     pub(super) with_patterns: bool,
@@ -73,7 +74,8 @@ pub(super) struct Job {
 impl Job {
     pub(super) fn new(rules: &RulesetArtifact, deadline: Instant) -> Result<Self, Status> {
         let artifact = serde_json::to_vec(rules).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Self { artifact, deadline, disabled: DisabledRules::default(), with_patterns: false })
+        let uses_known_bad = rules::uses_known_bad(&rules.sources);
+        Ok(Self { artifact, uses_known_bad, deadline, disabled: DisabledRules::default(), with_patterns: false })
     }
 }
 
@@ -108,6 +110,8 @@ impl<'a> FileScanner<'a> {
         if lists.is_empty() || time_limit.is_zero() {
             return Ok(());
         }
+        let has_roles = lists.iter().filter_map(|list| list.corpus.as_ref()).any(crate::leader::orders::needs_roles);
+        let kind = if job.uses_known_bad || has_roles { OrderKind::DatasetRoles } else { OrderKind::TestFiles };
         let order = Part::TestRules(v1::TestRulesOrder {
             storage_url: self.store.url().to_owned(),
             storage_marker: self.store.marker().unwrap_or_default().to_owned(),
@@ -120,8 +124,7 @@ impl<'a> FileScanner<'a> {
             ..Default::default()
         });
         let timeout = time_limit + SETUP_TIMEOUT + protocol::ruleset_allowance(job.artifact.len());
-        let response =
-            Box::pin(super::send(self.dispatcher, self.tenant, OrderKind::TestFiles, order, timeout)).await?;
+        let response = Box::pin(super::send(self.dispatcher, self.tenant, kind, order, timeout)).await?;
         for tested in response.tested {
             let (corpus, segment) = (CorpusId(tested.corpus_id), SegmentOrdinal(tested.segment));
             let id = FileId { corpus, segment, file: FileOrdinal(tested.file) };

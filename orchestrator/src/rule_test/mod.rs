@@ -14,7 +14,7 @@ use protocol::v1::{self, scan_done_report, scan_order};
 use scheduling::State;
 use store::Store;
 use tonic::Status;
-use types::{CorpusId, Engine, Name, Tenant};
+use types::{CorpusId, Name, RuleSupport, RulesetArtifact, Tenant};
 
 use crate::leader::{job, on_demand::Dispatcher, orders};
 pub(crate) use compare::compare_update;
@@ -32,12 +32,16 @@ pub(crate) const STRINGS_SEED: u32 = 0;
 
 /// The rules to test.
 pub(crate) struct Rules {
-    /// The engine that the rules need.
-    pub(crate) engine: Engine,
-    pub(crate) conventions: types::Conventions,
+    /// The level that a worker needs to run the rules.
+    pub(crate) support: RuleSupport,
     pub(crate) artifact: Vec<u8>,
     /// The rules of `artifact` that need not run.
     pub(crate) disabled: types::DisabledRules,
+}
+
+/// Returns the level that a worker needs to run `draft`.
+pub(crate) fn needed_support(draft: &RulesetArtifact) -> RuleSupport {
+    RuleSupport::needed_by(draft.engine, draft.conventions, rules::uses_known_bad(&draft.sources))
 }
 
 /// Scans `samples` with the rules for at most `seconds`.
@@ -45,19 +49,22 @@ pub(crate) async fn run(
     dispatcher: &Dispatcher,
     store: &Store,
     tenant: &Tenant,
-    Rules { engine, conventions, artifact, disabled }: Rules,
+    Rules { support, artifact, disabled }: Rules,
     samples: Vec<v1::CorpusSample>,
     seconds: u32,
     seed: u32,
 ) -> Result<v1::TestRulesResponse, Status> {
     let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT + protocol::ruleset_allowance(artifact.len());
+    let kind = if samples.iter().filter_map(|sample| sample.corpus.as_ref()).any(orders::needs_roles) {
+        v1::OrderKind::DatasetRoles
+    } else {
+        orders::kind_for_support(support).unwrap_or(v1::OrderKind::TestRules)
+    };
     let order = scan_order::Part::TestRules(v1::TestRulesOrder {
         artifact,
         disabled: v1::RuleRef::entries_of(&disabled),
         ..sampling_order(store, tenant, samples, seconds, seed)
     });
-    let kind = orders::kind_for_support(types::RuleSupport::needed_by(engine, conventions))
-        .unwrap_or(v1::OrderKind::TestRules);
     send(dispatcher, tenant, kind, order, timeout).await
 }
 

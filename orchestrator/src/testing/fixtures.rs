@@ -66,6 +66,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
             priority: Priority::default(),
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         });
     }

@@ -160,6 +160,7 @@ impl Cluster {
             priority,
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         });
     }

@@ -19,9 +19,11 @@ impl Model {
             return Ok(Vec::new());
         }
         let disables_more = !wanted.is_subset(&row.disabled);
-        let Version { number: before, digest, source_bytes, feed, engine, conventions, .. } = row.version.clone();
+        let Version { number: before, digest, source_bytes, feed, engine, conventions, uses_known_bad, .. } =
+            row.version.clone();
         let (units, corpora, state) = (row.units.clone(), ruleset.corpora.clone(), ruleset.state);
-        let push = Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, by: None };
+        let push =
+            Push { digest, units, corpora, source_bytes, state, feed, engine, conventions, uses_known_bad, by: None };
         let mut events = self.put_ruleset(key.clone(), push)?;
         let after = self.current(id);
         let applied = self.alerts.feeds.get_mut(&key).and_then(|feed| feed.applied.as_mut());

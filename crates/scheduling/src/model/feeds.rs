@@ -85,7 +85,8 @@ impl Model {
     }
 
     fn update_feed(&mut self, row: Feed, update: FeedUpdate, events: &mut Vec<Event>) -> Result<Feed> {
-        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report } = update;
+        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report, uses_known_bad } =
+            update;
         let state = match self.rulesets.values().find(|it| it.key == key).map(|it| it.state) {
             Some(RulesetState::Paused) => RulesetState::Paused,
             Some(RulesetState::Retired) if row.applied.is_some() => RulesetState::Retired,
@@ -101,6 +102,7 @@ impl Model {
             feed,
             engine: row.spec.engine,
             conventions: row.spec.conventions,
+            uses_known_bad,
             by: None,
         };
         *events = self.put_ruleset(key, push)?;

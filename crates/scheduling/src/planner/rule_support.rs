@@ -1,4 +1,5 @@
-//! Finds the scans that the workers of older releases cannot run, because of a ruleset's engine or conventions.
+//! Finds the scans that the workers of older releases cannot run, because of a ruleset's engine, conventions or
+//! variables.
 //!
 //! If a tenant has a worker that can run such a pending scan, the other workers get no scans of its corpus. If it has
 //! none, that scan is set aside, so that the other rulesets are not delayed.

@@ -110,7 +110,8 @@ impl State {
     }
 
     fn update_feed(&mut self, update: FeedUpdate, events: &mut Vec<Event>) -> Result<(), Rejection> {
-        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report } = update;
+        let FeedUpdate { key, generation, revision, digest, units, source_bytes, rules, report, uses_known_bad } =
+            update;
         let before = self.ruleset_id(&key).and_then(|id| self.ruleset(id)).map(|ruleset| ruleset.state);
         let feed = self.polled_feed(&key, generation)?;
         let state = before.filter(|state| *state != RulesetState::Retired || feed.applied.is_some());
@@ -123,6 +124,7 @@ impl State {
             feed: Some(FeedRevision { source: feed.spec.source.to_string(), revision: revision.clone() }),
             engine: feed.spec.engine,
             conventions: feed.spec.conventions,
+            uses_known_bad,
             by: None,
         };
         let id = self.put_ruleset(&key, push, events)?;

@@ -54,6 +54,7 @@ pub(super) fn extend(ruleset: &Ruleset, rng: &mut Rng) -> Command {
         priority,
         engine: Engine::Libyara,
         conventions: types::Conventions::Dragnet,
+        uses_known_bad: false,
         by: None,
     }
 }

@@ -168,6 +168,7 @@ pub(super) fn feed_command(state: &State, rng: &mut Rng) -> FeedCommand {
                 source_bytes,
                 rules,
                 report: None,
+                uses_known_bad: false,
             })
         }
     }

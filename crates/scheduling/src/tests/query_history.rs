@@ -56,6 +56,7 @@ fn start(rng: &mut Rng) -> QueryChange {
         source_bytes: 1,
         engine: Engine::Libyara,
         conventions: Conventions::Dragnet,
+        uses_known_bad: false,
         rules: 1,
         corpora,
         by: "ada".to_owned(),

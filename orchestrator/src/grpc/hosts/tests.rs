@@ -165,6 +165,7 @@ async fn files_wait_for_a_ruleset_that_was_paused_before_their_corpus_was_added(
         priority: scheduling::Priority::default(),
         engine: types::Engine::Libyara,
         conventions: types::Conventions::Dragnet,
+        uses_known_bad: false,
         by: None,
     });
     fleet.set_state(RulesetId(2), RulesetState::Paused);

@@ -212,6 +212,7 @@ fn new_query(artifact: &RulesetArtifact, corpora: CorpusSelection, caller: &Call
         source_bytes: artifact.source_bytes() as u64,
         engine: artifact.engine,
         conventions: artifact.conventions,
+        uses_known_bad: rules::uses_known_bad(&artifact.sources),
         rules: u32::try_from(reported).unwrap_or(u32::MAX),
         corpora,
         by: caller.user_name(),

@@ -117,6 +117,7 @@ fn flag_outdated_workers(gaps: &mut v1::AnswerCoverage, node: &Node, state: &Sta
             RuleSupport::Libyara => continue,
             RuleSupport::YaraX => (WorkerFeature::YaraX, "to run YARA-X"),
             RuleSupport::Conventions => (WorkerFeature::Conventions, "for THOR's conventions"),
+            RuleSupport::KnownBad => (WorkerFeature::DatasetValues, "for known_bad"),
         };
         let sessions = state.sessions().map(|(session, _)| session);
         if !node.metrics.sessions.all_lack(feature, sessions, &corpus.key.tenant) {

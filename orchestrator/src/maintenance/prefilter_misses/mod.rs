@@ -285,6 +285,7 @@ mod tests {
             priority: scheduling::Priority::default(),
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         };
         commit(&mut state, push);

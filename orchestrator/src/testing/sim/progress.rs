@@ -72,6 +72,7 @@ async fn create_work(cluster: Arc<Cluster>, member: u64) {
                         priority,
                         engine: types::Engine::Libyara,
                         conventions: types::Conventions::Dragnet,
+                        uses_known_bad: false,
                         by: None,
                     },
                     None,

@@ -35,7 +35,17 @@ fn feed_update_has_the_engine_of_its_feed() {
     assert_eq!(scenario.state.format(), YARA_X_FORMAT);
     let (generation, digest) = (scenario.state.feed(&key).unwrap().generation, Digest::of(b"a"));
     let (revision, units) = ("c1".to_owned(), vec![digest]);
-    let update = FeedUpdate { key, generation, revision, digest, units, source_bytes: 1, rules: 1, report: None };
+    let update = FeedUpdate {
+        key,
+        generation,
+        revision,
+        digest,
+        units,
+        source_bytes: 1,
+        rules: 1,
+        report: None,
+        uses_known_bad: false,
+    };
     scenario.accept(Command::Feeds(FeedCommand::Update(update)));
     assert_eq!(scenario.state.rulesets().next().unwrap().1.current().engine, Engine::YaraX);
 }
@@ -89,6 +99,30 @@ fn yara_x_lease_of_an_older_worker_is_detected() {
     scenario.accept(push_yara_x("rules"));
     let job = scenario.grant("older", scan(corpus, 0, &[target(rules, None, 2)]));
     assert!(scenario.planner.lacks_engine_for(&scenario.state, job.lease));
+}
+
+#[test]
+fn older_workers_get_no_ruleset_that_uses_known_bad() {
+    let (mut scenario, _, plain) = Scenario::with_segments(1);
+    let mut command = push("new", &["listed"], CorpusSelection::All);
+    if let Command::PutRuleset { uses_known_bad, .. } = &mut command {
+        *uses_known_bad = true;
+    }
+    assert_eq!(command.format(), crate::KNOWN_BAD_FORMAT);
+    scenario.accept(command);
+    let listed = scenario.state.ruleset_id(&ruleset_key("new")).unwrap();
+    let older = Capabilities { yara_x: true, conventions: true, ..Capabilities::default() };
+    let session = scenario.session("older");
+    scenario.planner.set_capabilities(session, older);
+    let job = scenario.grant_to("older").unwrap();
+    assert_eq!(job.targets(), [target(plain, None, 1)]);
+    scenario.finish(&job);
+    assert_eq!(scenario.grant_to("older"), None);
+
+    let session = scenario.session("newer");
+    scenario.planner.set_capabilities(session, Capabilities { dataset_values: true, ..older });
+    assert_eq!(scenario.grant_to("older"), None);
+    assert_eq!(scenario.grant_to("newer").unwrap().targets(), [target(listed, None, 1)]);
 }
 
 #[test]

@@ -45,6 +45,7 @@ fn update(scenario: &Scenario, revision: &str, unit: &str) -> Command {
         source_bytes,
         rules: 1,
         report: None,
+        uses_known_bad: false,
     }))
 }
 

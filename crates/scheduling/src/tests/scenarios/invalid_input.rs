@@ -100,6 +100,7 @@ fn rejects_malformed_names_and_sources() {
             priority: Default::default(),
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));

@@ -58,6 +58,7 @@ fn push_with(scenario: &mut Scenario, key: &str, corpus: &str, priority: Priorit
         priority,
         engine,
         conventions,
+        uses_known_bad: false,
         by: None,
     });
 }

@@ -24,7 +24,17 @@ fn start(name: &str, rule: &str, replace: bool) -> Command {
     let (digest, corpora, by) = (Digest::of(rule.as_bytes()), CorpusSelection::All, format!("author-{rule}"));
     let rules = rule.len().try_into().unwrap();
     let (engine, conventions) = Default::default();
-    let query = NewQuery { digest, units: vec![digest], source_bytes: 1, engine, conventions, rules, corpora, by };
+    let query = NewQuery {
+        digest,
+        units: vec![digest],
+        source_bytes: 1,
+        engine,
+        conventions,
+        uses_known_bad: false,
+        rules,
+        corpora,
+        by,
+    };
     change(name, QueryChange::Start { query, replace })
 }
 

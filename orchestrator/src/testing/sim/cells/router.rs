@@ -83,6 +83,7 @@ impl Router {
             priority,
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         };
         for event in self.write(&key.tenant, command).await.unwrap_or_default() {

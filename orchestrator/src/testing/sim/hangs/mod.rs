@@ -141,6 +141,7 @@ async fn set_up(cluster: &Arc<Cluster>) {
             priority: Priority::Sweep,
             engine: types::Engine::Libyara,
             conventions: types::Conventions::Dragnet,
+            uses_known_bad: false,
             by: None,
         };
         cluster.propose(push).await;

@@ -37,8 +37,11 @@ impl Runner {
         let is_held = |unit: &Unit| held.contains(unit.digest.as_bytes().as_slice());
 
         // Stored hashes answer a hash list, unless it has a kind of hash that the corpus does not store.
-        let needs_all_hashes = units.iter().flat_map(required_hashes).any(|hash| hash.kind() != HashKind::Sha256);
-        let has_kinds = all_hashes || !needs_all_hashes;
+        let lists_other_kinds = units.iter().flat_map(required_hashes).any(|hash| hash.kind() != HashKind::Sha256);
+        let has_kinds = all_hashes || !lists_other_kinds;
+        // A hunt for `known_bad` looks up every kind, and stores those that are missing.
+        let needs_all_hashes =
+            lists_other_kinds || (corpus.datasets.needs_all_hashes() && units.iter().any(requires_known_bad));
         // The list still reads the files that have no such hash yet.
         let unhashed =
             (if needs_all_hashes { order.lacking_any_hash } else { order.lacking_sha256 }).unwrap_or_default();
@@ -106,9 +109,13 @@ impl Runner {
     }
 }
 
-/// Returns whether the unit can match only files with certain hashes.
+/// Returns whether the unit can match only files with certain hashes, which it or a bad set lists.
 fn requires_hash(unit: &Unit) -> bool {
-    !required_hashes(unit).is_empty()
+    requires_known_bad(unit) || !required_hashes(unit).is_empty()
+}
+
+fn requires_known_bad(unit: &Unit) -> bool {
+    !unit.is_private && unit.requires_known_bad
 }
 
 /// Returns hashes of which every file that a public unit matches has one, or none if there are no such hashes.

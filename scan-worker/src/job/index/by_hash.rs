@@ -1,4 +1,4 @@
-//! Finds the files that a hunt for hashes need not read. Does no I/O.
+//! Finds the files that a hunt for hashes or for `known_bad` need not read. Does no I/O.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -9,37 +9,68 @@ use corpus::{Identities, Identity};
 use rules::Units;
 use types::{ContentHashes, FileHash, FileOrdinal, HashKind};
 
-/// Returns hashes of which every matching file has one, or `None` if a public unit can match without a known hash.
-pub(in crate::job) fn required_hashes(units: &Units) -> Option<Vec<FileHash>> {
-    let mut required = Vec::new();
-    let mut public = units.iter().filter(|unit| !unit.is_private);
-    (public.all(|unit| unit.precondition.required_hashes(&mut required)) && !required.is_empty()).then_some(required)
+/// The ways in which a file can match some units: it has one of `hashes`, or it is known bad.
+#[derive(Default)]
+struct Required {
+    hashes: Vec<FileHash>,
+    known_bad: bool,
+}
+
+impl Required {
+    /// Returns `None` if a public unit can match in another way, or if no unit can match at all.
+    fn by(units: &Units) -> Option<Self> {
+        let mut required = Self::default();
+        for unit in units.iter().filter(|unit| !unit.is_private) {
+            if unit.precondition.required_hashes(&mut required.hashes) {
+                continue;
+            }
+            if !unit.requires_known_bad {
+                return None;
+            }
+            required.known_bad = true;
+        }
+        (required.known_bad || !required.hashes.is_empty()).then_some(required)
+    }
+}
+
+/// Returns whether stored hashes can rule out all of `units` for a file.
+pub(in crate::job) fn hunts_hashes(units: &Units) -> bool {
+    Required::by(units).is_some()
+}
+
+/// Returns whether ruling out `units` takes a lookup of the stored hashes in the corpus's datasets.
+pub(in crate::job) fn skips_unlisted(units: &Units) -> bool {
+    Required::by(units).is_some_and(|required| required.known_bad)
 }
 
 /// Returns the `files` whose stored hashes, and those of their members, rule out all of `units`.
 ///
-/// Returns none unless every public unit requires one of a set of hashes. `settings` are the scan's
-/// [`corpus::unpack_settings`], or `None` if it opens no archives. Runs in O(units + files + members).
+/// Returns none unless every public unit requires `known_bad` or one of a set of hashes. `unlisted` has the files that
+/// are in no bad set, and have no member that is. `settings` are the scan's [`corpus::unpack_settings`], or `None` if it
+/// opens no archives. Runs in O(units + files + members).
 pub(super) fn excluded(
     units: &Units,
     files: &[FileOrdinal],
     identities: &Identities,
+    unlisted: &BTreeSet<FileOrdinal>,
     settings: Option<u64>,
 ) -> BTreeSet<FileOrdinal> {
-    let Some(required) = required_hashes(units) else { return BTreeSet::new() };
+    let Some(Required { hashes: required, known_bad }) = Required::by(units) else { return BTreeSet::new() };
     let is_used = |kind: &HashKind| required.iter().any(|hash| hash.kind() == *kind);
     let kinds: Vec<_> = HashKind::ALL.into_iter().filter(is_used).collect();
+    let files = files.iter().filter(|file| !known_bad || unlisted.contains(file));
     let known: Vec<_> =
-        files.iter().filter_map(|file| Some((*file, scanned_hashes(identities.get(*file)?, settings)?))).collect();
+        files.filter_map(|file| Some((*file, scanned_hashes(identities.get(*file)?, settings)?))).collect();
 
     // A list is usually much longer than a segment, so index the segment.
-    let mut unlisted: HashSet<FileHash> =
+    let mut unwanted: HashSet<FileHash> =
         known.iter().flat_map(|(_, contents)| contents).flat_map(|hashes| hashes.known()).collect();
     for hash in &required {
-        unlisted.remove(hash);
+        unwanted.remove(hash);
     }
-    let is_ruled_out =
-        |hashes: &ContentHashes| kinds.iter().all(|kind| hashes.get(*kind).is_some_and(|it| unlisted.contains(&it)));
+    let is_ruled_out = |hashes: &ContentHashes| {
+        kinds.iter().all(|kind| hashes.get(*kind).is_some_and(|hash| unwanted.contains(&hash)))
+    };
     known.iter().filter(|(_, contents)| contents.iter().all(is_ruled_out)).map(|(file, _)| *file).collect()
 }
 
@@ -70,7 +101,7 @@ mod tests {
         Contents::Archive { settings, is_complete, expanded_bytes: 1, members }
     }
 
-    /// Returns the files that must be read for rules with these conditions.
+    /// Returns the files that must be read for rules with these conditions. A bad set lists file 1 and a member of 4.
     fn read(conditions: &[&str], settings: Option<u64>) -> Vec<u32> {
         let files = [
             (hashes(0x11, true), Contents::NOT_ARCHIVE),
@@ -90,8 +121,19 @@ mod tests {
         let text = iter::once("import \"hash\"\n".to_owned()).chain(conditions.iter().enumerate().map(rule)).collect();
         let units = rules::program(&rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]), None).units;
         let ordinals: Vec<_> = (0..9).map(FileOrdinal).collect();
-        let excluded = excluded(&units, &ordinals, &Identities::new(files), settings);
+        let unlisted = [0, 2, 3, 5, 6, 7, 8].map(FileOrdinal).into();
+        let excluded = excluded(&units, &ordinals, &Identities::new(files), &unlisted, settings);
         (0..9).filter(|file| !excluded.contains(&FileOrdinal(*file))).collect()
+    }
+
+    #[test]
+    fn rules_that_require_known_bad_read_listed_files_and_incomplete_archives() {
+        let sha256 = format!("hash.sha256(0, filesize) == \"{}\"", "1".repeat(64));
+        assert_eq!(read(&["known_bad", "known_bad and filesize > 1"], None), [1, 4]);
+        assert_eq!(read(&["known_bad"], Some(SETTINGS)), [1, 3, 4, 7, 8]);
+        assert_eq!(read(&["known_bad", &sha256], None), [0, 1, 4]);
+        assert_eq!(read(&["known_bad", "known_good"], None).len(), 9);
+        assert_eq!(read(&["not known_bad"], None).len(), 9);
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Runner {
             for hit in hits {
                 let Some(pass_target) = pass_targets.get(hit.part) else { continue };
                 let part = prepared[pass_target.target].parts.part(pass_target);
-                if plan.excludes(pass_target.target, *file)
+                if plan.can_verify(pass_target.target, *file)
                     && !scanned.superseded.contains(file)
                     // The rule is not at fault if the member was never indexed. See `check_encodings`.
                     && (hit.member.is_none() || !scanned.files.is_encoded(*file))

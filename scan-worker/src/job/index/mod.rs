@@ -5,7 +5,7 @@
 //!  build: signatures from the scanners ──► object storage
 //! ```
 //!
-//! A hunt for hashes needs no content index. `by_hash` excludes files by their stored hashes instead.
+//! A hunt for hashes or for `known_bad` needs no content index. `by_hash` excludes files by their stored hashes.
 
 mod build;
 mod by_hash;
@@ -18,7 +18,7 @@ mod rows;
 mod trust;
 
 pub(super) use build::report_written;
-pub(super) use by_hash::required_hashes;
+pub(super) use by_hash::{hunts_hashes, skips_unlisted};
 pub(super) use plan::IndexPlan;
 pub(crate) use read::{candidates, signatures};
 

@@ -30,6 +30,8 @@ pub(in crate::job) struct IndexPlan {
     excluded: Vec<BTreeSet<FileOrdinal>>,
     /// For each ruleset in the job, the files whose stored hashes rule out the ruleset's new rules. May be empty.
     by_hash: Vec<BTreeSet<FileOrdinal>>,
+    /// For each ruleset in the job, whether `by_hash` rests on a lookup in datasets.
+    by_lookup: Vec<bool>,
     /// The report that reading each archive in `excluded` would give.
     pub(super) archives: BTreeMap<FileOrdinal, ArchiveReport>,
     /// The archives whose members the scan adds to the index, each with the index's size as a percentage.
@@ -41,20 +43,22 @@ pub(in crate::job) struct IndexPlan {
 
 impl Runner {
     /// Queries the segment's `identities` and its content index, if any, to find the files that the scan can skip. A
-    /// query that fails skips no file.
+    /// query that fails skips no file. See [`by_hash::excluded`] for `unlisted`.
     pub(in crate::job) async fn plan_index(
         &self,
         job: &ScanJob,
         files: &SegmentFiles,
         identities: &Arc<Identities>,
         prepared: &[PreparedTarget],
+        unlisted: &BTreeSet<FileOrdinal>,
     ) -> IndexPlan {
         let units: Vec<_> = prepared.iter().map(|it| it.parts.delta.units.snapshot()).collect();
-        let mut by_hash = self.excluded_by_hash(files, identities, units).await;
+        let by_lookup = units.iter().map(|units| by_hash::skips_unlisted(units)).collect();
+        let mut by_hash = self.excluded_by_hash(files, identities, units, unlisted).await;
         for (PreparedTarget { target, .. }, excluded) in prepared.iter().zip(&mut by_hash) {
             excluded.retain(|file| !lacks_result(target, *file));
         }
-        let mut plan = IndexPlan { by_hash, ..IndexPlan::default() };
+        let mut plan = IndexPlan { by_hash, by_lookup, ..IndexPlan::default() };
         // Without new units, the job reads only the files that have no result.
         if job.corpus.index_percent.is_none() || !prepared.iter().any(|it| it.parts.delta.adds_units()) {
             return plan;
@@ -87,6 +91,7 @@ impl Runner {
         files: &SegmentFiles,
         identities: &Arc<Identities>,
         units: Vec<Arc<Units>>,
+        unlisted: &BTreeSet<FileOrdinal>,
     ) -> Vec<BTreeSet<FileOrdinal>> {
         let Some(hashes) = files.hashes.as_ref().filter(|_| self.pool.uses_prefilter()) else { return Vec::new() };
         // The identities may have been recorded under higher size limits.
@@ -106,8 +111,12 @@ impl Runner {
         };
         let hashed: Vec<_> = files.ordinals().filter(|file| is_opened(*file) && hashes.get(*file).is_some()).collect();
         let (identities, settings) = (Arc::clone(identities), files.unpack_fingerprint());
+        let unlisted = unlisted.clone();
         let select = move || {
-            units.iter().map(|units| by_hash::excluded(units, &hashed, &identities, settings)).collect::<Vec<_>>()
+            units
+                .iter()
+                .map(|units| by_hash::excluded(units, &hashed, &identities, &unlisted, settings))
+                .collect::<Vec<_>>()
         };
         spawn_blocking(select).await.unwrap_or_default()
     }
@@ -182,6 +191,13 @@ impl IndexPlan {
         self.index_excludes(target, file) || self.by_hash.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
 
+    /// Returns whether a match in the file would prove an exclusion wrong. A dataset may change after its lookup, so a
+    /// match in an unlisted file proves nothing.
+    pub(super) fn can_verify(&self, target: usize, file: FileOrdinal) -> bool {
+        let by_lookup = self.by_lookup.get(target) == Some(&true);
+        if by_lookup { self.index_excludes(target, file) } else { self.excludes(target, file) }
+    }
+
     pub(super) fn index_excludes(&self, target: usize, file: FileOrdinal) -> bool {
         self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
@@ -230,8 +246,9 @@ impl IndexPlan {
         for Pass { pass_targets, files } in passes.iter_mut() {
             files.retain(|file| {
                 let is_excluded = pass_targets.iter().all(|it| !it.full && self.excludes(it.target, *file));
-                position += usize::from(is_excluded);
-                let is_removed = is_excluded && !position.is_multiple_of(CHECK_EVERY);
+                let can_verify = is_excluded && pass_targets.iter().any(|pass| self.can_verify(pass.target, *file));
+                position += usize::from(can_verify);
+                let is_removed = is_excluded && !(can_verify && position.is_multiple_of(CHECK_EVERY));
                 removed +=
                     usize::from(is_removed && pass_targets.iter().any(|it| self.index_excludes(it.target, *file)));
                 !is_removed
@@ -260,6 +277,15 @@ impl IndexPlan {
 mod tests {
     use super::*;
     use crate::pool::plan::{TargetWork, passes};
+
+    #[test]
+    fn unlisted_files_get_no_spot_check() {
+        let by_hash = vec![(1..3_000).map(FileOrdinal).collect()];
+        let plan = IndexPlan { by_hash, by_lookup: vec![true], ..IndexPlan::default() };
+        let mut passes = passes(3_000, &[TargetWork { adds_units: true, excepted: BTreeSet::new() }]);
+        plan.restrict(&mut passes, LeaseId { index: 1, slot: 0 });
+        assert_eq!(passes[0].files, [FileOrdinal(0)]);
+    }
 
     #[test]
     fn file_is_skipped_only_if_every_target_excludes_it() {

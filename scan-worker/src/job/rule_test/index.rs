@@ -19,7 +19,7 @@ use crate::{
     job::{
         Corpus, Runner,
         identities::SegmentIdentities,
-        index::{candidates, required_hashes},
+        index::{candidates, hunts_hashes, skips_unlisted},
     },
     origin::Origin,
     pool::SegmentFiles,
@@ -122,10 +122,16 @@ impl Runner {
         manifest: Digest,
         files: &SegmentFiles,
     ) -> Option<BTreeSet<FileOrdinal>> {
-        required_hashes(units)?;
+        if !hunts_hashes(units) {
+            return None;
+        }
         let stored = StoredIdentities::read(self.inputs.store(), &corpus.key.tenant, manifest).await.ok();
         let identities = SegmentIdentities::new(stored, files.hashes.clone()).await.ok()?;
-        self.excluded_by_hash(files, &identities.known, vec![Arc::clone(units)]).await.pop()
+        let mut unlisted = BTreeSet::new();
+        if skips_unlisted(units) {
+            unlisted = self.look_up_stored(files, &identities.known, corpus.datasets.clone(), &[]).await.unlisted();
+        }
+        self.excluded_by_hash(files, &identities.known, vec![Arc::clone(units)], &unlisted).await.pop()
     }
 }
 
